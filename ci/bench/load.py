@@ -1,8 +1,6 @@
 """Load generators. S3 requests for wrk are signed before the clock starts, so the client is not the bottleneck."""
 
 import asyncio
-import hashlib
-import hmac
 import http.client
 import os
 import re
@@ -14,10 +12,10 @@ from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import dataclass, field
-from functools import cache
 from pathlib import Path
 
 from integration.support.cluster import BLOBS
+from tracegen.clients.signatures import AccessKey, sign_request
 
 KEY_ID = "GK" + "0123456789ab" * 2
 SECRET = "0123456789abcdef" * 4
@@ -54,7 +52,7 @@ end
 
 @dataclass(frozen=True)
 class Load:
-    """Requests of one kind, which go through `targets` in turn. Queries must be in SigV4's canonical form."""
+    """Requests of one kind, which go through `targets` in turn."""
 
     method: str
     targets: Sequence[str]
@@ -146,24 +144,8 @@ def put_blobs(ports: Sequence[int], prefix: str, numbers: Iterable[int], body_by
 
 
 def signed(host: str, method: str, target: str) -> dict[str, str]:
-    """The headers of SigV4 with an unsigned payload. botocore would take longer to sign than stores take to answer."""
-    now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
-    headers = {"host": host, "x-amz-content-sha256": "UNSIGNED-PAYLOAD", "x-amz-date": now}
-    path, _, query = target.partition("?")
-    names, scope = ";".join(headers), f"{now[:8]}/{REGION}/s3/aws4_request"
-    request = "\n".join((method, path, query, *map(":".join, headers.items()), "", names, "UNSIGNED-PAYLOAD"))
-    text = f"AWS4-HMAC-SHA256\n{now}\n{scope}\n{hashlib.sha256(request.encode()).hexdigest()}"
-    signature = hmac.digest(_signing_key(scope), text.encode(), "sha256").hex()
-    credential = f"Credential={KEY_ID}/{scope}, SignedHeaders={names}, Signature={signature}"
-    return headers | {"authorization": f"AWS4-HMAC-SHA256 {credential}"}
-
-
-@cache
-def _signing_key(scope: str) -> bytes:
-    key = f"AWS4{SECRET}".encode()
-    for part in scope.split("/"):
-        key = hmac.digest(key, part.encode(), "sha256")
-    return key
+    """Return the headers of SigV4 with an unsigned payload."""
+    return sign_request(AccessKey(KEY_ID, SECRET), method, target, {"host": host}, time.time(), region=REGION)[1]
 
 
 def _head(host: str, load: Load, target: str) -> bytes:

@@ -7,9 +7,9 @@ from typing import Final, NamedTuple
 from impl.api.iam.api import SERVICES
 from impl.api.s3.operations import OPERATIONS
 from tracegen.core.errors import HarnessError
+from tracegen.systems.amberio.client.admin import endpoints
 from tracegen.systems.amberio.model.rules.buckets import NEVER_SET
 from tracegen.systems.amberio.sequences.actions.table import ACTIONS, SCRIPTS
-from tracegen.systems.amberio.sequences.clients.admin import ENDPOINTS
 from tracegen.systems.amberio.sequences.draws.draw import DRAWS
 from tracegen.systems.amberio.sequences.features import FEATURES, Setup
 from tracegen.systems.amberio.sequences.run import SequenceResult
@@ -17,7 +17,7 @@ from tracegen.systems.amberio.sequences.run import SequenceResult
 TABLES: Final = {
     "S3 operations": [f"s3:{row.name}" for row in OPERATIONS],
     "IAM actions": [f"{'sts' if service == 'sts' else 'iam'}:{name}" for name, service in SERVICES.items()],
-    "admin endpoints": [f"admin:{name}" for name in ENDPOINTS],
+    "admin endpoints": [f"admin:{name}" for name in endpoints()],
 }
 """The server's own tables of operations."""
 OPERATOR_ACTIONS: Final = [

@@ -1,7 +1,7 @@
 """Amberio's plug-in: all that the harness knows about its configuration, APIs, slots and trace events.
 
-`system.py` starts its nodes, `scenario.py` has its tables of a scenario, and `suite.py` its workloads. Only the
-simulator and what runs in it (`sim`, `features`, `sequences`, `targets`) import the server.
+`system.py` starts its nodes, `scenario.py` has its tables of a scenario, and `suite.py` its workloads. Scenarios,
+generated `sequences` and incidents (in `targets`) drive a cluster through `deployment`, `operators` and `client`.
 """
 
 from typing import Final

@@ -4,21 +4,25 @@ import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import yaml
 
 from tracegen.systems.amberio import codes
+from tracegen.systems.amberio.model.steps import ACCOUNTS, ROOT
 from tracegen.systems.amberio.scenario import ClusterShape
 
 DRAIN_S: Final = 4.0  # how long a node may take to finish its requests when it is asked to stop
 REQUEST_S: Final = 3.0
 KEYS_FILE: Final = "keys.yaml"
-GUEST_KEY: Final = {"access_key_id": "guest", "secret": "the-key-of-a-second-account"}
-KEY: Final = {"access_key_id": "harness", "secret": "no-secret-as-these-nodes-are-open"}
-OPERATOR_TOKEN: Final = "no-secret-as-these-nodes-are-open-too"
-OPERATOR: Final = {"access_key_id": "operator", "secret": KEY["secret"], "token": OPERATOR_TOKEN, "root": True}
-"""The admin API is never open, so changes of membership and attachments need a key."""
+ACCESS_KEYS: Final[Sequence[Mapping[str, Any]]] = [
+    {"access_key_id": name, "secret": f"secret-of-{name}", "token": f"the-bearer-token-of-{name}", "root": name == ROOT}
+    for name in (ROOT, *ACCOUNTS)
+]
+"""The entries of the keys file. Even nodes that serve anonymous clients require a key for the admin API."""
+
+Sections = Mapping[str, Any]
+"""A part of a node's configuration, as its YAML file has it."""
 NO_SECTIONS: Final[Mapping[str, object]] = {}
 
 
@@ -98,6 +102,14 @@ def node_config(
     if shape.code != "none":
         config["bodies"] = codes.node_config(shape.code)
     return config | dict(origin)
+
+
+def merged(*trees: Sections) -> dict[str, Any]:
+    """All these settings. Where two have the same key, the later one counts."""
+    result: dict[str, Any] = {}
+    for name, value in (item for tree in trees for item in tree.items()):
+        result[name] = merged(result.get(name, {}), value) if isinstance(value, Mapping) else value
+    return result
 
 
 def write_config(file: Path, config: dict[str, object]) -> None:

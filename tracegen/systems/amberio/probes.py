@@ -8,8 +8,8 @@ from typing import Final
 import msgspec
 
 from tracegen.core.cluster import Cluster, Response
-from tracegen.core.errors import HarnessError, Lost, NotSent
-from tracegen.systems.amberio.scripting import send_once
+from tracegen.core.errors import HarnessError
+from tracegen.systems.amberio.client.sender import Sender, Unavailable, send_once
 
 HEALTH: Final = "/_/api/v1/healthz"
 CONNECTED_S: Final = 30.0
@@ -50,14 +50,13 @@ async def coordinator_of(path: str, cluster: Cluster, timeout_s: float = RESPONS
     reasons = []
     # short timeout first, so that a paused node does not use up the time
     for limit_s, node in product(sorted({RESPONSE_S, timeout_s}), cluster.nodes):
-        connection = cluster.connection(node)
         try:
-            response = await connection.request("GET", f"/_/api/v1/slots/resolve?path={path}", (), None, limit_s)
+            response = await Sender(cluster, node, timeout_s=limit_s).send(
+                "GET", f"/_/api/v1/slots/resolve?path={path}", {}
+            )
             return msgspec.json.decode(response.body, type=_Resolved).replicas[0]
-        except (NotSent, Lost, msgspec.MsgspecError, IndexError) as error:
+        except (Unavailable, msgspec.MsgspecError, IndexError) as error:
             reasons.append(f"{node}: {error}")
-        finally:
-            connection.close()
     raise HarnessError(f"no node says who coordinates {path}: {'; '.join(reasons)}")
 
 

@@ -247,7 +247,7 @@ class ClusterShape:
       clients send and receive bodies slowly, or hang up midway. Only in the simulator.
     - `racks`: the nodes are assigned to this many racks in turn; 0: each has its own.
     - `feature`: "failure_detector" ends a simulated run of three or more nodes with `sim/audits/failure_detector.py`.
-    - `changes`: how the membership changes (`tracegen/systems/amberio/operators.py`); the last `spares` of the nodes
+    - `changes`: how the membership changes (`operators/script.py`); the last `spares` of the nodes
       are not members at first.
     - `code`: how bodies above 64 KiB are stored, such as "rs 4+2" (`codes.py`). A node that restarts takes
       `later_code`, so that bodies are converted; that only in the simulator.

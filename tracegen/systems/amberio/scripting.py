@@ -1,14 +1,13 @@
-"""What incidents, sequences and operators are written with: single requests, XML, and expectations."""
+"""What incidents, sequences and operators are written with: expectations and XML."""
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping
-from contextlib import closing
+from collections.abc import Callable, Iterable
 from inspect import isawaitable
 from typing import Final
 from xml.etree import ElementTree
 
-from tracegen.core.cluster import Cluster, Response
-from tracegen.core.errors import HarnessError, Lost, NotSent
+from tracegen.core.cluster import Response
+from tracegen.core.errors import HarnessError
 
 TIMEOUT_S: Final = 90.0
 """Longer than any back-off, and than a node waits for the origin."""
@@ -33,23 +32,6 @@ async def until(what: str, holds: Callable[[], object], every_s: float = POLL_S,
             return
         await asyncio.sleep(every_s)
     raise BrokenPromise(f"it takes more than {timeout_s:g} s until {what}")
-
-
-async def send_once(
-    cluster: Cluster,
-    node: str,
-    method: str,
-    target: str,
-    body: bytes | None,
-    headers: Mapping[str, str],
-    timeout_s: float,
-) -> Response | None:
-    """Send one request on a connection of its own; None if there is no response."""
-    try:
-        with closing(cluster.connection(node)) as connection:
-            return await connection.request(method, target, [*headers.items()], body, timeout_s)
-    except (Lost, NotSent):
-        return None
 
 
 def versioning(status: str) -> str:

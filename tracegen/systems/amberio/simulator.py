@@ -16,8 +16,9 @@ from tracegen.core.scenario import Scenario
 from tracegen.mutants.process import call_with, mutants_here
 from tracegen.runner.report import RunReport
 from tracegen.runner.run import execute
+from tracegen.systems.amberio.deployment.simulated import SimDeployment
+from tracegen.systems.amberio.operators.audited_script import AuditedScript
 from tracegen.systems.amberio.scenario import AmberioScenario
-from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.environment import EPOCH_MS
 from tracegen.systems.amberio.sim.simulation import simulation
 from tracegen.systems.amberio.sim.small_limits import FEW_KEYS, draw_advanced
@@ -52,18 +53,20 @@ def simulate(
     is_small, has_few_keys = scenario.cluster.limits == "small", len(scenario.keys) <= FEW_KEYS
     advanced = draw_advanced(seed, is_small=is_small, has_few_keys=has_few_keys)
     with simulation(seed, scenario.duration_s + TIMEOUT_S) as sim:
-        cluster = SimCluster(
-            scenario.cluster,
+        deployment = SimDeployment(
+            sim,
             run_paths,
-            sim.loop,
-            str(seed),
-            origin=scenario.origin,
+            scenario.cluster,
+            scenario.origin,
             shared_origin=scenario.shared_origin,
             advanced=advanced,
+            is_guarded=False,
         )
-        sim.at_exit(cluster.close)
+        cluster, script = deployment.cluster, AuditedScript(deployment, seed)
         system, scenario = Amberio.with_mutants(mutants), replace(scenario, seed=seed)
-        workloads = partial(workloads_of, scenario, mutants, inspected=cluster, must_live=must_live)
+        workloads = partial(
+            workloads_of, scenario, mutants, deployment, script=script, inspected=cluster if must_live else None
+        )
         clock = RunClock(sim.loop.time, EPOCH_MS)
         return sim.run(
             execute(system, scenario, cluster, workloads, run_paths, backend=NAME, notify=notify, clock=clock)

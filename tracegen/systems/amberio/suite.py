@@ -6,14 +6,14 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import islice
-from typing import Final, Protocol, cast
+from typing import Final, Protocol
 
 import msgspec
 
 from checker.history.amberio import origin
 from checker.history.amberio.origin import OriginKeys
 from tracegen.core.calling import together
-from tracegen.core.cluster import Connection, ExistingObject, PluginCluster
+from tracegen.core.cluster import ExistingObject, PluginCluster
 from tracegen.core.nemesis import Capability
 from tracegen.core.workload import LoadPhase, RunContext, Workload
 from tracegen.faults.registry import needs_of
@@ -26,15 +26,16 @@ from tracegen.systems.amberio.audits import (
     noticed,
     recorded_in_vain,
 )
+from tracegen.systems.amberio.deployment.interface import Deployment
 from tracegen.systems.amberio.operations import LISTS, Listed
-from tracegen.systems.amberio.operators import Operators, RemoteOperators
-from tracegen.systems.amberio.origin.attachment import attach
+from tracegen.systems.amberio.operators.operator import Operator
+from tracegen.systems.amberio.operators.script import MembershipScript
 from tracegen.systems.amberio.origin.audit import audit, finalized_early
-from tracegen.systems.amberio.origin.misbehaviour import FlawClients, ReadLimitAudit
-from tracegen.systems.amberio.origin.s3 import ProxiedOrigin
-from tracegen.systems.amberio.origin.shared_buckets import SharedBucketClients
+from tracegen.systems.amberio.origin.s3 import location
 from tracegen.systems.amberio.probes import until_connected
 from tracegen.systems.amberio.scenario import KEY_PREFIX, AmberioScenario
+from tracegen.systems.amberio.shared_origin.buckets import SharedBucketClients
+from tracegen.systems.amberio.shared_origin.misbehaviour import FlawClients, ReadLimitAudit
 from tracegen.systems.amberio.workload.api import api_of
 from tracegen.systems.amberio.workload.bucket_settings import SettingsRace
 from tracegen.systems.amberio.workload.client import ObjectClient, Shared
@@ -50,58 +51,50 @@ _DISK_FAILED: Final = ("the disk failed", "<Code>InternalError</Code>")
 class Inspected(Protocol):
     """A simulated cluster, whose nodes the harness can look into."""
 
-    @property
-    def operators(self) -> Operators: ...
-
-    def origin_connection(self) -> Connection:
-        """A connection to the simulated S3 that no fault hits."""
-
     def under_way(self) -> list[str]:
         """The requests that nodes are working on."""
 
     async def unrepaired(self) -> list[str]:
         """Wait until the nodes have repaired all damage. Returns one line for each piece that stays."""
 
-    def flush_traces(self) -> None:
-        """Write the nodes' buffered trace events to their files."""
-
 
 def workloads_of(
     scenario: AmberioScenario,
     mutants: Sequence[str],
+    deployment: Deployment,
     context: RunContext,
     *,
+    script: MembershipScript | None = None,
     inspected: Inspected | None = None,
-    must_live: bool = False,
 ) -> list[Workload]:
-    """With `must_live`, the healed cluster must finish its requests, repair itself and accept new writes in time."""
-    cluster, shape, seed = context.cluster, scenario.cluster, scenario.seed
-    operators = inspected.operators if inspected else RemoteOperators(cluster, shape, str(seed))
+    """Return the workloads of a run. `script` takes the place of the usual one for the scenario's `changes`.
+
+    A cluster that is `inspected` must also finish its requests, repair itself and accept new writes in time.
+    """
+    cluster, seed = context.cluster, scenario.seed
+    scripts = [script or MembershipScript(deployment, seed)] if scenario.cluster.changes != "none" else []
     if scenario.shared_origin:
-        to_origin = (
-            inspected.origin_connection if inspected else lambda: cast(ProxiedOrigin, cluster.origin).connection()
-        )
         flaw = scenario.shared_origin.flaw
         return [
-            SharedBucketClients(scenario, context, to_origin, mutants),
-            *([FlawClients(scenario, cluster, flaw, to_origin)] if flaw != "none" else []),
-            *([operators] if shape.changes != "none" else []),
+            SharedBucketClients(scenario, context, deployment, mutants),
+            *([FlawClients(scenario, deployment, flaw)] if flaw != "none" else []),
+            *scripts,
             ReadLimitAudit(cluster),
         ]
     recorder = ObjectRecorder(context.recorder)
     shared = Shared(seed, scenario.key_prefix, scenario.keys, scenario.workload, cluster, recorder, api_of(scenario))
     common = scenario, context, shared
-    convergence = Convergence(*common, inspected.flush_traces if inspected else lambda: None)
+    convergence = Convergence(*common, deployment.flush_traces)
     workloads = (
-        SelfRepair(inspected, convergence) if inspected and must_live else None,
-        ObjectClients(*common, mutants),
-        operators if shape.changes != "none" else None,
+        SelfRepair(inspected, convergence) if inspected else None,
+        ObjectClients(*common, Operator(deployment), mutants),
+        *scripts,
         SettingsRace(shared, scenario.duration_s) if scenario.workload.settings_every_s else None,
-        FinalWrites(*common) if must_live else None,
+        FinalWrites(*common) if inspected else None,
         OriginAudit(*common) if scenario.origin.is_there else None,
         ReadLimitAudit(cluster) if scenario.origin.is_there else None,
         convergence,
-        TombstoneAudit(*common) if must_live else None,
+        TombstoneAudit(*common) if inspected else None,
     )
     return [each for each in workloads if each is not None]
 
@@ -125,6 +118,7 @@ class _OfScenario(Workload):
 class ObjectClients(_OfScenario):
     """The clients of `[workload]` or `operations`. At the end, every key is read at every node."""
 
+    operator: Operator
     mutants: Sequence[str]
     _final_readers: tuple[str, ...] = ()
 
@@ -139,13 +133,8 @@ class ObjectClients(_OfScenario):
             rules = [
                 {"prefix": rule.prefix.partition("/")[2], "mode": rule.mode} for rule in self.scenario.origin.rules
             ]
-            await attach(
-                self.context.cluster,
-                bucket,
-                f"{KEY_PREFIX}{bucket}/",
-                mode=mode,
-                rules=rules,
-                accepts_ignored_conditions=True,
+            await self.operator.attach(
+                bucket, **location(f"{KEY_PREFIX}{bucket}/"), mode=mode, rules=rules, accepts_ignored_conditions=True
             )
         await self.shared.api.begin(self.context.cluster)
         if self.scenario.workload.versioning != "off":

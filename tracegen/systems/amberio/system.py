@@ -11,7 +11,6 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager, closing
 from dataclasses import replace
 from email.utils import parsedate_to_datetime
-from functools import partial
 from http.client import HTTPConnection
 from pathlib import Path
 from typing import Final, Self
@@ -19,6 +18,7 @@ from urllib.parse import quote
 
 from checker.progress import Notify
 from checker.resources import package_directory, spec_file
+from tracegen.backends.cluster import RealCluster
 from tracegen.backends.docker.cluster import DockerCluster
 from tracegen.backends.docker.engine import connect
 from tracegen.core.cluster import Cluster, ExistingObject, PluginCluster, Response
@@ -28,7 +28,7 @@ from tracegen.core.reading import TableReader
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.core.system import Call, Client, ContainerOptions, Node, Refused, System
-from tracegen.core.workload import Suite
+from tracegen.core.workload import RunContext, Suite
 from tracegen.faults.registry import needs_of
 from tracegen.mutants.process import with_changes, write_changes
 from tracegen.mutants.start import PROGRAM
@@ -36,14 +36,17 @@ from tracegen.runner.checking import verify
 from tracegen.runner.report import RunReport
 from tracegen.runner.run import record
 from tracegen.systems.amberio import MANIFEST_NAME
+from tracegen.systems.amberio.client.retrying import BLOBS
+from tracegen.systems.amberio.deployment.real import ProcessDeployment, RealDeployment
 from tracegen.systems.amberio.node_config import (
-    KEY,
+    ACCESS_KEYS,
     KEYS_FILE,
     NO_SECTIONS,
-    OPERATOR,
     REQUEST_S,
     NodeSite,
+    Sections,
     disks_below,
+    merged,
     node_config,
     write_config,
 )
@@ -60,7 +63,6 @@ from tracegen.systems.amberio.scenario import (
 from tracegen.systems.amberio.suite import workloads_of
 from tracegen.systems.amberio.upgrades import PREVIOUS, AmberioUpgrades, running_from, unpacked
 from tracegen.systems.amberio.workload.exchange import refused
-from tracegen.systems.amberio.workload.native import BLOBS
 
 TIMEOUT_S: Final = REQUEST_S + 1.0
 IMAGE_USER: Final = "10001"
@@ -88,7 +90,6 @@ class Amberio(System):
         "delay",
     )
     sizes: Sequence[str] = ("3", "5", "7")
-    access_keys: Sequence[Mapping[str, object]] = (KEY, OPERATOR)
     manifest = spec_file(MANIFEST_NAME)
     probe_path = HEALTH
     exits_cleanly = True
@@ -105,6 +106,7 @@ class Amberio(System):
         self._origin = NO_ORIGIN
         self._shared_origin: SharedOriginShape | None = None
         self._s3: ProxiedOrigin | None = None
+        self._deployment: RealDeployment | None = None
         self._previous: Path | None = None
         self._on_previous: set[str] = set()
         self._secret = secrets.token_hex(16)
@@ -123,7 +125,7 @@ class Amberio(System):
     def own_suite(self, scenario: Scenario) -> Suite | None:
         if not isinstance(scenario, AmberioScenario):
             return None
-        return Suite(partial(workloads_of, scenario, self.mutants), [verify])
+        return Suite(lambda context: workloads_of(scenario, self.mutants, self._deploy(context), context), [verify])
 
     def configure(self, scenario: Scenario, backend: str, run_paths: RunPaths, notify: Notify) -> None:
         self._paths = RunPaths(run_paths.root.absolute())
@@ -177,7 +179,7 @@ class Amberio(System):
         config = node_config(own, every, self._shape, self._secret, routes=routes, origin=origin)
         if node.name in self._on_previous:
             del config["initial_cluster_version"]  # it is the newest of that release, which may not know the setting
-        return config
+        return merged(config, self._deployment.sections_of(node)) if self._deployment else config
 
     def upgrades(self, cluster: Cluster) -> AmberioUpgrades:
         return AmberioUpgrades(cluster, self._on_previous)
@@ -187,7 +189,7 @@ class Amberio(System):
 
     def prepare(self, node: Node) -> None:
         write_config(node.home / "config.yaml", self.config_of(node))
-        write_config(node.home / KEYS_FILE, {"keys": list(self.access_keys)})
+        write_config(node.home / KEYS_FILE, {"keys": ACCESS_KEYS})
         owner = node.home.stat()
         for path in (*node.home.glob("*.yaml"), *self.container.writable):
             os.chown(path, owner.st_uid, owner.st_gid)
@@ -216,6 +218,12 @@ class Amberio(System):
 
     def wall_clock_s(self, node: Node) -> float:
         return parsedate_to_datetime(_request(node, "GET", HEALTH).headers[b"date"].decode()).timestamp()
+
+    def _deploy(self, context: RunContext, sections: Sections = NO_SECTIONS) -> RealDeployment:
+        assert isinstance(context.cluster, RealCluster)
+        kind = RealDeployment if self.image else ProcessDeployment
+        self._deployment = kind(context.cluster, self._shape, sections, self._paths, self._secret)
+        return self._deployment
 
     def _site(self, node: Node) -> NodeSite:
         # a machine keeps the file that fills its disk at the top

@@ -22,9 +22,9 @@ from checker.resources import package_directory
 from checker.tla.user_cache import process_cache
 from tracegen.core.cluster import Cluster
 from tracegen.core.errors import HarnessError
-from tracegen.systems.amberio.node_config import OPERATOR_TOKEN
+from tracegen.systems.amberio.client.sender import ROOT_KEY, Sender
 from tracegen.systems.amberio.probes import CONNECTED_S, is_connected
-from tracegen.systems.amberio.scripting import send_once, until
+from tracegen.systems.amberio.scripting import until
 
 PREVIOUS: Final = "5e121704"
 """The revision of the release before this one, 0.1.0."""
@@ -88,12 +88,10 @@ class AmberioUpgrades:
         found = re.search(rf"^{name} (\d+)", (await self._ask(node, "GET", "/_metrics")).decode(), re.MULTILINE)
         return int(found[1]) if found else 1
 
-    async def _ask(self, node: str, method: str, target: str, body: bytes | None = None) -> bytes:
-        headers = {"authorization": f"Bearer {OPERATOR_TOKEN}"}
-        response = await send_once(self._cluster, node, method, target, body, headers, RESPONSE_S)
-        if response is None or response.status != 200:
-            reason = f"{response.status} {response.body[:400].decode(errors='replace')}" if response else "no response"
-            raise HarnessError(f"{method} {target} at {node}: {reason}")
+    async def _ask(self, node: str, method: str, target: str, body: bytes = b"") -> bytes:
+        response = await Sender(self._cluster, node, ROOT_KEY, timeout_s=RESPONSE_S).send(method, target, {}, body)
+        if response.status != 200:
+            raise HarnessError(f"{method} {target} at {node}: {response.status} {response.body[:400]!r}")
         return response.body
 
 

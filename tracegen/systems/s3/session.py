@@ -14,13 +14,12 @@ from typing import Final
 from urllib.parse import urlsplit
 
 import msgspec
-from botocore.auth import S3SigV4Auth
-from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from msgspec.structs import replace
 
 from checker.history.s3.calls import NO_REPLY, NOT_SENT, PUTS, Body, Piece, Reply, Request, S3Exchange
 from tracegen.clients.http import HttpConnection
+from tracegen.clients.signatures import AccessKey, sign_request
 from tracegen.core.errors import HarnessError, Lost, NotSent
 from tracegen.core.history import Recorder, RunClock
 from tracegen.systems.s3 import wire
@@ -141,9 +140,10 @@ class S3Session:
     def _signed(self, url: str, message: HttpRequest) -> HttpRequest:
         headers = {"host": urlsplit(url).netloc, **message.headers}
         if self.target.credentials is not None:
-            signable = AWSRequest(message.method, url + message.target, headers)
-            _Signer(self.target.credentials.get_frozen_credentials(), "s3", self.target.region).add_auth(signable)
-            headers = dict(signable.headers.items())
+            key = AccessKey(*self.target.credentials.get_frozen_credentials()[:3])
+            _, headers = sign_request(
+                key, message.method, message.target, headers, time.time(), region=self.target.region
+            )
         return message._replace(headers=headers)
 
     async def _exchange(self, url: str, request: Request, message: HttpRequest) -> Reply:
@@ -172,11 +172,6 @@ class S3Session:
         if server:
             self.servers.add(server)
         return reply
-
-
-class _Signer(S3SigV4Auth):  # type: ignore[misc]
-    def payload(self, request: AWSRequest) -> str:
-        return wire.UNSIGNED_PAYLOAD
 
 
 def is_unanswered(call: S3Exchange) -> bool:

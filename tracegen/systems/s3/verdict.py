@@ -10,6 +10,7 @@ from checker.history.s3.model import S3Bucket
 from checker.history.s3.promises import PROMISES, Findings, Violation
 from checker.terminal import one_line
 from checker.verdict import Anomaly, Check, Status
+from tracegen.clients.signatures import UNSIGNED_PAYLOAD
 from tracegen.systems.s3 import wire
 from tracegen.systems.s3.session import S3Target
 
@@ -157,6 +158,6 @@ def curl_line(call: S3Exchange, target: S3Target) -> str:
 def _signing(target: S3Target) -> str:
     if target.credentials is None:
         return ""
-    words = ["-H", f"x-amz-content-sha256: {wire.UNSIGNED_PAYLOAD}", "--aws-sigv4", f"aws:amz:{target.region}:s3"]
+    words = ["-H", f"x-amz-content-sha256: {UNSIGNED_PAYLOAD}", "--aws-sigv4", f"aws:amz:{target.region}:s3"]
     token = ' -H "x-amz-security-token: $AWS_SESSION_TOKEN"' if target.credentials.token else ""
     return f' {shlex.join(words)} -u "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY"{token}'

@@ -16,7 +16,6 @@ from checker.history.s3.calls import LISTS, READS, ListedItem, Reply, Request, c
 from tracegen.core.cluster import Response
 
 DEFAULT_REGION: Final = "us-east-1"
-UNSIGNED_PAYLOAD: Final = "UNSIGNED-PAYLOAD"
 """Bodies are not signed, as is usual over TLS. A signed hash would hide whether a store notices a partial body."""
 SENDS_BODY: Final = ("PutObject", "UploadPart")
 MALFORMED: Final = "MalformedResponse"

@@ -18,11 +18,12 @@ import msgspec
 
 from checker.history.amberio.operations import ObjectOperation
 from checker.history.amberio.origin import OriginEvent, OriginKeys
-from tracegen.core.cluster import Connection, ControlledOrigin, OriginChange, OriginEntry, Response
-from tracegen.core.errors import Lost, NotSent
+from tracegen.core.cluster import ControlledOrigin, OriginChange, OriginEntry, Response
 from tracegen.systems.amberio import foreign
+from tracegen.systems.amberio.client.retrying import Client
 from tracegen.systems.amberio.origin.records import is_reserved
 from tracegen.systems.amberio.scenario import KEY_PREFIX, AmberioScenario, OriginShape
+from tracegen.systems.amberio.scripting import BrokenPromise
 from tracegen.systems.amberio.workload.client import Shared
 
 SHIPPED_S: Final = 60.0
@@ -65,10 +66,6 @@ class _Listing(msgspec.Struct):
     next_cursor: str | None
 
 
-class _NoResponse(Exception):
-    """A node does not answer although there is no fault."""
-
-
 async def audit(shared: Shared, scenario: AmberioScenario, operations: Sequence[ObjectOperation]) -> list[str]:
     """One line for each problem in the origin. Call it once all faults are healed and clients have stopped writing."""
     origin = shared.cluster.origin
@@ -79,7 +76,7 @@ async def audit(shared: Shared, scenario: AmberioScenario, operations: Sequence[
         problems = await _await_shipping(
             shared, origin, scenario, {each.path for each in operations if each.kind == "tag"}
         )
-    except _NoResponse as error:
+    except BrokenPromise as error:
         problems = [f"the origin cannot be audited: {error}"]
     zero_s = asyncio.get_running_loop().time() - shared.recorder.clock.now_us() / 1e6
     past = Past(origin.changes(), KEY_PREFIX, zero_s)
@@ -128,54 +125,34 @@ async def _unshipped(shared: Shared, origin: ControlledOrigin) -> list[str]:
 
 
 async def _state(shared: Shared, node: str) -> _State:
-    response = await _ask(shared.cluster.connection(node), node, STATE)
+    response = await _get(shared, node, STATE)
     return msgspec.json.decode(response.body, type=_State)
 
 
 async def _read_everything(shared: Shared, prefix: str) -> dict[str, Current]:
     """What clients can read from the first node, for each path that was ever written."""
     node = shared.cluster.nodes[0]
-    connection = shared.cluster.connection(node)
-    try:
-        items: list[_Item] = []
-        first = target = f"{BLOBS}?prefix={quote(prefix, safe='')}&limit=1000&include_deleted=true"
-        while True:
-            listing = msgspec.json.decode((await _ask(connection, node, target)).body, type=_Listing)
-            items += listing.items
-            if listing.next_cursor is None:
-                break
-            target = f"{first}&cursor={quote(listing.next_cursor, safe='')}"
-        return {item.path: await _current(connection, node, item) for item in items}
-    finally:
-        connection.close()
+    items: list[_Item] = []
+    first = target = f"{BLOBS}?prefix={quote(prefix, safe='')}&limit=1000&include_deleted=true"
+    while True:
+        listing = msgspec.json.decode((await _get(shared, node, target)).body, type=_Listing)
+        items += listing.items
+        if listing.next_cursor is None:
+            break
+        target = f"{first}&cursor={quote(listing.next_cursor, safe='')}"
+    return {item.path: await _current(shared, node, item) for item in items}
 
 
-async def _current(connection: Connection, node: str, item: _Item) -> Current:
+async def _current(shared: Shared, node: str, item: _Item) -> Current:
     if item.deleted:
         return Current(item.generation, None)
-    response = await _ask(connection, node, f"{BLOBS}/{quote(item.path)}")
+    response = await _get(shared, node, f"{BLOBS}/{quote(item.path)}")
     generation = int(response.headers.get(b"x-amberio-generation", b"0"))
     return Current(generation, hashlib.sha256(response.body).hexdigest(), len(response.body))
 
 
-async def _ask(connection: Connection, node: str, target: str) -> Response:
-    """Repeat a GET until the response is 200. Raises _NoResponse."""
-    clock = asyncio.get_running_loop().time
-    end_s = clock() + SHIPPED_S
-    while True:
-        try:
-            response = await connection.request("GET", target, (), None, ASK_S)
-        except (Lost, NotSent) as error:
-            result = str(error)
-        else:
-            if response.status == 200:
-                return response
-            result = f"{response.status} {response.body[:200].decode('utf-8', 'replace')}"
-            if response.status < 500:
-                raise _NoResponse(f"{node} answers GET {target} with {result}")
-        if clock() > end_s:
-            raise _NoResponse(f"{node} does not answer GET {target}: {result}")
-        await asyncio.sleep(POLL_S)
+async def _get(shared: Shared, node: str, target: str) -> Response:
+    return await Client(shared.cluster, timeout_s=ASK_S, retry_for_s=SHIPPED_S).must(200, "GET", target, at=node)
 
 
 def compare(

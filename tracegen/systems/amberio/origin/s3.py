@@ -52,6 +52,14 @@ class S3Server(NamedTuple):
     proxies_at: str = HOST
 
 
+def location(prefix: str) -> dict[str, str]:
+    """Return the fields of AttachOrigin for the keys below a prefix in the run's S3, on any backend.
+
+    Nothing listens at the endpoint. Each node has its own route to the origin, as its HTTP proxy.
+    """
+    return {"url": f"s3://{BUCKET}/{prefix}", "endpoint_url": "http://127.0.0.1:9"}
+
+
 def process_server(log: Path) -> S3Server:
     """A server on this machine."""
     return S3Server(ProcessTree(log), (HOST, free_ports(1)[0]))

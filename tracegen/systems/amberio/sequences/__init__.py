@@ -1,5 +1,5 @@
 """Generated sequences of requests, operator actions and faults, checked against the reference model (`../model`).
 
 `features.py` says what a run may switch on, and `draws/` makes its steps. `driver.py` executes them on a
-`deployment.py`, through `clients/` and `actions/`. docs/verify/model.md explains how to use and extend them.
+`Deployment`, through `clients/` and `actions/`. docs/verify/model.md explains how to use and extend them.
 """

@@ -14,6 +14,7 @@ from tracegen.core.workload import RunContext
 from tracegen.faults.inject import inject
 from tracegen.faults.registry import NEMESES
 from tracegen.faults.schedule import PlannedFault
+from tracegen.systems.amberio.deployment.interface import Deployment
 from tracegen.systems.amberio.model.oracle import Mismatch, Observation, Oracle, check_late_retry, predict
 from tracegen.systems.amberio.model.request import RULES, is_read
 from tracegen.systems.amberio.model.rules import exclusive
@@ -21,7 +22,7 @@ from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.model.steps import Reply, Step
 from tracegen.systems.amberio.scripting import BrokenPromise
 from tracegen.systems.amberio.sequences.actions.claims import check_verification
-from tracegen.systems.amberio.sequences.actions.operator import Operator
+from tracegen.systems.amberio.sequences.actions.operator import ModelOperator
 from tracegen.systems.amberio.sequences.actions.table import (
     ACTIONS,
     ALWAYS_ONLINE,
@@ -32,8 +33,8 @@ from tracegen.systems.amberio.sequences.actions.table import (
     SCRIPTS,
     awaits_action,
 )
-from tracegen.systems.amberio.sequences.deployment import Deployment
 from tracegen.systems.amberio.sequences.draws.faults import nemesis_of
+from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.requests import NotLearned, Requests
 
 POLLS_S: Final = (0.1, 0.2, 0.3, 0.5, 0.5, 1, 1, 2, 4, 8, 16, 32)
@@ -51,12 +52,12 @@ LINKS, MACHINES, ACTION = "links", "machines", "action"
 class Driver:
     """`taken` has the steps so far. All methods raise Mismatch or BrokenPromise."""
 
-    def __init__(self, deployment: Deployment, context: RunContext) -> None:
+    def __init__(self, setup: Setup, deployment: Deployment, context: RunContext) -> None:
         self.deployment = deployment
-        self.requests = Requests(deployment, context.recorder)
+        self.requests = Requests(setup, deployment, context.recorder)
         self.taken: list[Step] = []
         self._context = context
-        shape, features = deployment.setup.shape, frozenset(deployment.setup.features)
+        shape, features = setup.shape, frozenset(setup.features)
         self._oracle = Oracle(State(features, shape.founders, founders=shape.founders, factor=shape.factor))
         self._background: dict[str, asyncio.Task[None]] = {}
         self._last_write: Observation | None = None
@@ -85,7 +86,7 @@ class Driver:
         """Wait for all that is in the background, and check the whole cluster."""
         await self._join(MACHINES, ACTION)
         await self._check_all()
-        await check_verification(Operator(self.deployment, self.requests, self.state))
+        await check_verification(ModelOperator(self.deployment, self.requests, self.state))
 
     async def abandon(self) -> None:
         """End all that is still in the background."""
@@ -168,7 +169,7 @@ class Driver:
             self.requests.observed.append(Observation(step, Reply()))
             await self._check_all()
             return
-        action = ACTIONS[step.name](Operator(self.deployment, self.requests, self.state), **step.parameters)
+        action = ACTIONS[step.name](ModelOperator(self.deployment, self.requests, self.state), **step.parameters)
         self._background[ACTION] = asyncio.ensure_future(action)
         if not is_online:
             await self._background[ACTION]
@@ -209,7 +210,7 @@ class Driver:
     async def _check_all(self) -> None:
         await self._join(LINKS)
         for check in CLAIMS:  # first, as reads repair what they find
-            await check(Operator(self.deployment, self.requests, self.state))
+            await check(ModelOperator(self.deployment, self.requests, self.state))
         for step in self._oracle.read_back():
             await self._observe([step])
 

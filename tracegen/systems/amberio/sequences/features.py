@@ -14,13 +14,10 @@ from tracegen.systems.amberio.model.lakehouse import WAREHOUSE
 from tracegen.systems.amberio.model.rules.browsers import WEBSITES
 from tracegen.systems.amberio.model.rules.deliveries import STORE, WEBHOOK
 from tracegen.systems.amberio.model.state import HISTORY_DAYS, LOGGED, MASTER_KEYS, PART_BYTES_MIN, origin_mode
-from tracegen.systems.amberio.model.steps import ACCOUNTS, DAY_S, ROOT
-from tracegen.systems.amberio.node_config import KEYS_FILE, NO_SECTIONS, REQUEST_S
+from tracegen.systems.amberio.model.steps import DAY_S, ROOT
+from tracegen.systems.amberio.node_config import KEYS_FILE, NO_SECTIONS, REQUEST_S, Sections, merged
 from tracegen.systems.amberio.scenario import NO_ORIGIN, ClusterShape, OriginShape
 from tracegen.systems.amberio.sim.small_limits import draw_short_heads, draw_small
-
-Sections = Mapping[str, Any]
-"""A part of a node's configuration, as its YAML file has it."""
 
 JOBS_EVERY_S: Final = 0.5
 CLUSTER_LIFECYCLE: Final[Sections] = {"s3": {"rules": {"lifecycle_every_s": 2 * JOBS_EVERY_S}}}
@@ -33,10 +30,6 @@ DISKS: Final = 4
 """Of each node, with the feature `disk_changes`: a single node can spare one of them for its code."""
 FENCE_LEASE_S: Final = 2.0
 DOMAIN: Final = "s3.test"
-ACCESS_KEYS: Final = [
-    {"access_key_id": name, "secret": f"secret-of-{name}", "token": f"the-bearer-token-of-{name}", "root": name == ROOT}
-    for name in (ROOT, *ACCOUNTS)
-]
 _TARGET: Final = {"accounts": ["*"], "url": "http://targets.test", "allow_http": True}
 TARGETS: Final = [
     {**_TARGET, "name": WEBHOOK},
@@ -284,11 +277,3 @@ class Setup:
             *(FEATURES[name].sections for name in self.features),
             pace,
         )
-
-
-def merged(*trees: Sections) -> dict[str, Any]:
-    """All these settings. Where two have the same key, the later one counts."""
-    result: dict[str, Any] = {}
-    for name, value in (item for tree in trees for item in tree.items()):
-        result[name] = merged(result.get(name, {}), value) if isinstance(value, Mapping) else value
-    return result

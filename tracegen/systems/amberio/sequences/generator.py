@@ -9,13 +9,13 @@ from contextlib import suppress
 from itertools import accumulate
 from typing import Any, Final
 
+from tracegen.clients.signatures import CHUNKED
 from tracegen.systems.amberio.model.oracle import predict
 from tracegen.systems.amberio.model.request import is_read
 from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.model.steps import ACCOUNTS, ROOT, Step
 from tracegen.systems.amberio.sequences import draws
 from tracegen.systems.amberio.sequences.clients.s3 import operation_model
-from tracegen.systems.amberio.sequences.clients.signatures import CHUNKED
 from tracegen.systems.amberio.sequences.draws.access import caller
 from tracegen.systems.amberio.sequences.draws.draw import DRAWS, Draw, Prerequisite
 from tracegen.systems.amberio.sequences.features import Setup

@@ -1,24 +1,24 @@
 """Executes a step as a client would: at any node, and again until there is a definite response."""
 
-import asyncio
 import zlib
 from collections import Counter
 from itertools import count
-from typing import Any, Final
+from typing import Any
 
 from checker.operations import Operation, Outcome
+from tracegen.clients.signatures import AccessKey
 from tracegen.core.history import Recorder
+from tracegen.systems.amberio.client.retrying import RETRY_FOR_S, retried
+from tracegen.systems.amberio.client.sender import Unavailable, key_of
+from tracegen.systems.amberio.deployment.interface import Deployment
 from tracegen.systems.amberio.model.oracle import Mismatch, Observation
 from tracegen.systems.amberio.model.patterns import Learned, Satisfying
 from tracegen.systems.amberio.model.request import is_read
 from tracegen.systems.amberio.model.state import State
-from tracegen.systems.amberio.model.steps import ANONYMOUS, Caller, Chosen, Content, Moment, Step
-from tracegen.systems.amberio.sequences.clients.sender import AccessKey, Sender, Unavailable
+from tracegen.systems.amberio.model.steps import ANONYMOUS, Caller, Chosen, Content, Moment, Reply, Step
+from tracegen.systems.amberio.sequences.clients.sender import ATTEMPT_S, StepSender
 from tracegen.systems.amberio.sequences.clients.table import CLIENTS
-from tracegen.systems.amberio.sequences.deployment import Deployment
-
-UNAVAILABLE_S_MAX: Final = 60.0
-RETRY_S: Final = 0.2
+from tracegen.systems.amberio.sequences.features import Setup
 
 
 class NotLearned(Exception):
@@ -28,7 +28,8 @@ class NotLearned(Exception):
 class Requests:
     """`counts` has the number of operations, and of attempts whose outcome was unknown."""
 
-    def __init__(self, deployment: Deployment, recorder: Recorder) -> None:
+    def __init__(self, setup: Setup, deployment: Deployment, recorder: Recorder) -> None:
+        self.setup = setup
         self._recorder = recorder
         self._deployment = deployment
         self._invocations = count(1)
@@ -41,33 +42,39 @@ class Requests:
         Raises NotLearned; and Mismatch if the cluster stays unavailable.
         """
         parameters, key = self._resolved(dict(step.parameters), state.learned), self._key(step.caller, state.learned)
-        invocation, clock = invocation or next(self._invocations), asyncio.get_running_loop().time
-        unknown, attempts, end_s = 0, count(), clock() + UNAVAILABLE_S_MAX
+        invocation, deployment = invocation or next(self._invocations), self._deployment
+        unknown, attempts = 0, count()
         self.counts["operations"] += 1
-        while True:
+
+        async def attempt() -> Reply:
+            nonlocal unknown
             # not from a generator, so that a step keeps its node when others are left out
             drawn = zlib.crc32(f"{step.number or invocation}/{next(attempts)}".encode())
-            sender = Sender(
-                self._deployment, node or state.nodes[drawn % len(state.nodes)], key, step.via, f"step-{invocation}"
-            )
+            at = node or state.nodes[drawn % len(state.nodes)]
+            common = deployment.cluster, at, key, step.via, ATTEMPT_S, deployment.now_s
+            sender = StepSender(*common, deployment=deployment, setup=self.setup, invocation_id=f"step-{invocation}")
             if not is_read(step.name):
-                self._recorder.write_begins(sender.node)
+                self._recorder.write_begins(at)
             invoke_us = self._recorder.clock.now_us()
             try:
                 reply = await CLIENTS[step.api](sender, step.name, dict(parameters))
             except Unavailable as error:
-                self._record(step, sender.node, invoke_us, "unknown" if error.is_unknown else "failed", str(error))
-                if clock() > end_s:
-                    raise Mismatch(step, f"the cluster is unavailable for {UNAVAILABLE_S_MAX:g} s: {error}") from None
+                self._record(step, at, invoke_us, "unknown" if error.is_unknown else "failed", str(error))
                 unknown += error.is_unknown
                 self.counts["unknown outcomes"] += error.is_unknown
-                await asyncio.sleep(RETRY_S)
-                continue
-            self._record(step, sender.node, invoke_us, "failed" if reply.error else "ok", reply.error)
-            if unknown or not step.is_repeated:
-                self.observed.append(Observation(step, reply, unknown, invocation))
-                return self.observed[-1]
-            unknown = 1
+                raise
+            self._record(step, at, invoke_us, "failed" if reply.error else "ok", reply.error)
+            return reply
+
+        try:
+            reply = await retried(attempt)
+            if step.is_repeated and not unknown:
+                unknown = 1
+                reply = await retried(attempt)
+        except Unavailable as error:
+            raise Mismatch(step, f"the cluster is unavailable for {RETRY_FOR_S:g} s: {error}") from None
+        self.observed.append(Observation(step, reply, unknown, invocation))
+        return self.observed[-1]
 
     def _record(self, step: Step, node: str, invoke_us: int, outcome: Outcome, error: str) -> None:
         """For the report's timeline."""
@@ -86,7 +93,7 @@ class Requests:
 
     def _key(self, caller: Caller, learned: Learned) -> AccessKey | None:
         if isinstance(caller, str):
-            return None if caller == ANONYMOUS else AccessKey.of(caller)
+            return None if caller == ANONYMOUS else key_of(caller)
         key_id, secret = self._resolved([caller, Chosen(caller.step, "SecretAccessKey")], learned)
         return AccessKey(key_id, secret, learned.get(Chosen(caller.step, "SessionToken")))
 

@@ -1,5 +1,6 @@
 """Amberio with a generated sequence as its load: `tracegen run --system amberio_model`."""
 
+import random
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass, replace
@@ -9,7 +10,6 @@ from typing import Final, Self
 import msgspec
 
 from checker.progress import Notify
-from tracegen.backends.cluster import RealCluster
 from tracegen.core.cluster import ExistingObject, PluginCluster
 from tracegen.core.errors import HarnessError
 from tracegen.core.history import RunClock
@@ -20,18 +20,19 @@ from tracegen.core.scenario import DURATION_S_MAX, Scenario
 from tracegen.core.system import Node
 from tracegen.core.workload import RunContext, Suite
 from tracegen.mutants.process import call_with, mutants_here
-from tracegen.runner.checking import verify
 from tracegen.runner.report import RunReport, read_report
 from tracegen.runner.run import execute
+from tracegen.systems.amberio.deployment import simulated_cloud
+from tracegen.systems.amberio.deployment.checking import verify_parts
+from tracegen.systems.amberio.deployment.simulated import SimDeployment
 from tracegen.systems.amberio.model.steps import Step
+from tracegen.systems.amberio.node_config import merged
 from tracegen.systems.amberio.origin.s3 import ProxiedOrigin
-from tracegen.systems.amberio.sequences.features import ACCESS_KEYS, Setup, merged
+from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.generator import STEPS, Generator
-from tracegen.systems.amberio.sequences.real import ProcessDeployment, RealDeployment
-from tracegen.systems.amberio.sequences.simulated import SimDeployment
 from tracegen.systems.amberio.sequences.workload import SequenceWorkload
 from tracegen.systems.amberio.sim.environment import EPOCH_MS
-from tracegen.systems.amberio.sim.simulation import simulation
+from tracegen.systems.amberio.sim.simulation import Simulation, simulation
 from tracegen.systems.amberio.system import Amberio
 
 NAME: Final = "amberio_model"
@@ -75,7 +76,6 @@ class SequenceSystem(Amberio):
     options: Mapping[str, str] = {**Amberio.options, "steps": str(STEPS), "features": DRAWN, "config": "{}"}
     sizes = ("1", "3", "4", "5")
     simulator = f"{__name__}:simulate_system"
-    access_keys = ACCESS_KEYS
 
     def __init__(self, name: str, folder: Path, options: Mapping[str, str]) -> None:
         super().__init__(name, folder, options)
@@ -114,25 +114,25 @@ class SequenceSystem(Amberio):
 
     def own_suite(self, scenario: Scenario) -> Suite:
         def workloads(context: RunContext) -> list[SequenceWorkload]:
-            assert isinstance(context.cluster, RealCluster)
-            kind = RealDeployment if self.image else ProcessDeployment
-            self._deployment = kind(self._setup, context.cluster, self._paths)
-            self._deployment.cluster_secret = self._secret
-            return [SequenceWorkload(self._deployment, context, Generator(self._setup, int(self.options["steps"])))]
+            deployment = self._deploy(context, self._setup.sections)
+            return [
+                SequenceWorkload(self._setup, deployment, context, Generator(self._setup, int(self.options["steps"])))
+            ]
 
-        return Suite(workloads, [verify])
+        return Suite(workloads, [verify_parts])
 
     @asynccontextmanager
     async def running_origin(
         self, cluster: PluginCluster, existing: Sequence[ExistingObject]
     ) -> AsyncIterator[ProxiedOrigin | None]:
+        assert self._deployment is not None
         host = self._deployment.cluster.gateway
         log = self._deployment.log.running(host) if "log_tier" in self._setup.features else nullcontext()
         async with log, self._deployment.targets.serving(host), super().running_origin(cluster, existing) as origin:
             yield origin
 
     def config_of(self, node: Node) -> dict[str, object]:
-        return merged(super().config_of(node), self._deployment.sections_of(node), self._config)
+        return merged(super().config_of(node), self._config)
 
     def simulate(
         self, setup: Setup, steps: Sequence[Step] | Generator, run_paths: RunPaths
@@ -142,7 +142,7 @@ class SequenceSystem(Amberio):
         problems: list[str] = []
 
         def workloads(context: RunContext) -> list[SequenceWorkload]:
-            made.append(SequenceWorkload(deployment, context, steps))
+            made.append(SequenceWorkload(setup, deployment, context, steps))
             return made
 
         async def main() -> None:
@@ -152,9 +152,24 @@ class SequenceSystem(Amberio):
 
         run_paths.make()
         with simulation(setup.seed, DURATION_S_MAX) as sim:
-            deployment = SimDeployment(setup, sim, run_paths)
+            deployment = simulated_deployment(setup, sim, run_paths)
             errors = sim.errors_of(main())
         return made[0], problems or errors
+
+
+def simulated_deployment(setup: Setup, sim: Simulation, run_paths: RunPaths) -> SimDeployment:
+    """Return the simulated machines of a setup, with a cloud if its features need one."""
+    cloud = None
+    if {"origins", "exclusive_origins"} & {*setup.features}:  # first, as the last cluster times the loop's work
+        machine = simulated_deployment(Setup(setup.seed), sim, RunPaths(run_paths.root / "cloud"))
+        machine.configure(simulated_cloud.NODE, simulated_cloud.SECTIONS)
+        cloud = simulated_cloud.SimCloud(machine.cluster, "native_versions" in setup.features)
+    sections = merged({"trace": {"enabled": setup.is_traced}}, setup.sections)
+    deployment = SimDeployment(sim, run_paths, setup.shape, setup.origin, sections=sections)
+    if cloud:
+        deployment.cloud, deployment.cluster.has_origin_faults = cloud, "origin_faults" in setup.features
+        cloud.connect(deployment.cluster, random.Random(f"{setup.seed}/cloud"))
+    return deployment
 
 
 def simulate_system(

@@ -7,10 +7,9 @@ from typing import Final
 
 from tracegen.core.errors import HarnessError
 from tracegen.core.workload import LoadPhase, RunContext, Workload
-from tracegen.systems.amberio import MANIFEST_NAME, MEMBERSHIP_MANIFEST_NAME
+from tracegen.systems.amberio.deployment.interface import Deployment
 from tracegen.systems.amberio.model.oracle import Mismatch
 from tracegen.systems.amberio.model.steps import Step
-from tracegen.systems.amberio.sequences.deployment import Deployment
 from tracegen.systems.amberio.sequences.driver import Driver
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.generator import Generator, Steps
@@ -27,9 +26,11 @@ _IMPORTS: Final = {
 class SequenceWorkload(Workload):
     """Takes these steps, or those of a generator. It ends at the first `failure`, whose `kind` names the cause."""
 
-    def __init__(self, deployment: Deployment, context: RunContext, steps: Sequence[Step] | Generator) -> None:
-        self.setup = deployment.setup
-        self.driver = Driver(deployment, context)
+    def __init__(
+        self, setup: Setup, deployment: Deployment, context: RunContext, steps: Sequence[Step] | Generator
+    ) -> None:
+        self.setup = setup
+        self.driver = Driver(setup, deployment, context)
         self.failure = ""
         self.kind: object = None
         self._steps = steps
@@ -52,15 +53,7 @@ class SequenceWorkload(Workload):
         return [self.failure] if self.failure else []
 
     def report_fields(self) -> Mapping[str, object]:
-        """Without epochs, the spec takes each node with a trace for a member. So those of spares are removed."""
-        fields, founders = {"history_checked_by": "the reference model"}, self.driver.deployment.shape.founders
-        files = list(self._paths.traces.glob("*.ndjson"))
-        if any(b'"event":"Enter"' in file.read_bytes() for file in files):
-            return {**fields, "manifest": MEMBERSHIP_MANIFEST_NAME}
-        for file in files:
-            if file.name.partition(".")[0] not in founders:
-                file.unlink()
-        return {**fields, "manifest": MANIFEST_NAME, "nodes": founders}
+        return self.driver.deployment.traces.finish("the reference model")
 
     def _sequence(self) -> Iterator[Steps]:
         if isinstance(self._steps, Generator):

@@ -8,8 +8,9 @@ import hashlib
 import random
 import signal
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import closing, nullcontext
+from contextlib import closing, nullcontext, suppress
 from functools import partial
+from itertools import islice
 from typing import Final, cast
 from urllib.parse import unquote
 
@@ -22,6 +23,7 @@ from impl.config.cluster import NodeSettings
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.config.settings import Settings
 from impl.config.tiers import CacheSettings
+from impl.protocol.membership import Membership
 from impl.storage.engine import Engine
 from impl.storage.engines import ENGINES, EngineOptions, open_engine
 from impl.storage.memory import MemoryQuota
@@ -30,13 +32,15 @@ from tracegen.backends.sim.loop import Owner, SimLoop
 from tracegen.backends.sim.network import SimNetwork, Way
 from tracegen.backends.sim.vfs import SimDisk
 from tracegen.core.cluster import ExistingObject, NodeState, ProbeResult, Response
-from tracegen.core.errors import Lost, NotSent
+from tracegen.core.errors import HitByAnotherFault, Lost, NotSent
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio import foreign
+from tracegen.systems.amberio.client.retrying import BLOBS
 from tracegen.systems.amberio.scenario import KEY_PREFIX, NO_ORIGIN, ClusterShape, OriginShape, SharedOriginShape
 from tracegen.systems.amberio.sim.audits import stripes
 from tracegen.systems.amberio.sim.audits.disks import audit, corrupt_rows, rows_left, unstored
 from tracegen.systems.amberio.sim.audits.failure_detector import DetectorAudit
+from tracegen.systems.amberio.sim.audits.membership import misplaced
 from tracegen.systems.amberio.sim.audits.queries import audit_queries
 from tracegen.systems.amberio.sim.audits.quiescence import Quiescence
 from tracegen.systems.amberio.sim.audits.stripes import untraced
@@ -48,10 +52,8 @@ from tracegen.systems.amberio.sim.glitching import Glitching
 from tracegen.systems.amberio.sim.http import SimRequest, draw_transfer
 from tracegen.systems.amberio.sim.inside import Inside
 from tracegen.systems.amberio.sim.node import SimNode
-from tracegen.systems.amberio.sim.operators import SimOperators
 from tracegen.systems.amberio.sim.origin import SimBucket
 from tracegen.systems.amberio.sim.settings import (
-    OPERATOR_KEYS,
     SECRET,
     body_settings,
     cluster_table,
@@ -60,9 +62,8 @@ from tracegen.systems.amberio.sim.settings import (
     settings_of,
 )
 from tracegen.systems.amberio.sim.simulation import quiet_logs
-from tracegen.systems.amberio.sim.transport import DirectConnection, SimTransport
+from tracegen.systems.amberio.sim.transport import SimTransport
 from tracegen.systems.amberio.upgrades import AmberioUpgrades
-from tracegen.systems.amberio.workload.native import BLOBS
 
 FSYNC_S: Final = (0.0003, 0.003)
 WATCH_EVERY_S: Final = 0.04
@@ -72,6 +73,7 @@ LATE_S_MAX: Final = 0.004
 LATENCY_S: Final = (0.0001, 0.002)
 BYTES_PER_S: Final = 5e6
 TRY_AGAIN_S: Final = 0.01
+OUT_AFTER_S: Final = 2.0
 PROBE_BYTES: Final = 64
 AUDITED_MAX: Final = 3
 """The maximum number of nodes whose responses to queries are compared with their rows in the end."""
@@ -202,8 +204,6 @@ class SimCluster:
         }
         for node in self._nodes.values():
             node.on_removed = functools.partial(self._removed, node)
-            if shared_origin or origin.is_attached or shape.version:
-                node.access_keys = OPERATOR_KEYS
             if shape.later_code != "same":
                 node.later_bodies = body_settings(shape.later_code, shape)
         self.has_origin_faults = self._is_cache
@@ -218,10 +218,29 @@ class SimCluster:
         self.passed_on: set[bytes] = set()
         """The bodies that an origin outside `sim_bucket` has stored. They need be on no disk."""
         self.glitching = Glitching(loop, self._nodes)
-        self.operators = SimOperators(tuple(self._nodes.values()), shape, seed)
+        self._found(shape)
         self._quiescence = Quiescence(tuple(self._nodes.values()), shape, origin)
         self.pace = random.Random(f"{seed}/pace") if shape.limits == "small" else None
         """Draws how slowly clients send and receive bodies; None if they do so at once."""
+
+    def _found(self, shape: ClusterShape) -> None:
+        self.shape = shape
+        self.least_write_quorum = shape.min_write_replicas
+        """The smallest write quorum that the cluster has had, or has been asked for."""
+        self.first_membership = cluster_table(shape).first_membership
+        self._audited: Membership | None = None
+
+    def latest_membership(self) -> Membership:
+        """Return the newest membership that a running node is in, or the last one seen if no node runs."""
+        known = (inside.running.node.membership() for node in self._nodes.values() if (inside := node.inside()))
+        return max(known, key=lambda membership: membership.epoch, default=self._audited or self.first_membership)
+
+    def _audit_placement(self, now: Membership) -> None:
+        if self._audited is None or now.epoch > self._audited.epoch:
+            self._audited = now
+            self._problems += (
+                f"epoch {now.epoch}: {line}" for line in islice(misplaced(self.first_membership, now), 1)
+            )
 
     def _made(self, node: NodeSettings, seed: str) -> SimDisk | SimDisks:
         name = node.node_id
@@ -258,10 +277,6 @@ class SimCluster:
     def origin(self) -> SimBucket | None:
         return self.sim_bucket if self.has_origin_faults else self._bucket
 
-    def origin_connection(self) -> DirectConnection:
-        """See `suite.Inspected`."""
-        return DirectConnection(self.sim_bucket.fake_bucket)
-
     def sim_node(self, node: str) -> SimNode:
         return self._nodes[node]
 
@@ -291,7 +306,7 @@ class SimCluster:
                 self._problems.append(f"the write of {target} is said to be encrypted, but a disk has its plaintext")
         elif len(body) > INLINE_BODY_BYTES_MAX and self._settings.storage.engine != "memory":
             had_part = self._bucket.had_part if self._bucket is not None else lambda _: False
-            quorum = self.operators.least_write_quorum
+            quorum = self.least_write_quorum
             self._problems += unstored(
                 self._disks,
                 target,
@@ -322,13 +337,13 @@ class SimCluster:
             node.check_marks()
             node.check_parts(self._paths, self._may_lack_parts)
             if inside := node.inside():
-                self._problems += self.operators.audit(inside.running.node.membership())
+                self._audit_placement(inside.running.node.membership())
                 node.violations |= dict.fromkeys(f"{node.name} {what}" for what in inside.beyond_bounds())
                 if inside.is_ready_too_soon:
                     self._problems.append(f"{node.name} says that it is ready, and has not caught up")
                 if inside.is_ready_too_long:
                     node.violations[f"{node.name} says that it is ready, and is not an active member"] = None
-        if self.operators.shape.version:
+        if self.shape.version:
             self._problems += self._version_audit.check(self._nodes.values())
         if self._settings.bodies.codes:
             self._watch_removals()
@@ -392,7 +407,7 @@ class SimCluster:
         table, evicts = self._table, self._evicts or self._settings.archive.evict
         problems += audit(self._disks, self._databases, table.table, table.write_quorum, archived, evicts=evicts)
         problems += corrupt_rows(self._databases)
-        if self.operators.shape.tombstone_grace_s:
+        if self.shape.tombstone_grace_s:
             problems += rows_left(self._databases, self._run_paths.traces)
         return problems
 
@@ -428,8 +443,16 @@ class SimCluster:
         return SimConnection(self, node)
 
     async def start_node(self, node: str) -> None:
-        one = self._nodes[node]
-        await (one.start() if self.operators.shape.changes == "none" else self.operators.start_node(one))
+        """Wait until the node serves, or a script has removed it: on an empty disk, it then waits to be added."""
+        if self.shape.changes == "none":
+            await self._nodes[node].start()
+            return
+        starting = asyncio.create_task(self._nodes[node].start())
+        while not (await asyncio.wait([starting], timeout=OUT_AFTER_S))[0]:
+            if any(each.inside() for each in self._nodes.values()) and node not in self.latest_membership().serving:
+                starting.add_done_callback(_unless_killed_again)
+                return
+        starting.result()
 
     async def kill(self, node: str) -> int:
         self._ends_ms.append((node, self.now_ms()))
@@ -451,7 +474,7 @@ class SimCluster:
 
     def reshape(self, shape: ClusterShape) -> None:
         """Have other founders among the same machines, all of which are stopped and new."""
-        self.operators = SimOperators(tuple(self._nodes.values()), shape, str(self._draw.random()))
+        self._found(shape)
         for node in self._nodes.values():
             node.table = cluster_table(shape)
 
@@ -631,6 +654,12 @@ class SimConnection:
 
     def close(self) -> None:
         return None
+
+
+def _unless_killed_again(starting: asyncio.Task[None]) -> None:
+    """Raise the error of a start, which the loop reports."""
+    with suppress(HitByAnotherFault, asyncio.CancelledError):
+        starting.result()
 
 
 def _path_in(target: str) -> str:

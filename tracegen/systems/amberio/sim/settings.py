@@ -3,10 +3,10 @@
 import dataclasses
 import functools
 import random
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Final, cast
+from typing import Final, TypeVar, cast
 
 import msgspec
 
@@ -31,7 +31,7 @@ from impl.protocol.upgrade import NEWEST
 from impl.server.components import ServerSettings
 from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio import codes
-from tracegen.systems.amberio.node_config import GUEST_KEY, KEY, OPERATOR_TOKEN
+from tracegen.systems.amberio.node_config import ACCESS_KEYS, Sections
 from tracegen.systems.amberio.scenario import IMPORT_PAGE, ClusterShape, OriginShape
 from tracegen.systems.amberio.sim.environment import CLUSTER_ID
 from tracegen.systems.amberio.sim.small_limits import PIECE_BYTES, SMALL_SHARE
@@ -44,14 +44,16 @@ DRAIN_S: Final = 4.0
 """How long a node may take to finish its requests when asked to stop, as with the process backend."""
 SECRET: Final = "simulated-secret"
 KEYS: Final = Credentials(
-    Credential(Identity(key["access_key_id"], key["access_key_id"]), key["secret"]) for key in (KEY, GUEST_KEY)
+    Credential(Identity(key["access_key_id"], key["access_key_id"], key["root"]), key["secret"], key["token"])
+    for key in ACCESS_KEYS
 )
-OPERATOR_KEYS: Final = Credentials([Credential(Identity("operator", "operator", True), KEY["secret"], OPERATOR_TOKEN)])
 REPAIR_BYTES_PER_S: Final = 256 * 1024
 """Slow enough that faults occur during repairs."""
 SCRUB_BYTES_PER_S: Final = 16 * 1024**2
 SCRUB_ROW_BYTES_PER_S: Final = 64 * 1024
 """Fast enough for several passes in a run, and slow enough that these cost little."""
+
+Section = TypeVar("Section", bound=msgspec.Struct)
 
 
 def settings_of(
@@ -95,6 +97,17 @@ def settings_of(
         recovery=RecoverySettings(enabled=False),
         advanced=advanced,
     )
+
+
+def with_sections(settings: Section, sections: Sections) -> Section:
+    """Return the settings with these values replaced. Ranges are not checked, as simulations go below them."""
+    types, changed = {field.name: field.type for field in msgspec.structs.fields(settings)}, {}
+    for name, value in sections.items():
+        is_section = isinstance(value, Mapping)
+        changed[name] = (
+            with_sections(getattr(settings, name), value) if is_section else msgspec.convert(value, types[name])
+        )
+    return msgspec.structs.replace(settings, **changed)
 
 
 @functools.cache

@@ -8,7 +8,8 @@ from typing import Final
 
 from tracegen.core.cluster import Response
 from tracegen.core.workload import LoadPhase, Workload
-from tracegen.systems.amberio.scripting import send_once, tagging
+from tracegen.systems.amberio.client.sender import send_once
+from tracegen.systems.amberio.scripting import tagging
 from tracegen.systems.amberio.workload.client import Shared
 
 ACKNOWLEDGED: Final = (200, 204)

@@ -19,6 +19,8 @@ from checker.history.amberio.operations import ListedVersion, ObjectOperation, O
 from checker.operations import Outcome
 from tracegen.core.cluster import Connection
 from tracegen.core.errors import Lost, NotSent
+from tracegen.systems.amberio.client.retrying import retried
+from tracegen.systems.amberio.client.sender import Unavailable
 from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.workload.client import Shared
 from tracegen.systems.amberio.workload.exchange import (
@@ -63,27 +65,21 @@ async def read_everything(shared: Shared) -> list[str]:
     return [problem for problem in problems if problem is not None]
 
 
-class _Silent(Exception):
-    """A node does not answer, although all faults are healed."""
-
-
 async def _read_from(node: str, shared: Shared) -> str | None:
     connection = shared.cluster.connection(node)
-    clock = asyncio.get_running_loop().time
     numbers = itertools.count(1)
 
     async def insist(kind: OperationKind, path: str, version: Version | None = None) -> Result:
-        end_s = clock() + TIMEOUT_S
-        while True:
+        async def attempt() -> Result:
             client, deadline_s = final_reader(node), max(shared.workload.deadline_s, ATTEMPT_S_MIN)
             read = Read(client, next(numbers), kind, path, node, deadline_s, version=version)
             result = await execute_read(read, shared.api, connection, shared.recorder)
             if result is not None and result.outcome == "ok":
                 return result
-            if clock() >= end_s:
-                status = "no answer" if result is None else f"status {result.status}"
-                raise _Silent(f"{node} does not answer after all faults are healed: {kind} {path}: {status}")
-            await asyncio.sleep(PAUSE_S)
+            status = "no answer" if result is None else f"status {result.status}"
+            raise Unavailable(f"{node} does not answer after all faults are healed: {kind} {path}: {status}")
+
+        return await retried(attempt, TIMEOUT_S, PAUSE_S)
 
     try:
         for key in shared.keys:
@@ -93,7 +89,7 @@ async def _read_from(node: str, shared: Shared) -> str | None:
             for each in _share_of(node, shared, [each for each in versions if not each.deleted]):
                 await insist("get", each.path, Version(each.version))
         return await _check_lists(node, connection, shared)
-    except _Silent as error:
+    except Unavailable as error:
         return str(error)
     finally:
         connection.close()
@@ -144,21 +140,21 @@ async def write_everywhere(shared: Shared, scenario: AmberioScenario) -> list[st
 
 async def _write_at(node: str, at: int, shared: Shared, within_s: float) -> str | None:
     """Write a new value at this node until that succeeds, or the time is up."""
-    clock = asyncio.get_running_loop().time
-    end_s = clock() + within_s
+    numbers = itertools.count(1)
     connection = shared.cluster.connection(node)
     path = shared.keys[at % len(shared.keys)]
     if shared.window.is_full(path):
         path = f"{shared.prefix}alive-{node}"
+
+    async def attempt() -> None:
+        result = await _put(shared, node, connection, path, next(numbers))
+        if result is None or result.outcome != "ok":
+            raise Unavailable("no answer" if result is None else f"status {result.status}")
+
     try:
-        for number in itertools.count(1):
-            result = await _put(shared, node, connection, path, number)
-            if result is not None and result.outcome == "ok":
-                return None
-            if clock() >= end_s:
-                status = "no answer" if result is None else f"status {result.status}"
-                return f"no write succeeds at {node} {within_s:g} s after all faults are healed: put {path}: {status}"
-            await asyncio.sleep(POLL_S)
+        await retried(attempt, within_s, POLL_S)
+    except Unavailable as error:
+        return f"no write succeeds at {node} {within_s:g} s after all faults are healed: put {path}: {error}"
     finally:
         connection.close()
     return None

@@ -8,6 +8,7 @@ import msgspec
 
 from checker.history.amberio.operations import OperationKind
 from tracegen.core.cluster import Cluster, Connection, Response
+from tracegen.systems.amberio.client.retrying import BLOBS
 from tracegen.systems.amberio.workload.exchange import (
     Read,
     Result,
@@ -23,7 +24,6 @@ from tracegen.systems.amberio.workload.exchange import (
     unexpected,
 )
 
-BLOBS: Final = "/_/api/v1/blobs"
 WRITE_ID: Final = "x-amberio-write-id"
 
 

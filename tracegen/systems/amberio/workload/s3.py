@@ -4,7 +4,6 @@ Requests are not signed: the nodes of a run allow anonymous access. A path is bu
 """
 
 import asyncio
-import contextlib
 import random
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -15,7 +14,7 @@ from xml.etree import ElementTree
 
 from checker.history.amberio.operations import ListedVersion, OperationKind
 from tracegen.core.cluster import Cluster, Connection, Response
-from tracegen.core.errors import HarnessError, Lost, NotSent
+from tracegen.systems.amberio.client.retrying import Client
 from tracegen.systems.amberio.scripting import completion, tagging, versioning
 from tracegen.systems.amberio.workload.exchange import (
     NOTE,
@@ -38,7 +37,6 @@ from tracegen.systems.amberio.workload.exchange import (
 
 BEGIN_S: Final = 20.0
 """How long a healthy cluster may take to create a bucket."""
-TRY_AGAIN_S: Final = 0.1
 TAG_CHARACTERS: Final = 24
 DELIMITER: Final = "1"
 """Some of the keys contain it, at different positions."""
@@ -75,30 +73,15 @@ class S3:
             self.is_versioned = self._versioning == "enabled"
 
     async def _have(self, cluster: Cluster, status: str | None) -> None:
-        connection = cluster.connection(cluster.nodes[0])
-        clock = asyncio.get_running_loop().time
-        end_s = clock() + BEGIN_S
-        reason = "no answer"
-        try:
-            while clock() < end_s:
-                with contextlib.suppress(NotSent, Lost):
-                    response = await self._make(connection, status)
-                    if response.status == 200:
-                        return
-                    reason = f"{response.status} {response.body[:200].decode('utf-8', 'replace')}"
-                await asyncio.sleep(TRY_AGAIN_S)
-        finally:
-            connection.close()
-        raise HarnessError(f"the bucket {self._bucket} cannot be made: {reason}")
-
-    async def _make(self, connection: Connection, status: str | None) -> Response:
-        target = f"/{self._bucket}"
-        response = await connection.request("PUT", target, (), b"", BEGIN_S)
-        if status is None and response.status == 409:  # attaching an origin has created it
-            return await connection.request("HEAD", target, (), None, BEGIN_S)
-        if status is None or response.status not in (200, 409):
-            return response
-        return await connection.request("PUT", f"{target}?versioning", (), versioning(status).encode(), BEGIN_S)
+        client, target = (
+            Client(cluster, lambda: cluster.nodes[:1], timeout_s=BEGIN_S, retry_for_s=BEGIN_S),
+            f"/{self._bucket}",
+        )
+        created = await client.must((200, 409), "PUT", target)
+        if status is not None:
+            await client.must(200, "PUT", f"{target}?versioning", versioning(status).encode())
+        elif created.status == 409:  # attaching an origin has created it
+            await client.must(200, "HEAD", target)
 
     # -- writes
 

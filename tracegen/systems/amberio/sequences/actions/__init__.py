@@ -1,1 +1,1 @@
-"""Operator actions, executed as the manual describes them. Their rules are in `model/rules`."""
+"""The `operator:` steps: procedures of `Operator`, with checks against the model. Their rules are in `model/rules`."""

@@ -7,19 +7,19 @@ from urllib.parse import quote
 
 from tracegen.systems.amberio.model.steps import ROOT, Step
 from tracegen.systems.amberio.scripting import BrokenPromise
-from tracegen.systems.amberio.sequences.actions.operator import Operator
+from tracegen.systems.amberio.sequences.actions.operator import ModelOperator
 from tracegen.systems.amberio.sequences.features import JOBS_EVERY_S
 
 LOGS: Final = "access-logs"
 POLLS_MAX: Final = 60
 
 
-async def switch_targets(operator: Operator, is_up: bool) -> None:
+async def switch_targets(operator: ModelOperator, is_up: bool) -> None:
     """While they are down, changes wait in the outboxes."""
     operator.deployment.targets.is_down = not is_up
 
 
-async def check_access_log(operator: Operator, bucket: str, keys: list[str], is_partitioned: bool) -> None:
+async def check_access_log(operator: ModelOperator, bucket: str, keys: list[str], is_partitioned: bool) -> None:
     """Log reads of these keys in a temporary bucket. Each must have a record with its status, and no signature."""
     await operator.call("s3:CreateBucket", Bucket=LOGS)
     await operator.call("native:PutOwner", Bucket=LOGS, Owner=operator.state.buckets[bucket].owner)

@@ -1,31 +1,24 @@
 """Compares what a cluster says about its health and its copies with the truth. No fault may be in progress."""
 
 import asyncio
-from typing import Any
 
-from tracegen.systems.amberio.model.patterns import ANY, Including, OneOf, Satisfying, Unordered
+from tracegen.systems.amberio.model.patterns import ANY, Including, OneOf, Unordered
 from tracegen.systems.amberio.model.state import INLINE_BYTES_MAX
-from tracegen.systems.amberio.model.steps import Document
 from tracegen.systems.amberio.scripting import expect
-from tracegen.systems.amberio.sequences.actions.operator import Operator, eventually
+from tracegen.systems.amberio.sequences.actions.operator import ModelOperator
 
 
-def above(number: int) -> Satisfying:
-    """Any greater number."""
-    return Satisfying(f"above {number}", lambda found: found > number)
-
-
-async def check_all(operator: Operator) -> None:
+async def check_all(operator: ModelOperator) -> None:
     """A single node has few copies to miscount, so only some of its runs spend time on this."""
     if operator.state.nodes[1:] or "administration" in operator.state.features:
         for check in (check_status, check_codes, check_durability):
             await check(operator)
 
 
-async def check_status(operator: Operator, draining: str = "") -> None:
+async def check_status(operator: ModelOperator, draining: str = "") -> None:
     """`amberio cluster status` and the health checks, while at most one node is down or `draining`."""
-    state, shape = operator.state, operator.deployment.setup.shape
-    down = set(state.nodes).difference(operator.running)
+    state, shape = operator.state, operator.requests.setup.shape
+    down = set(state.nodes).difference(operator.deployment.running())
     statuses = {node: "unreachable" if node in down else ANY if down else "healthy" for node in state.nodes}
     statuses |= {draining: "draining"} if draining else {}
     nodes = Unordered([Including({"node": node, "status": status}) for node, status in statuses.items()])
@@ -41,7 +34,7 @@ async def check_status(operator: Operator, draining: str = "") -> None:
         expect(f"the health check of {node}", await operator.is_healthy(node), node not in (*down, draining))
 
 
-async def check_codes(operator: Operator) -> None:
+async def check_codes(operator: ModelOperator) -> None:
     """The bodies in a bucket whose code has changed are converted."""
     for name, code in operator.state.codes.items():
         shards = None if code in ("none", f"replication {operator.state.factor}") else Including({"code": code})
@@ -51,18 +44,18 @@ async def check_codes(operator: Operator) -> None:
                 await operator.poll("admin:GetObjectDurability", {"copies": copies}, path=f"{name}/{key}")
 
 
-async def check_durability(operator: Operator) -> None:
+async def check_durability(operator: ModelOperator) -> None:
     """`amberio durability`. Repairs go on meanwhile, so its count must be between the truth before and after it."""
-    if (nodes := operator.state.nodes)[1:] and set(nodes) <= set(operator.running):
+    if (nodes := operator.state.nodes)[1:] and set(nodes) <= set(operator.deployment.running()):
         # copies count only once the counting node has connected to theirs, which may just have started
         await operator.poll("node:GetReadiness", {"status": "healthy"}, nodes[0])
-    before = operator.deployment.short_of_copies(operator.state)
-    count = await count_until(operator, {"trouble": ""})
+    before = operator.short_of_copies()
+    count = await operator.count_until({"trouble": ""})
     expect("the objects that are lost", count["lost"] and count["examples"], 0)
     expect("the keys that do not open", count["kinds"]["keys"]["notes"], [])
     if before is None or not (before or count["short"]):
         return
-    after = operator.deployment.short_of_copies(operator.state) or set()
+    after = operator.short_of_copies() or set()
     named = {each["path"] for each in count["examples"]}
     if count["short"] == len(named):
         expect("the objects whose missing copies are not reported", (before & after) - named, set())
@@ -71,9 +64,11 @@ async def check_durability(operator: Operator) -> None:
         expect("the whole objects that are said to lack copies", (named & paths) - before - after, set())
 
 
-async def check_verification(operator: Operator) -> None:
+async def check_verification(operator: ModelOperator) -> None:
     """A cluster's own replay accepts its traces. It lacks those of nodes that were removed."""
     features, node = operator.state.features, operator.state.nodes[0]
+    if operator.requests.setup.sets_clocks:  # under libfaketime, time.sleep fails with EINVAL
+        return
     if operator.deployment.runs_tlc() and "administration" in features and "membership" not in features:
         found = await operator.call("admin:StartVerification", node=node, minutes=1)
         while found["stage"]:  # the checker has a timeout
@@ -81,19 +76,3 @@ async def check_verification(operator: Operator) -> None:
             found = await operator.call("admin:GetVerification", node=node)
         expect("its own verdict", [found["verdict"][name] for name in ("status", "reasons")], ["accepted", []])
         await operator.call("admin:GetVerificationReport", node=node)
-
-
-async def count_until(operator: Operator, fields: Document, *, repairs: bool = False) -> Any:
-    """Have a node count all copies, until the result has these fields."""
-    node = next(node for node in operator.state.nodes if node in operator.running)
-    is_over = Satisfying("over", lambda count: count["ended_ms"] or count["trouble"] or not count["began_ms"])
-
-    async def result() -> Any:
-        return await eventually("a count", lambda: operator.call("admin:GetDurability", node, node=node), is_over)
-
-    async def count() -> Any:
-        await result()  # a step may have begun one
-        await operator.call("admin:CountDurability", node, node=node, repairs=repairs)
-        return await result()
-
-    return await eventually("the count of copies", count, Including(fields))

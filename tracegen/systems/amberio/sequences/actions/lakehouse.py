@@ -2,11 +2,11 @@
 
 from tracegen.systems.amberio.model.lakehouse import OWNER, WAREHOUSE, WAREHOUSE_URL
 from tracegen.systems.amberio.model.steps import Step
-from tracegen.systems.amberio.sequences.actions.operator import Operator
+from tracegen.systems.amberio.sequences.actions.operator import ModelOperator
 from tracegen.systems.amberio.sequences.clients.table_files import delta_table
 
 
-async def create_warehouse(operator: Operator) -> None:
+async def create_warehouse(operator: ModelOperator) -> None:
     """With a Delta table in it."""
     await operator.requests.execute(Step(0, OWNER, "s3:CreateBucket", Bucket=WAREHOUSE), operator.state)
     for location, content in delta_table():

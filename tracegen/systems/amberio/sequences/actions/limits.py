@@ -8,14 +8,14 @@ from typing import Final
 from tracegen.systems.amberio.model.request import RULES
 from tracegen.systems.amberio.model.steps import Step
 from tracegen.systems.amberio.scripting import BrokenPromise
-from tracegen.systems.amberio.sequences.actions.operator import Operator
+from tracegen.systems.amberio.sequences.actions.operator import ModelOperator
 
 EVENTS_MAX: Final = 1000
 _ON_OBJECTS: Final = re.compile(r"s3:(\w+Objects?(Tagging)?|\w*Upload\w*)")
 _KEEP_THE_NODE: Final = ("PassDays", "CheckAuditLog", "CheckRateLimits")
 
 
-async def check_rate_limits(operator: Operator) -> None:
+async def check_rate_limits(operator: ModelOperator) -> None:
     """A burst is one second's worth, so the requests of a second and a half take half a second."""
     clock = asyncio.get_running_loop().time
     await operator.call("admin:ListRateLimits")  # a node that has just started may not have read them
@@ -27,7 +27,7 @@ async def check_rate_limits(operator: Operator) -> None:
             raise BrokenPromise(f"a rate limit is exceeded: {count} requests of {account} in {clock() - began_s:.2f} s")
 
 
-async def check_audit_log(operator: Operator) -> None:
+async def check_audit_log(operator: ModelOperator) -> None:
     """Each change and denial since the node's start has an event. A simulated node keeps its log in memory."""
     wanted = Counter[tuple[str, str]]()
     for step, reply, *_ in operator.requests.observed:

@@ -5,10 +5,10 @@ from collections.abc import Sequence
 from tracegen.systems.amberio.model.patterns import PRESENT, Satisfying
 from tracegen.systems.amberio.model.steps import ROOT, Document, Step
 from tracegen.systems.amberio.scripting import expect
-from tracegen.systems.amberio.sequences.actions.operator import Operator
+from tracegen.systems.amberio.sequences.actions.operator import ModelOperator
 
 
-async def rotate(operator: Operator, names: Sequence[str], version: int) -> None:
+async def rotate(operator: ModelOperator, names: Sequence[str], version: int) -> None:
     """The manual's four steps, and an attempt to take the third too early."""
     first, *others = operator.state.nodes
     old, new = _configured(operator), [_key(name, version) for name in names]
@@ -22,7 +22,7 @@ async def rotate(operator: Operator, names: Sequence[str], version: int) -> None
         await _reload(operator, new + [key for key in old if key["name"] not in names])
 
 
-async def abandon(operator: Operator, name: str) -> None:
+async def abandon(operator: ModelOperator, name: str) -> None:
     """Lose a key that the cluster has recorded, and no object needs."""
     kept = _configured(operator)
     await _reload(operator, [*kept, _key(name, 2), _key(name, 1)])
@@ -34,7 +34,7 @@ async def abandon(operator: Operator, name: str) -> None:
     await _reload(operator, kept)  # or the other nodes notice only after half a minute
 
 
-async def check_keys(operator: Operator) -> None:
+async def check_keys(operator: ModelOperator) -> None:
     """A node has the keys of its configuration, and the cluster's secret; it needs no others."""
     names = [*(key["name"] for key in _configured(operator)), "default"]
     uses = [(name, "decrypts" if name in names[:at] else "encrypts") for at, name in enumerate(names)]
@@ -42,21 +42,21 @@ async def check_keys(operator: Operator) -> None:
     expect("the master keys", [(key["name"], key["here"]) for key in keys if key["here"] != "absent"], uses)
 
 
-async def _retire(operator: Operator) -> set[str]:
+async def _retire(operator: ModelOperator) -> set[str]:
     """Returns the states of all keys."""
     await operator.call("admin:RotateMasterKeys")
     done = Satisfying("none retiring", lambda keys: all(key["state"] != "retiring" for key in keys))
     return {key["state"] for key in (await operator.poll("admin:ListMasterKeys", {"keys": done}))["keys"]}
 
 
-async def _reload(operator: Operator, keys: list[Document], only: str = "") -> None:
+async def _reload(operator: ModelOperator, keys: list[Document], only: str = "") -> None:
     for node in [only] if only else operator.deployment.cluster.nodes:
         operator.deployment.configure(node, {"encryption": {"keys": keys}})
         if node in operator.state.nodes:
             await operator.poll("admin:ReloadNode", {"refused": [], "restart_needed": []}, node=node)
 
 
-def _configured(operator: Operator) -> list[Document]:
+def _configured(operator: ModelOperator) -> list[Document]:
     return list(operator.deployment.sections[operator.state.nodes[0]]["encryption"]["keys"])
 
 

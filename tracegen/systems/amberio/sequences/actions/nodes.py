@@ -6,13 +6,14 @@ from typing import Final
 
 from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio import codes
-from tracegen.systems.amberio.model.patterns import Including
+from tracegen.systems.amberio.model.patterns import Including, Satisfying
 from tracegen.systems.amberio.model.rules.versions import is_locked
 from tracegen.systems.amberio.model.steps import DAY_S, ROOT, Document, Step
+from tracegen.systems.amberio.node_config import Sections
 from tracegen.systems.amberio.scripting import expect
 from tracegen.systems.amberio.sequences.actions import claims
-from tracegen.systems.amberio.sequences.actions.operator import Operator
-from tracegen.systems.amberio.sequences.features import JOBS_EVERY_S, Sections
+from tracegen.systems.amberio.sequences.actions.operator import ModelOperator
+from tracegen.systems.amberio.sequences.features import JOBS_EVERY_S
 from tracegen.systems.amberio.sequences.requests import NotLearned
 
 CLOCKS_EXCHANGED_S: Final = 1.5
@@ -21,13 +22,13 @@ REFUSED_S: Final = 3.0
 """A node that may serve does so sooner."""
 
 
-async def pass_days(operator: Operator, days: int) -> None:
+async def pass_days(operator: ModelOperator, days: int) -> None:
     """Wait until the nodes know each other's time, and their jobs have had the chance to do too much."""
     operator.deployment.pass_days(days)
     await asyncio.sleep(JOBS_EVERY_S + (CLOCKS_EXCHANGED_S if operator.state.nodes[1:] else 0))
 
 
-async def skew_clocks(operator: Operator, node: str, days: int) -> None:
+async def skew_clocks(operator: ModelOperator, node: str, days: int) -> None:
     """For a while, this clock is ahead, with as many others as are no majority. No lock ends, and nothing expires."""
     state = operator.state
     wrong = sorted(state.nodes, key=node.__ne__)[: len(state.nodes) // 2]
@@ -46,50 +47,43 @@ async def skew_clocks(operator: Operator, node: str, days: int) -> None:
     await asyncio.sleep(CLOCKS_EXCHANGED_S)
 
 
-async def restart_all(operator: Operator) -> None:
-    await operator.restart(operator.state.nodes)
+async def restart_all(operator: ModelOperator) -> None:
+    await operator.restart(*operator.state.nodes)
 
 
-async def cut_power(operator: Operator) -> None:
-    await asyncio.gather(*map(operator.deployment.cut_power, nodes := operator.state.nodes))
-    await operator.start(nodes)
+async def cut_power(operator: ModelOperator) -> None:
+    await operator.cut_power(*operator.members)
+    await operator.start(*operator.members)
 
 
-async def change_setting(operator: Operator, key: str, value: object) -> None:
+async def change_setting(operator: ModelOperator, key: str, value: object) -> None:
     """Restart one node after the other, as `amberio cluster restart` does. First, mistyped values must be refused."""
     for mistake in MISTAKES:
         operator.deployment.configure(first := operator.state.nodes[0], _sections(key, mistake))
         refused = (await operator.call("admin:ReloadNode", node=first))["refused"]
         expect(f"whether the reload of {mistake!r} names {key} in {refused}", key in str(refused), True)
     operator.configure(_sections(key, value))
-    for node in operator.state.nodes:
-        before = (await operator.call("admin:GetNode", node=node))["incarnation"]
-        await operator.call("admin:RestartNode", node=node, incarnation=before)
-        await operator.poll("admin:GetNode", {"incarnation": claims.above(before)}, node=node)
-        await operator.await_health(operator.state.nodes)
-        reloaded = await operator.call("admin:ReloadNode", node=node)
-        nothing: dict[str, list[str]] = {"refused": [], "restart_needed": [], "missing_keys": []}
-        expect(f"the reload of {node} after its restart", reloaded, nothing)
+    await operator.restart_in_turn(*operator.members)
 
 
-async def change_agreed_setting(operator: Operator, key: str, value: object) -> None:
+async def change_agreed_setting(operator: ModelOperator, key: str, value: object) -> None:
     """A rolling restart must stop at its first node; a restart of all together must work."""
     cluster, nodes, first = operator.deployment.cluster, operator.state.nodes, operator.state.nodes[0]
     operator.configure(_sections(key, value))
     await operator.poll("admin:ReloadNode", {"restart_needed": [key]}, node=first)
     if nodes[1:]:
-        await operator.stop([first])
+        await operator.stop(first)
         starting = asyncio.ensure_future(cluster.start_node(first))
         await asyncio.sleep(REFUSED_S)
         expect(f"whether {first} serves with its own {key}", await operator.is_healthy(first), False)
         await cluster.kill(first)
         with suppress(HarnessError):
             await starting
-    await operator.stop(operator.running)
-    await operator.start(nodes)
+    await operator.stop(*operator.deployment.running())
+    await operator.start(*nodes)
 
 
-async def drain(operator: Operator, node: str) -> None:
+async def drain(operator: ModelOperator, node: str) -> None:
     await operator.call("admin:DrainNode", node=node, draining=True)
     await claims.check_status(operator, draining=node)
     events = await operator.call("admin:WatchCluster", at=node)
@@ -97,48 +91,41 @@ async def drain(operator: Operator, node: str) -> None:
     await operator.call("admin:DrainNode", node=node, draining=False)
 
 
-async def back_up(operator: Operator) -> None:
-    await operator.stop(operator.running)
-    await operator.deployment.back_up()
-    await operator.start(operator.state.nodes)
-
-
-async def restore(operator: Operator) -> None:
+async def restore(operator: ModelOperator) -> None:
     assert operator.state.disk_backup
-    await operator.stop(operator.running)
-    await operator.deployment.restore()
-    await operator.start(operator.state.disk_backup.state.nodes)
+    await operator.restore(*(members := operator.state.disk_backup.state.nodes))
+    await operator.await_health(*members)
 
 
-async def replace_disk(operator: Operator, node: str) -> None:
-    await heal_all(operator)
+async def replace_disk(operator: ModelOperator, node: str) -> None:
+    await operator.heal()
     await operator.deployment.cluster.kill(node)
-    await operator.deployment.cluster.lose_disk(node)
-    await operator.start([node])
-    await heal_all(operator)
+    await operator.deployment.lose_disk(node)
+    await operator.start(node)
+    await operator.heal()
 
 
-async def heal(operator: Operator, node: str, corrupts_rows: bool = False) -> None:
+async def heal(operator: ModelOperator, node: str, corrupts_rows: bool = False) -> None:
     """Damage the copies of a node. The cluster must say so, while that is down and afterwards, and repair them."""
-    await heal_all(operator)
-    await operator.stop([node])
+    await operator.heal()
+    await operator.stop(node)
     await claims.check_status(operator)
     if operator.state.factor >= 3:
         await claims.check_durability(operator)
     if corrupts_rows:
-        await operator.deployment.cluster.corrupt_table_rows(node, str(operator.deployment.setup.seed), "registers")
-    await operator.start([node])
+        await operator.deployment.cluster.corrupt_table_rows(node, str(operator.requests.setup.seed), "registers")
+    await operator.start(node)
     if corrupts_rows and operator.state.factor < 3:  # lists need this node, and fail until it has recovered the rows
-        await claims.count_until(operator, {"kinds": Including({"keys": Including({"unchecked": 0})})})
+        await operator.count_until({"kinds": Including({"keys": Including({"unchecked": 0})})})
     await claims.check_durability(operator)
     operator.deployment.corrupt_bodies(node)  # only now, as a node scrubs its disks when it starts
     await claims.check_durability(operator)
-    await heal_all(operator)
-    expect("the objects that lack a copy after healing", operator.deployment.short_of_copies(operator.state) or (), ())
+    await operator.heal()
+    expect("the objects that lack a copy after healing", operator.short_of_copies() or (), ())
 
 
 async def change_members(
-    operator: Operator, node: str = "", new: str = "", is_dead: bool = False, factor: int | None = None
+    operator: ModelOperator, node: str = "", new: str = "", is_dead: bool = False, factor: int | None = None
 ) -> None:
     """Remove `node`, which is switched off first if it `is_dead`, and else afterwards; add `new`; set the `factor`."""
     deployment = operator.deployment
@@ -146,33 +133,27 @@ async def change_members(
     if new:  # the address is never dialled, as all configurations have all nodes
         changes.append({"node": new, "state": "active", "address": f"{new}:1", "replaces": node or None})
     if is_dead:
-        await heal_all(operator)
+        await operator.heal()
         await deployment.cluster.kill(node)
-    if new in operator.running:  # with the configuration of long ago
-        await operator.stop([new])
-    plan = await operator.call("admin:ChangeMembership", nodes=changes, factor=factor)
+    if new in operator.deployment.running():  # with the configuration of long ago
+        await operator.stop(new)
+    plan = await operator.change_members(nodes=changes, factor=factor)
     if new:
-        await operator.launch([new])
+        await operator.launch(new)
     for member in sorted({*operator.state.nodes, new} - {node, ""}):
         await operator.call("admin:GetCluster", at=member)
         await operator.poll(
-            "admin:GetMembership", {"epoch": claims.above(plan["epoch"] - 1), "is_stable": True}, member
+            "admin:GetMembership",
+            {"epoch": Satisfying("the new epoch", plan["epoch"].__le__), "is_stable": True},
+            member,
         )
-    if node in operator.running:
-        await operator.stop([node])
+    if node in operator.deployment.running():
+        await operator.stop(node)
 
 
-async def recode(operator: Operator, bucket: str, code: str) -> None:
+async def recode(operator: ModelOperator, bucket: str, code: str) -> None:
     """Give one bucket this code, and the others the default again."""
     await change_setting(operator, "bodies.rules", [{"prefix": f"{bucket}/", **codes.node_config(code)}])
-
-
-async def heal_all(operator: Operator) -> None:
-    """`amberio cluster heal`, until nothing lacks a copy."""
-    for node in operator.state.nodes:
-        await operator.call("admin:HealNode", node=node)
-        await operator.poll("admin:GetNode", {"healing": Including({"is_running": False})}, node=node)
-    await claims.count_until(operator, {"examples": [], "short": 0, "trouble": ""}, repairs=True)
 
 
 def _sections(key: str, value: object) -> Sections:

@@ -3,28 +3,28 @@
 import asyncio
 from collections.abc import Sequence
 
-from tracegen.systems.amberio.model.patterns import OneOf, Satisfying
+from tracegen.systems.amberio.model.patterns import OneOf
 from tracegen.systems.amberio.model.rules.origins import ORIGIN_KEY
 from tracegen.systems.amberio.model.steps import Document
+from tracegen.systems.amberio.operators.operator import eventually
 from tracegen.systems.amberio.scripting import expect
-from tracegen.systems.amberio.sequences.actions.operator import Operator, eventually
+from tracegen.systems.amberio.sequences.actions.operator import ModelOperator
 from tracegen.systems.amberio.sequences.actions.recovery import EVICTED_S
 
 
-async def attach(operator: Operator, bucket: str, url: str, mode: str, existing: Sequence[Document] = ()) -> None:
+async def attach(operator: ModelOperator, bucket: str, url: str, mode: str, existing: Sequence[Document] = ()) -> None:
     """Put objects at a new location, and begin the transfer of a bucket to it."""
     for put in existing:
         await operator.call("cloud:PutObject", Bucket=url, **put)
-    await operator.call("admin:AttachOrigin", bucket=bucket, url=url, mode=mode, **ORIGIN_KEY)
+    await operator.attach(bucket, url, mode=mode, **ORIGIN_KEY)
 
 
-async def change(operator: Operator, bucket: str, **settings: str) -> None:
+async def change(operator: ModelOperator, bucket: str, **settings: str) -> None:
     """Change the mode, or begin a move."""
-    await _await_transfer(operator, bucket)
-    await operator.call("admin:ChangeOrigin", bucket=bucket, **settings, **ORIGIN_KEY)
+    await operator.change_origin(bucket, **settings, **ORIGIN_KEY)
 
 
-async def flush(operator: Operator, bucket: str, finalizes: bool = False, then: str = "") -> None:
+async def flush(operator: ModelOperator, bucket: str, finalizes: bool = False, then: str = "") -> None:
     """Only a key in conflict may fail and be listed; it must be once a request has met the conflict."""
 
     async def listed() -> list[str]:
@@ -34,8 +34,7 @@ async def flush(operator: Operator, bucket: str, finalizes: bool = False, then: 
     origin = operator.state.buckets[bucket].exclusive
     conflict = origin.conflict if origin else None
     paths = [f"{bucket}/{conflict.key}"] if conflict else []
-    await _await_transfer(operator, bucket)
-    failed = (await operator.call("admin:FlushOrigin", bucket=bucket))["failed"]
+    failed = await operator.flush(bucket)
     if failed or (conflict and conflict.is_written):
         expect(f"what is not flushed ({failed})", list(failed), paths)
     is_met = conflict and (conflict.is_written or conflict.is_missed)
@@ -45,22 +44,20 @@ async def flush(operator: Operator, bucket: str, finalizes: bool = False, then: 
         await operator.call(f"admin:{then}", bucket=bucket)
 
 
-async def detach(operator: Operator, bucket: str, objects: str = "fetch") -> None:
+async def detach(operator: ModelOperator, bucket: str, objects: str = "fetch") -> None:
     """In the end, the origin has all objects."""
-    await _await_transfer(operator, bucket)
-    await operator.call("admin:DetachOrigin", bucket=bucket, objects=objects)
-    is_detached = Satisfying("without the bucket", lambda found: all(each["bucket"] != bucket for each in found or ()))
-    await eventually("the origins", lambda: operator.call("admin:ListOrigins"), is_detached)
+    await operator.await_transfer(bucket)
+    await operator.detach(bucket, objects)
     if origin := operator.state.buckets[bucket].exclusive:
         await _check_bodies(operator, bucket, origin.url)
 
 
-async def cycle_origin(operator: Operator, bucket: str, prefix: str, modes: list[str], deleted: str = "") -> None:
+async def cycle_origin(operator: ModelOperator, bucket: str, prefix: str, modes: list[str], deleted: str = "") -> None:
     """Give a bucket a new location for each mode, which must get all its objects; delete a key, and detach it."""
     for number, mode in enumerate(modes):
         url = f"s3://sites/{prefix}/{number}/"
         await (change(operator, bucket, url=url, mode=mode) if number else attach(operator, bucket, url, mode))
-        await _await_transfer(operator, bucket)
+        await operator.await_transfer(bucket)
         await _check_bodies(operator, bucket, url)
         await flush(operator, bucket)
     for version in operator.state.buckets[bucket].objects.get(deleted, ()):
@@ -68,11 +65,7 @@ async def cycle_origin(operator: Operator, bucket: str, prefix: str, modes: list
     await detach(operator, bucket)
 
 
-async def _await_transfer(operator: Operator, bucket: str) -> None:
-    await operator.poll("admin:GetCacheStatus", {"transfer": None}, bucket=bucket)
-
-
-async def _check_bodies(operator: Operator, bucket: str, url: str) -> None:
+async def _check_bodies(operator: ModelOperator, bucket: str, url: str) -> None:
     for key, (version, *_) in operator.state.buckets[bucket].objects.items():
         if not version.is_marker:
             body = (await operator.call("cloud:GetObject", Bucket=url, Key=key)).get("Body", b"")

@@ -17,8 +17,8 @@ from tracegen.systems.amberio.origin.records import is_record_of
 from tracegen.systems.amberio.scenario import KEY_PREFIX
 from tracegen.systems.amberio.scripting import expect, until
 from tracegen.systems.amberio.sequences.actions.nodes import change_agreed_setting
-from tracegen.systems.amberio.sequences.actions.operator import Operator
-from tracegen.systems.amberio.sequences.features import ORIGIN_REQUEST_S, Sections
+from tracegen.systems.amberio.sequences.actions.operator import ModelOperator
+from tracegen.systems.amberio.sequences.features import ORIGIN_REQUEST_S
 
 POLL_S: Final = 0.3
 OUTAGE_S: Final = 3.0
@@ -28,13 +28,13 @@ _RUN: Final = re.compile(r"_amberio-log/.*-(\d+)-(\d+)-term-")
 """The key of a run, with its first and last entry (docs/reference/log-formats.md)."""
 
 
-async def await_origin(operator: Operator) -> None:
+async def await_origin(operator: ModelOperator) -> None:
     """Wait until all is shipped, and evicted if it may be."""
     await _await_shipped(operator)
     await asyncio.sleep(EVICTED_S if "eviction" in operator.state.features else 0)
 
 
-async def put_during_outage(operator: Operator, fault: str, **put: Any) -> None:
+async def put_during_outage(operator: ModelOperator, fault: str, **put: Any) -> None:
     """Write an object that the origin cannot take: no node may claim that it has it, or has read the former one."""
     origin, state = operator.deployment.cluster.origin, operator.state
     assert origin is not None
@@ -71,31 +71,30 @@ async def put_during_outage(operator: Operator, fault: str, **put: Any) -> None:
     await _await_shipped(operator)
 
 
-async def set_logged_buckets(operator: Operator, names: list[str]) -> None:
+async def set_logged_buckets(operator: ModelOperator, names: list[str]) -> None:
     """Change `log.buckets`, on which all nodes must agree."""
     await change_agreed_setting(operator, "log.buckets", names)
 
 
-async def give_up_log(operator: Operator) -> None:
+async def give_up_log(operator: ModelOperator) -> None:
     """Take the log out of the configuration. The cluster must miss it until it is told to forget it."""
-    await operator.stop(operator.state.nodes)
-    await _start_with(operator, {"log": {"backend": "none", "buckets": []}})
+    await operator.reconfigure({"log": {"backend": "none", "buckets": []}})
     expect(
         "warnings of a backup without the log", len((await operator.call("admin:ExportConfiguration"))["left_out"]), 1
     )
     await operator.call("admin:ForgetLog", name="amberio-log")
 
 
-async def replace_log(operator: Operator) -> None:
+async def replace_log(operator: ModelOperator) -> None:
     """Lose the log, and continue from the origin."""
     await _await_shipped(operator)
-    await operator.stop(operator.state.nodes)
+    await operator.stop(*operator.state.nodes)
     await operator.deployment.lose_log()
     await operator.deployment.reseed_log()
-    await operator.start(operator.state.nodes)
+    await operator.start(*operator.state.nodes)
 
 
-async def check_origin_contents(operator: Operator) -> None:
+async def check_origin_contents(operator: ModelOperator) -> None:
     """The origin has each object that an index calls shipped; and, if no node reports lag, all and no others."""
     if "archive" not in (state := operator.state).features:
         return
@@ -132,7 +131,7 @@ def _check_copy(bucket: Bucket, key: str, entry: OriginEntry | None) -> None:
         expect(f"the tags {what}", dict(parse_qsl(entry.metadata.get(TAGS, ""), keep_blank_values=True)), version.tags)
 
 
-async def check_log(operator: Operator) -> None:
+async def check_log(operator: ModelOperator) -> None:
     """The watermarks are in order, and the origin has runs without a gap up to the high-water mark."""
     if "log_tier" not in operator.state.features:
         return
@@ -146,7 +145,7 @@ async def check_log(operator: Operator) -> None:
         expect("the end of the log's runs", end, max(end, status["hwm"], status["trimmed"], status["purged"]))
 
 
-async def _await_shipped(operator: Operator) -> None:
+async def _await_shipped(operator: ModelOperator) -> None:
     async def is_shipped() -> bool:
         status = await operator.call("admin:GetLogStatus") if "log_tier" in operator.state.features else {}
         return status.get("hwm") == status.get("last") and await _has_no_lag(operator)
@@ -154,14 +153,9 @@ async def _await_shipped(operator: Operator) -> None:
     await until("all is shipped", is_shipped, POLL_S)
 
 
-async def _has_no_lag(operator: Operator) -> bool:
+async def _has_no_lag(operator: ModelOperator) -> bool:
     return not any(each["pending"] or each["quarantined"] for each in await _of_all(operator, "archive:GetStatus"))
 
 
-async def _of_all(operator: Operator, operation: str, **parameters: Any) -> list[Any]:
+async def _of_all(operator: ModelOperator, operation: str, **parameters: Any) -> list[Any]:
     return [await operator.call(operation, node, **parameters) for node in operator.state.nodes]
-
-
-async def _start_with(operator: Operator, sections: Sections) -> None:
-    operator.configure(sections)
-    await operator.start(operator.state.nodes)

@@ -5,49 +5,50 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
+from tracegen.systems.amberio.client.sender import ROOT_KEY, plain_headers, send_once
 from tracegen.systems.amberio.model.patterns import PRESENT, Satisfying
 from tracegen.systems.amberio.model.rules.recovery import is_at_origin, members_after
 from tracegen.systems.amberio.model.state import Bucket, State
 from tracegen.systems.amberio.model.steps import ROOT, Step
-from tracegen.systems.amberio.scripting import expect, send_once, until
-from tracegen.systems.amberio.sequences.actions.operator import HEALTH_S, POLL_S, Operator
-from tracegen.systems.amberio.sequences.clients.sender import ROOT_KEY
+from tracegen.systems.amberio.operators.operator import HEALTH_S, POLL_S
+from tracegen.systems.amberio.scripting import expect, until
+from tracegen.systems.amberio.sequences.actions.operator import ModelOperator
 from tracegen.systems.amberio.sequences.features import FENCE_LEASE_S
 
 _WITH_EFFECTS: Final = frozenset(("notification", "replication", "logging", "quota"))
 
 
 async def lose_site(
-    operator: Operator, nodes: int = 0, returns: bool = False, loses_log: bool = False, killed_after_s: float = 0
+    operator: ModelOperator, nodes: int = 0, returns: bool = False, loses_log: bool = False, killed_after_s: float = 0
 ) -> None:
     """Lose all machines, and recover onto this many. The recovery may be killed, and the lost site may return.
 
     It returns on the same machines, after its successor has been lost in turn.
     """
     deployment, url = operator.deployment, await _await_safety(operator)
-    await _cut_power(operator)
+    await operator.cut_power()
     if returns:
         await deployment.back_up()
         former = deployment.sections[operator.state.nodes[0]].get("site", {"epoch": 0})
         await _recover(operator, url, 0, 0)
-        await _cut_power(operator)
+        await operator.cut_power()
         await deployment.restore()
         operator.configure({"site": former})
-        await operator.start(operator.state.nodes)
+        await operator.start(*operator.state.nodes)
         await _check_fenced(operator)
-        await _cut_power(operator)
+        await operator.cut_power()
     if loses_log and "log_tier" in operator.state.features:
         await deployment.lose_log()
     await _recover(operator, url, nodes, killed_after_s)
 
 
-async def lose_site_now(operator: Operator) -> None:
+async def lose_site_now(operator: ModelOperator) -> None:
     """Lose all machines without waiting for anything, and recover from the origin."""
-    await _cut_power(operator)
+    await operator.cut_power()
     await _recover(operator, "", 0, 0)
 
 
-async def _await_safety(operator: Operator) -> str:
+async def _await_safety(operator: ModelOperator) -> str:
     """Wait until the cluster says that nothing would be lost, unless it has promised that. Returns its origin's URL."""
     state = operator.state
     if "volumes" in state.features:
@@ -60,34 +61,26 @@ async def _await_safety(operator: Operator) -> str:
     return "" if "archive" in state.features else found["url"]
 
 
-async def _cut_power(operator: Operator) -> None:
-    await asyncio.gather(*map(operator.deployment.cut_power, operator.running))
-
-
-async def _recover(operator: Operator, url: str, count: int, killed_after_s: float) -> None:
-    """Do what `amberio recover` does once it has verified the checkpoint."""
+async def _recover(operator: ModelOperator, url: str, count: int, killed_after_s: float) -> None:
+    """Replace all machines, and recover onto `count` of them, or onto as many as founded the site."""
     deployment, nodes = operator.deployment, members_after(operator.state, count)
-    for node in deployment.cluster.nodes:
-        await deployment.lose_all_disks(node)
+    await deployment.lose_site()
     if count:
         deployment.resize(count)
-    deployment.recoveries += 1
-    now_ms = int(1000 * deployment.now_s())
-    operator.configure({"site": {"epoch": deployment.recoveries, "url": url, "recovered_ms": now_ms}})
-    operator = replace(operator, state=replace(operator.state, nodes=nodes))
+    operator = ModelOperator(deployment, operator.requests, replace(operator.state, nodes=nodes))
+    await operator.recover_site(url)
     if killed_after_s:
-        await operator.launch(nodes)
         await asyncio.sleep(killed_after_s)
-        await _cut_power(operator)
-    await operator.launch(nodes)
+        await operator.cut_power()
+        await operator.launch(*nodes)
     for name in list(operator.state.own_buckets)[-1:]:
         await until("the site opens", partial(_has_bucket, operator, name), POLL_S / 5)
-    await operator.await_health(nodes)
+    await operator.await_health(*nodes)
 
 
-async def _has_bucket(operator: Operator, name: str) -> bool:
+async def _has_bucket(operator: ModelOperator, name: str) -> bool:
     """No response comes from partial state."""
-    key, node = {"x-access-key": ROOT_KEY.id, "x-secret-key": ROOT_KEY.secret}, operator.state.nodes[-1]
+    key, node = plain_headers(ROOT_KEY), operator.state.nodes[-1]
     response = await send_once(operator.deployment.cluster, node, "HEAD", f"/{name}", None, key, HEALTH_S)
     if response is None or response.status == 503:
         return False
@@ -95,7 +88,7 @@ async def _has_bucket(operator: Operator, name: str) -> bool:
     return True
 
 
-async def _check_fenced(operator: Operator) -> None:
+async def _check_fenced(operator: ModelOperator) -> None:
     """The next recovery shows that none of these writes has reached an origin."""
     state = operator.state
     for bucket in (each for each in state.own_buckets.values() if _may_be_written(state, each)):

@@ -20,7 +20,7 @@ from tracegen.systems.amberio.sequences.actions import (
     recovery,
     site,
 )
-from tracegen.systems.amberio.sequences.actions.operator import Operator
+from tracegen.systems.amberio.sequences.actions.operator import ModelOperator
 
 ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
     "AwaitArchive": recovery.await_origin,
@@ -47,7 +47,7 @@ ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
     "ChangeSetting": nodes.change_setting,
     "ChangeAgreedSetting": nodes.change_agreed_setting,
     "Drain": nodes.drain,
-    "BackUp": nodes.back_up,
+    "BackUp": ModelOperator.back_up,
     "Restore": nodes.restore,
     "ReplaceDisk": nodes.replace_disk,
     "ExchangeDisk": disks.exchange_disk,
@@ -58,7 +58,7 @@ ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
     "RotateKey": master_keys.rotate,
     "AbandonKey": master_keys.abandon,
 }
-"""Each gets an `Operator` and the parameters of its step, and raises BrokenPromise."""
+"""Each gets a `ModelOperator` and the parameters of its step, and raises BrokenPromise."""
 
 ONLINE: Final[tuple[str, ...]] = (
     *("ChangeSetting", "Recode", "RotateKey", "ReplaceDisk", "ReplaceFailedDisk"),
@@ -82,7 +82,7 @@ SCRIPTS: Final = {
 }
 """The actions that consist of ordinary steps."""
 
-CLAIMS: Final[tuple[Callable[[Operator], Awaitable[None]], ...]] = (
+CLAIMS: Final[tuple[Callable[[ModelOperator], Awaitable[None]], ...]] = (
     recovery.check_origin_contents,
     recovery.check_log,
     claims.check_all,

@@ -16,8 +16,8 @@ from botocore.parsers import PROTOCOL_PARSERS
 from botocore.serialize import create_serializer
 
 from tracegen.core.cluster import Response
+from tracegen.systems.amberio.deployment.interface import Deployment
 from tracegen.systems.amberio.model.steps import Document, Reply
-from tracegen.systems.amberio.sequences.deployment import Deployment
 
 
 @cache

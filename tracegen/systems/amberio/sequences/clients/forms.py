@@ -9,18 +9,19 @@ from urllib.parse import parse_qsl
 
 from urllib3 import encode_multipart_formdata
 
+from tracegen.clients import signatures
+from tracegen.clients.signatures import AccessKey
 from tracegen.core.cluster import Response
 from tracegen.systems.amberio.model.steps import Document
 from tracegen.systems.amberio.scripting import xml
-from tracegen.systems.amberio.sequences.clients import signatures
-from tracegen.systems.amberio.sequences.clients.sender import AccessKey, Sender
+from tracegen.systems.amberio.sequences.clients.sender import StepSender
 
 OWN: Final = ("Form", "Sizes")
 """The parameters that PutObject does not have."""
 _RENAMED: Final = {"x-amz-acl": "acl", "x-amz-sdk-checksum-algorithm": "x-amz-checksum-algorithm"}
 
 
-async def post(sender: Sender, parameters: Document, headers: Mapping[str, str], body: bytes) -> Response:
+async def post(sender: StepSender, parameters: Document, headers: Mapping[str, str], body: bytes) -> Response:
     """Raises Unavailable."""
     fields = {_RENAMED.get(name, name): value for name, value in headers.items()}
     fields |= {"key": parameters["Key"], **parameters.get("Form", {})}
@@ -36,7 +37,7 @@ async def post(sender: Sender, parameters: Document, headers: Mapping[str, str],
     )
 
 
-def _signed(sender: Sender, key: AccessKey, fields: dict[str, str], parameters: Document) -> dict[str, str]:
+def _signed(sender: StepSender, key: AccessKey, fields: dict[str, str], parameters: Document) -> dict[str, str]:
     now = datetime.fromtimestamp(sender.deployment.now_s(), UTC)
     timestamp = f"{now:%Y%m%dT%H%M%SZ}"
     if key.session_token:

@@ -8,9 +8,10 @@ from google.protobuf.message_factory import GetMessageClass
 from impl.components.grpc.schema import object_store
 from tracegen.core.cluster import Response
 from tracegen.core.errors import Lost, NotSent
+from tracegen.systems.amberio.client.sender import PAGES_MAX, Unavailable
 from tracegen.systems.amberio.model.steps import Document, Reply
 from tracegen.systems.amberio.sequences.clients import aws, s3
-from tracegen.systems.amberio.sequences.clients.sender import PAGES_MAX, Sender, Unavailable
+from tracegen.systems.amberio.sequences.clients.sender import StepSender
 
 PIECE_BYTES: Final = 50_000
 _FIELDS: Final = {
@@ -30,8 +31,8 @@ _STATUSES: Final = {
 """The status of HTTP for one of gRPC, with or without the code."""
 
 
-async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Client`. The response is the sum of all messages, and of all pages."""
+async def call(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
+    """See `Translation`. The response is the sum of all messages, and of all pages."""
     method, operation = object_store().methods_by_name[name], s3.operation_model(name.removesuffix("Stream"))
     others = {each: value for each, value in s3.completed(parameters).items() if each not in _FIELDS}
     metadata = aws.encode(operation, others)[2] | sender.plain_credentials()
@@ -60,7 +61,7 @@ async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
     return Reply(error="304") if "not_modified" in document else Reply(document)
 
 
-def _messages(sender: Sender, name: str, parameters: Document) -> list[Document]:
+def _messages(sender: StepSender, name: str, parameters: Document) -> list[Document]:
     fields = {field: parameters[each] for each, field in _FIELDS.items() if each in parameters}
     if "Key" not in parameters:
         return [fields | {"bucket": parameters["Bucket"] if name == "ListObjects" else {"name": parameters["Bucket"]}}]
@@ -79,7 +80,7 @@ def _messages(sender: Sender, name: str, parameters: Document) -> list[Document]
     ]
 
 
-def _document(sender: Sender, message: Any) -> Document:
+def _document(sender: StepSender, message: Any) -> Document:
     document: dict[str, Any] = {}
     for field, value in message.ListFields():
         match field.name:

@@ -7,17 +7,18 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from tracegen.core.cluster import Response
+from tracegen.systems.amberio.client.sender import ROOT_KEY
 from tracegen.systems.amberio.model.rules.browsers import WEBSITES
 from tracegen.systems.amberio.model.rules.forgeries import BODY
 from tracegen.systems.amberio.model.steps import Document, Reply
 from tracegen.systems.amberio.sequences.clients import aws, s3
-from tracegen.systems.amberio.sequences.clients.sender import ROOT_KEY, Sender
+from tracegen.systems.amberio.sequences.clients.sender import StepSender
 
 _CORS: Final = "access-control-"
 
 
-async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Client`."""
+async def call(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
+    """See `Translation`."""
     if name.startswith("Get"):
         return await _visit(sender, name, parameters)
     via, pattern, replacement = parameters.pop("Forgery")
@@ -26,7 +27,7 @@ async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
     return await s3.call(forger, "PostObject" if via.startswith("form") else "PutObject", parameters)
 
 
-async def _visit(sender: Sender, name: str, parameters: Document) -> Reply:
+async def _visit(sender: StepSender, name: str, parameters: Document) -> Reply:
     bucket, path = parameters["Bucket"], f"/{quote(parameters['Key'])}"
     headers = {
         "host": f"{bucket}.{WEBSITES}" if name == "GetPage" else "localhost",
@@ -47,12 +48,12 @@ async def _visit(sender: Sender, name: str, parameters: Document) -> Reply:
     )
 
 
-def _error(sender: Sender, response: Response) -> Reply:
+def _error(sender: StepSender, response: Response) -> Reply:
     return aws.decode(s3.operation_model("PutBucketCors"), response, sender.deployment)
 
 
 @dataclass(kw_only=True)
-class _Forger(Sender):
+class _Forger(StepSender):
     """Changes the text of a request after it is signed."""
 
     pattern: str

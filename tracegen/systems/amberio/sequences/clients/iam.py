@@ -8,16 +8,17 @@ from typing import Any
 from urllib.parse import unquote, urlencode
 
 from tracegen.core.cluster import Response
+from tracegen.systems.amberio.client.sender import PAGES_MAX, key_of
+from tracegen.systems.amberio.deployment.interface import Deployment
 from tracegen.systems.amberio.model.identities import PADDED_CHARS
 from tracegen.systems.amberio.model.steps import Document, Reply
 from tracegen.systems.amberio.sequences.clients import aws
-from tracegen.systems.amberio.sequences.clients.sender import PAGES_MAX, AccessKey, Sender
-from tracegen.systems.amberio.sequences.deployment import Deployment
+from tracegen.systems.amberio.sequences.clients.sender import StepSender
 from tracegen.systems.amberio.sim import issuer
 
 
-async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Client`. The response to a list is the sum of all its pages."""
+async def call(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
+    """See `Translation`. The response to a list is the sum of all its pages."""
     whole: dict[str, Any] = {}
     for _ in range(PAGES_MAX):
         if (reply := await _request(sender, "iam", name, parameters)).error:
@@ -32,12 +33,12 @@ async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
     return Reply(error=f"more than {PAGES_MAX} pages")
 
 
-async def call_sts(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Client`, and `model/rules/iam/sessions.py` for the parameters that AWS does not have."""
+async def call_sts(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
+    """See `Translation`, and `model/rules/iam/sessions.py` for the parameters that AWS does not have."""
     if claims := parameters.pop("Claims", None):
         parameters["WebIdentityToken"] = issuer.token(claims, **parameters.pop("Forgery", {}))
     if account := parameters.pop("DeniedTo", None):
-        denial = await _send(replace(sender, key=AccessKey.of(account)), "iam", "ListTenants", {})
+        denial = await _send(replace(sender, key=key_of(account)), "iam", "ListTenants", {})
         parameters["EncodedMessage"] = denial.headers[b"x-amberio-denial"].decode()
     reply = await _request(sender, "sts", name, parameters)
     if name == "GetCallerIdentity" and not reply.error:
@@ -45,7 +46,7 @@ async def call_sts(sender: Sender, name: str, parameters: dict[str, Any]) -> Rep
     return reply
 
 
-async def _request(sender: Sender, service: str, name: str, parameters: Document) -> Reply:
+async def _request(sender: StepSender, service: str, name: str, parameters: Document) -> Reply:
     response = await _send(sender, service, name, parameters)
     if "Tenant" not in name:
         reply = aws.decode(aws.service_model(service).operation_model(name), response, sender.deployment)
@@ -54,9 +55,9 @@ async def _request(sender: Sender, service: str, name: str, parameters: Document
     return reply._replace(document=_decoded(sender.deployment, "", reply.document))
 
 
-async def _send(sender: Sender, service: str, name: str, parameters: Document) -> Response:
+async def _send(sender: StepSender, service: str, name: str, parameters: Document) -> Response:
     form = [("Action", name), *(pair for field, each in parameters.items() for pair in _flattened(field, each))]
-    if "large_bodies" in sender.deployment.setup.features:
+    if "large_bodies" in sender.setup.features:
         form = [(field, each.ljust(PADDED_CHARS) if field.endswith("Document") else each) for field, each in form]
     accepted = "application/json" if "Tenant" in name else "*/*"
     headers = {"content-type": "application/x-www-form-urlencoded", "accept": accepted}

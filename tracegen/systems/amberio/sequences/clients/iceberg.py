@@ -11,12 +11,14 @@ from functools import partial
 from typing import Any, Final
 from urllib.parse import quote, urlencode
 
+from tracegen.clients.signatures import AccessKey
 from tracegen.core.cluster import Response
+from tracegen.systems.amberio.client.sender import ROOT_KEY, Unavailable
 from tracegen.systems.amberio.model.lakehouse import DELTA_URL, WAREHOUSE, kind_of, parent_of
 from tracegen.systems.amberio.model.request import RULES
 from tracegen.systems.amberio.model.steps import DAY_S, Document, Reply
 from tracegen.systems.amberio.sequences.clients import table_files
-from tracegen.systems.amberio.sequences.clients.sender import ROOT_KEY, AccessKey, Sender, Unavailable
+from tracegen.systems.amberio.sequences.clients.sender import StepSender
 
 _ROUTES: Final = {
     "CreateNamespace": "POST /namespaces",
@@ -69,15 +71,15 @@ class Failed(Exception):
     """One of the requests of a step has failed. The arguments are the error and its message."""
 
 
-async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Client`. An error is its type without "Exception"."""
+async def call(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
+    """See `Translation`. An error is its type without "Exception"."""
     try:
         return Reply(await _execute(sender, name, parameters))
     except Failed as error:
         return Reply(None, *error.args)
 
 
-async def _execute(sender: Sender, operation: str, given: dict[str, Any]) -> Any:
+async def _execute(sender: StepSender, operation: str, given: dict[str, Any]) -> Any:
     name, kind = given.setdefault("name", ""), kind_of(operation, given)
     own, headers = _url(name, kind), await _headers(sender, operation, given)
     parts = {"own": own, "parent": _url(parent_of(name)), "levels": _levels(name), "kind": kind, "purge": False}
@@ -105,16 +107,16 @@ async def _execute(sender: Sender, operation: str, given: dict[str, Any]) -> Any
     return document
 
 
-async def _logged_files(sender: Sender, url: str) -> set[str]:
+async def _logged_files(sender: StepSender, url: str) -> set[str]:
     """A table's earlier metadata files. Under faults, the server may fail to delete them."""
     with suppress(Failed):
-        if sender.deployment.setup.nodes == 1:
+        if sender.setup.nodes == 1:
             metadata = (await _request(_as_root(sender), "GET", url))["metadata"]
             return {each["metadata-file"] for each in metadata.get("metadata-log", ())}
     return set()
 
 
-async def _headers(sender: Sender, operation: str, given: Document) -> dict[str, str]:
+async def _headers(sender: StepSender, operation: str, given: Document) -> dict[str, str]:
     headers = {"x-iceberg-access-delegation": given.get("access", "none")}
     if RULES[f"iceberg:{operation}"].is_idempotent:
         today_ms = int(sender.deployment.now_s()) // DAY_S * DAY_S * 1000
@@ -128,7 +130,9 @@ async def _headers(sender: Sender, operation: str, given: Document) -> dict[str,
     return headers
 
 
-async def _request(sender: Sender, method: str, url: str, body: object = None, headers: Document | None = None) -> Any:
+async def _request(
+    sender: StepSender, method: str, url: str, body: object = None, headers: Document | None = None
+) -> Any:
     sender = replace(sender, key=None) if "authorization" in (headers := headers or {}) else sender
     target = f"/iceberg/v1/{WAREHOUSE * url.startswith('/')}{url}"
     response = await sender.send(method, target, headers, b"" if body is None else json.dumps(body).encode())
@@ -141,7 +145,7 @@ async def _request(sender: Sender, method: str, url: str, body: object = None, h
     raise Failed(f"{response.status} {error['type'].removesuffix('Exception')}".strip(), error["message"])
 
 
-async def _body(sender: Sender, operation: str, given: Document) -> object:
+async def _body(sender: StepSender, operation: str, given: Document) -> object:
     own, properties = _identifier(given["name"]), given.get("properties", {})
     match operation:
         case "CreateNamespace":
@@ -168,7 +172,7 @@ async def _body(sender: Sender, operation: str, given: Document) -> object:
     return given.get("body")
 
 
-async def _commit(sender: Sender, kind: str, change: Document) -> Document:
+async def _commit(sender: StepSender, kind: str, change: Document) -> Document:
     requirements, updates = [{"type": f"assert-{kind}-uuid", "uuid": change["uuid"]}], dict[str, Document]()
     if "rows" in change:
         snapshot = await _write_snapshot(_as_root(sender), change)
@@ -193,7 +197,7 @@ async def _commit(sender: Sender, kind: str, change: Document) -> Document:
     return {"identifier": _identifier(change["name"]), "requirements": requirements, "updates": _updates(updates)}
 
 
-async def _write_snapshot(sender: Sender, change: Document) -> Document:
+async def _write_snapshot(sender: StepSender, change: Document) -> Document:
     """If the table or the parent snapshot is gone, the commit is sent all the same, with a parent that none has."""
     snapshot = {"snapshot-id": _unique(sender), "sequence-number": change["after"] + 1, "manifest-list": "none"}
     snapshot |= {"timestamp-ms": int(sender.deployment.now_s() - 600) * 1000, "summary": {"operation": "append"}}
@@ -242,7 +246,7 @@ def _summary(document: Document) -> dict[str, Any]:
     }
 
 
-async def _contents(sender: Sender, url: str, loaded: Document, access: str | None) -> dict[str, Any]:
+async def _contents(sender: StepSender, url: str, loaded: Document, access: str | None) -> dict[str, Any]:
     files: _Files = partial(_signed, sender, url) if access else partial(_file, _as_root(sender))
     if access == "vended-credentials":
         key = AccessKey(
@@ -261,7 +265,7 @@ async def _contents(sender: Sender, url: str, loaded: Document, access: str | No
     return found
 
 
-async def _signed(sender: Sender, url: str, method: str, location: str) -> Response:
+async def _signed(sender: StepSender, url: str, method: str, location: str) -> Response:
     await _pause(sender)
     asked = json.dumps({"method": method, "uri": f"http://localhost{_path(location)}"}).encode()
     if (response := await sender.send("POST", f"/iceberg/v1/{WAREHOUSE}{url}/sign", {}, asked)).status != 200:
@@ -270,18 +274,18 @@ async def _signed(sender: Sender, url: str, method: str, location: str) -> Respo
     return await replace(sender, key=None).send(method, _path(location), headers)
 
 
-async def _file(sender: Sender, method: str, location: str, content: bytes = b"") -> Response:
+async def _file(sender: StepSender, method: str, location: str, content: bytes = b"") -> Response:
     if sender.key and sender.key.session_token:
         await _pause(sender)
-    is_secret = location.endswith(".parquet") and "encryption" in sender.deployment.setup.features
+    is_secret = location.endswith(".parquet") and "encryption" in sender.setup.features
     response = await sender.send(method, _path(location), {_SSE: "AES256"} if is_secret and content else {}, content)
     if is_secret and response.status == 200 and _SSE.encode() not in response.headers:
         raise Failed("a plaintext file with rows of encrypted ones", location)
     return response
 
 
-async def _pause(sender: Sender) -> None:
-    if "rate_limits" in sender.deployment.setup.features:
+async def _pause(sender: StepSender) -> None:
+    if "rate_limits" in sender.setup.features:
         await asyncio.sleep(PAUSE_S)
 
 
@@ -329,9 +333,9 @@ def _path(location: str) -> str:
     return quote(location.removeprefix("s3:/"))
 
 
-def _as_root(sender: Sender) -> Sender:
+def _as_root(sender: StepSender) -> StepSender:
     return replace(sender, key=ROOT_KEY, via="")
 
 
-def _unique(sender: Sender) -> int:
+def _unique(sender: StepSender) -> int:
     return zlib.crc32(sender.invocation_id.encode())

@@ -8,9 +8,10 @@ from urllib.parse import quote, urlencode
 
 from impl.config.recovery import IDS_PER_EPOCH
 from tracegen.core.cluster import Response
+from tracegen.systems.amberio.client.admin import json_reply
+from tracegen.systems.amberio.client.sender import PAGES_MAX
 from tracegen.systems.amberio.model.steps import Document, Reply
-from tracegen.systems.amberio.sequences.clients.admin import json_reply
-from tracegen.systems.amberio.sequences.clients.sender import PAGES_MAX, Sender
+from tracegen.systems.amberio.sequences.clients.sender import StepSender
 
 _ROUTES: Final = {
     **{f"{verb}Blob": (verb.upper(), "blobs/{Bucket}/{Key}") for verb in ("Put", "Get", "Head", "Delete")},
@@ -35,8 +36,8 @@ _HEADERS: Final = {
 }
 
 
-async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Client`. The response to a list is the items of all its pages."""
+async def call(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
+    """See `Translation`. The response to a list is the items of all its pages."""
     items = []
     for _ in range(PAGES_MAX):
         response = await _request(sender, name, parameters)
@@ -60,7 +61,7 @@ async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
     return Reply(error=f"more than {PAGES_MAX} pages")
 
 
-async def _request(sender: Sender, name: str, parameters: Document) -> Response:
+async def _request(sender: StepSender, name: str, parameters: Document) -> Response:
     method, path = _ROUTES[name]
     path = path.format(Bucket=parameters.get("Bucket"), Key=quote(parameters.get("Key", "")))
     query = {each.removesuffix("Id").lower(): _text(parameters[each]) for each in _ARGUMENTS if each in parameters}
@@ -76,7 +77,7 @@ def _text(value: object) -> str:
     )
 
 
-def _blob(sender: Sender, response: Response) -> Document:
+def _blob(sender: StepSender, response: Response) -> Document:
     headers = {name.decode(): value.decode() for name, value in response.headers.items()}
     return {
         **{name: headers.get(name) for name in ("etag", "content-type", "content-range")},

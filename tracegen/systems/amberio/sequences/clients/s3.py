@@ -10,10 +10,11 @@ from urllib.parse import quote, unquote_plus
 from xml.etree import ElementTree
 
 from tracegen.core.cluster import Response
+from tracegen.systems.amberio.client.sender import PAGES_MAX, Unavailable
 from tracegen.systems.amberio.model.rules.versions import digest
 from tracegen.systems.amberio.model.steps import Document, Reply
 from tracegen.systems.amberio.sequences.clients import aws, forms
-from tracegen.systems.amberio.sequences.clients.sender import PAGES_MAX, Sender, Unavailable
+from tracegen.systems.amberio.sequences.clients.sender import StepSender
 from tracegen.systems.amberio.sequences.features import DOMAIN
 
 _PAGED: Final = {
@@ -29,8 +30,8 @@ _TRANSIENT: Final = ("ServiceUnavailable", "SlowDown", "InsufficientStorage")
 _ENCODED: Final = ("Key", "Prefix", "Delimiter", "Marker", "NextMarker", "KeyMarker", "NextKeyMarker", "StartAfter")
 
 
-async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Client`. The response to a list is the sum of all its pages."""
+async def call(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
+    """See `Translation`. The response to a list is the sum of all its pages."""
     if name == "PostObject":
         return await _post(sender, parameters)
     if name not in _PAGED:
@@ -55,7 +56,7 @@ async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
     return Reply(error=f"more than {PAGES_MAX} pages")
 
 
-async def call_late(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
+async def call_late(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
     """An attempt whose client has stopped waiting for the response."""
     with suppress(Unavailable):
         await _request(sender, name, parameters)
@@ -67,7 +68,7 @@ def operation_model(name: str) -> Any:
     return aws.service_model("s3control" if name.endswith("Resource") else "s3").operation_model(name)
 
 
-async def _request(sender: Sender, name: str, parameters: Document) -> Reply:
+async def _request(sender: StepSender, name: str, parameters: Document) -> Reply:
     operation = operation_model(name)
     extra = (sent := dict(completed(parameters))).pop("Extra", {})
     method, target, headers, body = aws.encode(operation, sent)
@@ -83,7 +84,7 @@ async def _request(sender: Sender, name: str, parameters: Document) -> Reply:
     return decoded(sender, operation, await sender.send(method, target, headers, body))
 
 
-async def _post(sender: Sender, parameters: Document) -> Reply:
+async def _post(sender: StepSender, parameters: Document) -> Reply:
     operation = operation_model("PutObject")
     of_put = {name: value for name, value in completed(parameters).items() if name not in forms.OWN}
     response = await forms.post(sender, parameters, *aws.encode(operation, of_put)[2:])
@@ -93,7 +94,7 @@ async def _post(sender: Sender, parameters: Document) -> Reply:
     return Reply(decoded(sender, operation, Response(200, response.headers, b"")).document | own)
 
 
-def decoded(sender: Sender, operation: Any, response: Response) -> Reply:
+def decoded(sender: StepSender, operation: Any, response: Response) -> Reply:
     """A response as the model predicts it. Raises Unavailable."""
     reply = aws.decode(operation, response, sender.deployment)
     if reply.error in ("409 OperationAborted", "409 ConditionalRequestConflict"):

@@ -7,7 +7,7 @@ from urllib.parse import urlencode, urlsplit
 from tracegen.core.cluster import Response
 from tracegen.systems.amberio.model.steps import Reply
 from tracegen.systems.amberio.sequences.clients.iceberg import Failed
-from tracegen.systems.amberio.sequences.clients.sender import Sender
+from tracegen.systems.amberio.sequences.clients.sender import StepSender
 from tracegen.systems.amberio.sequences.clients.table_files import rows
 
 _TABLE: Final = "/{share}/schemas/{schema}/tables/{name}"
@@ -25,8 +25,8 @@ _URLS: Final = {
 _ARGUMENTS: Final = ("version", "startingVersion", "maxFiles", "maxResults", "limitHint")
 
 
-async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Client`."""
+async def call(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
+    """See `Translation`."""
     try:
         return Reply(
             [await _download(sender, parameters["url"])] if name == "GetFile" else await _ask(sender, name, parameters)
@@ -35,7 +35,7 @@ async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
         return Reply(None, *error.args)
 
 
-async def _ask(sender: Sender, name: str, given: dict[str, Any]) -> object:
+async def _ask(sender: StepSender, name: str, given: dict[str, Any]) -> object:
     url, lines = "/delta-sharing/v1/shares" + _URLS[name].format_map(given), list[Any]()
     headers = {"host": "localhost", "authorization": f"Bearer {given['token']}"}
     headers["delta-sharing-capabilities"] = f"responseformat={given.get('format', 'parquet')}"
@@ -64,7 +64,7 @@ async def _ask(sender: Sender, name: str, given: dict[str, Any]) -> object:
     return found | {"files": [content for content, _ in files], "url": files and files[0][1]}
 
 
-async def _download(sender: Sender, url: str) -> list[Any]:
+async def _download(sender: StepSender, url: str) -> list[Any]:
     return rows(_body(await sender.send_unsigned("GET", urlsplit(url)._replace(scheme="", netloc="").geturl(), {})))
 
 

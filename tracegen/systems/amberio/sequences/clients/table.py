@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from typing import Final
 
+from tracegen.systems.amberio.client import admin
 from tracegen.systems.amberio.sequences.clients import (
-    admin,
     grpc,
     http,
     iam,
@@ -16,9 +16,9 @@ from tracegen.systems.amberio.sequences.clients import (
     targets,
     tiers,
 )
-from tracegen.systems.amberio.sequences.clients.sender import Client
+from tracegen.systems.amberio.sequences.clients.sender import Translation
 
-CLIENTS: Final[Mapping[str, Client]] = {
+CLIENTS: Final[Mapping[str, Translation]] = {
     "s3": s3.call,
     "shared": s3.call,
     "cloud": tiers.call_origin,

@@ -6,14 +6,14 @@ import msgspec
 
 from tracegen.systems.amberio.model.rules.deliveries import batches
 from tracegen.systems.amberio.model.steps import Document, Reply
-from tracegen.systems.amberio.sequences.clients.sender import Sender
+from tracegen.systems.amberio.sequences.clients.sender import StepSender
 
 
-async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Client`. An event that arrives out of order is taken for a duplicate, and so is missing."""
+async def call(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
+    """See `Translation`. An event that arrives out of order is taken for a duplicate, and so is missing."""
     if name == "GetBacklog":
         backlog = await sender.deployment.backlog(sender.node)
-        if backlog == 0 and sender.deployment.setup.nodes > 1:  # a single node is not stopped while it sends
+        if backlog == 0 and sender.setup.nodes > 1:  # a single node is not stopped while it sends
             await sender.deployment.targets.abort_uploads()
         return Reply(backlog)
     streams: dict[str, dict[str, Document]] = {}

@@ -7,11 +7,12 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from tracegen.core.cluster import Response
+from tracegen.systems.amberio.client.admin import json_reply
+from tracegen.systems.amberio.client.sender import PAGES_MAX
 from tracegen.systems.amberio.model.request import is_read
 from tracegen.systems.amberio.model.steps import Reply
 from tracegen.systems.amberio.sequences.clients import s3
-from tracegen.systems.amberio.sequences.clients.admin import json_reply
-from tracegen.systems.amberio.sequences.clients.sender import PAGES_MAX, Sender
+from tracegen.systems.amberio.sequences.clients.sender import StepSender
 
 ARCHIVE: Final = "/_/api/v1/archive"
 _ROUTES: Final = {
@@ -29,8 +30,8 @@ _DIGESTS: Final = ("md5", "sha256")
 """The metadata `amberio-*` by which the cluster knows its own objects. Large ones have no digests."""
 
 
-async def call_archive(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Client`. The response to ListIndex is the items of all pages, except deletions."""
+async def call_archive(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
+    """See `Translation`. The response to ListIndex is the items of all pages, except deletions."""
     path = quote(f"{parameters['Bucket']}/{parameters['Key']}", "") if "Bucket" in parameters else ""
     if name == "GetStatus":
         return json_reply(await sender.send("GET", ARCHIVE, {}))
@@ -46,20 +47,20 @@ async def call_archive(sender: Sender, name: str, parameters: dict[str, Any]) ->
     return Reply(error=f"more than {PAGES_MAX} pages")
 
 
-async def call_past(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Client`."""
+async def call_past(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
+    """See `Translation`."""
     return await s3.call(_SenderAt(**vars(sender), seq=str(parameters.pop("at"))), name, parameters)
 
 
-async def call_origin(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Client`. Bucket is the URL of a location."""
+async def call_origin(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
+    """See `Translation`. Bucket is the URL of a location."""
     bucket, _, prefix = parameters["Bucket"].removeprefix("s3://").partition("/")
     named = {"Bucket": bucket, "Key": prefix + parameters["Key"]}
     return await s3.call(_OriginSender(**vars(sender) | {"key": None}), name, parameters | named)
 
 
-async def call_exclusive_origin(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Client`. A PUT copies the label of the key `label_of`. Responses lack the cluster's own metadata."""
+async def call_exclusive_origin(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
+    """See `Translation`. A PUT copies the label of the key `label_of`. Responses lack the cluster's own metadata."""
     parameters["Bucket"] = parameters.pop("url")
     copied = {f"amberio-{each}" for each in _LABEL + (_DIGESTS if parameters.pop("with_digests", False) else ())}
     if key := parameters.pop("label_of", None):
@@ -75,13 +76,13 @@ async def call_exclusive_origin(sender: Sender, name: str, parameters: dict[str,
     return reply
 
 
-class _OriginSender(Sender):
+class _OriginSender(StepSender):
     async def send_unsigned(self, method: str, target: str, headers: Mapping[str, str], body: bytes = b"") -> Response:
         return await self.deployment.send_to_origin(method, target, headers, body)
 
 
 @dataclass(kw_only=True)
-class _SenderAt(Sender):
+class _SenderAt(StepSender):
     seq: str
 
     async def send(self, method: str, target: str, headers: Mapping[str, str], *more: Any, **named: Any) -> Response:

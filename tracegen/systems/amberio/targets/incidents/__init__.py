@@ -2,7 +2,7 @@
 
 A scenario must end with every acknowledged write intact, so none can lose the only copy of an object, or take a cluster
 back to a backup. An incident is a script that does such damage to a simulated cluster, checks what nodes answer, and
-then follows the manual's recovery procedure. The specs do not cover lost data, so these clusters run without traces.
+then follows the manual's recovery procedure. Its traces are checked wherever the spec applies (`deployment/traces.py`).
 
 `site.py` has what scripts are written with, and `run.py` runs one. The other modules hold the scripts, by subject.
 """

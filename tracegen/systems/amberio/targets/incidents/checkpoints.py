@@ -9,12 +9,8 @@ import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from functools import partial
-from typing import Any, Final, cast
+from typing import Final, cast
 
-import msgspec
-from msgspec.structs import replace
-
-from impl.access.credentials import Credential, Credentials, Identity
 from impl.base.errors import AmberioError
 from impl.base.model import BUCKETS_START, attribute
 from impl.components.lakehouse.catalog.entries import CatalogEntry
@@ -22,8 +18,6 @@ from impl.components.lakehouse.catalog.store import Transaction
 from impl.components.lakehouse.component import RunningLakehouse
 from impl.components.volumes.component import RunningVolumes
 from impl.components.volumes.log.objects import VolumeLayout
-from impl.config.recovery import RecoverySettings, SiteSettings
-from impl.config.settings import JobSettings
 from impl.config.storage import KeySettings
 from impl.keys.master import MasterKeys
 from impl.origin.bucket.interface import OriginBucket, OriginObject
@@ -32,7 +26,7 @@ from impl.services.recovery.checkpoint import Checkpoint, read_checkpoint
 from impl.services.recovery.layout import CHUNKS, MANIFEST, SETTINGS
 from impl.services.recovery.verification import verify
 from tracegen.backends.sim.loop import SimLoop
-from tracegen.systems.amberio.node_config import OPERATOR_TOKEN
+from tracegen.systems.amberio.node_config import Sections
 from tracegen.systems.amberio.scripting import expect, tagging, until, versioning
 from tracegen.systems.amberio.sim.environment import SimClock
 from tracegen.systems.amberio.sim.origin import SimBucket
@@ -40,12 +34,12 @@ from tracegen.systems.amberio.sim.settings import SECRET
 from tracegen.systems.amberio.sim.transport import open_bucket
 from tracegen.systems.amberio.targets.incidents.origin import THREE
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, FAST_POLL_S, Incident, IncidentSite
-from tracegen.systems.amberio.targets.incidents.transfers import BUCKET, MODES, admin, await_transfer
+from tracegen.systems.amberio.targets.incidents.transfers import BUCKET, MODES
 
 PREFIX: Final = "first/"
 KEYS: Final = MasterKeys([KeySettings(secret=SECRET)])
-OFTEN: Final = RecoverySettings(lease_s=2, every_s=0.5, volumes_every_s=0.5)
-NEVER: Final = RecoverySettings(lease_s=2, every_s=3600, volumes_every_s=3600)
+OFTEN: Final = {"enabled": True, "lease_s": 2, "every_s": 0.5, "volumes_every_s": 0.5}
+NEVER: Final = OFTEN | {"every_s": 3600, "volumes_every_s": 3600}
 TABLES: Final = (f"/i/{BUCKET}/id/t/a", f"/i/{BUCKET}/id/t/b")
 PAUSES_S: Final = ((0, 0), (1.2, 5), (3, 1))
 """After the commit that names a hindered file, and after the one that expires it. A save begins within a second."""
@@ -64,8 +58,8 @@ async def settings_are_saved(site: IncidentSite) -> None:
         name = f"of-{node}"
         for method, value in (("PUT", ""), ("PUT", "one"), ("DELETE", ""), ("PUT", ""), ("PUT", "two")):
             body = tagging("key", value).encode() if value else b""
-            await site.must((200, 204), method, f"/{name}?tagging" if value else f"/{name}", body, at=node)
-            saved = (await _checkpoint(site.cluster.sim_bucket.objects())).bodies.get(BUCKETS_START + name)
+            await site.client.must((200, 204), method, f"/{name}?tagging" if value else f"/{name}", body, at=node)
+            saved = (await _checkpoint(site.origin.objects())).bodies.get(BUCKETS_START + name)
             expect(
                 f"whether {name} is saved as {value!r}", saved is not None and value.encode() in saved, method == "PUT"
             )
@@ -75,16 +69,16 @@ async def settings_are_saved(site: IncidentSite) -> None:
     sections = dict.fromkeys(checkpoint.manifest.section(SETTINGS) for checkpoint in checkpoints)
     for order in ([one.taken_ms for one in sections], [one.number for one in sections]):
         expect("the order of the saved settings", order, sorted(set(order)))
-    site.cluster.sim_bucket.refused_keys.add(PREFIX + MANIFEST)
+    site.origin.refused_keys.add(PREFIX + MANIFEST)
     await site.put(f"{BUCKET}/k")
-    await site.must(200, "PUT", f"/{BUCKET}?versioning", versioning("Enabled").encode())
+    await site.client.must(200, "PUT", f"/{BUCKET}?versioning", versioning("Enabled").encode())
     expect("the losses", await _losses(site), {"state": 0})
-    expect("a write before its settings are saved", (await site.ask("PUT", f"{BUCKET}/k", b"new")).status, 503)
-    site.cluster.sim_bucket.refused_keys.clear()
+    expect("a write before its settings are saved", (await site.client.ask("PUT", f"{BUCKET}/k", b"new")).status, 503)
+    site.origin.refused_keys.clear()
     await site.put(f"{BUCKET}/k")
-    saved = (await _checkpoint(site.cluster.sim_bucket.objects())).registers[BUCKETS_START + BUCKET]
+    saved = (await _checkpoint(site.origin.objects())).registers[BUCKETS_START + BUCKET]
     expect("the saved versioning", attribute(saved.attributes, "versioning"), "Enabled")
-    objects, record = site.cluster.sim_bucket.objects(), _keys(site, f"{PREFIX}.amberio/versions/")[0]
+    objects, record = site.origin.objects(), _keys(site, f"{PREFIX}.amberio/versions/")[0]
     damaged = objects | {record: (objects[record][0], objects[record][1].swapcase())}
     expect(
         "the problems without and with a damaged version",
@@ -106,7 +100,7 @@ async def tables_are_written_through(site: IncidentSite) -> None:
 async def _commit_with_hindrances(site: IncidentSite, mode: str) -> None:
     """While a file or the manifest is hindered, one commit names that file, and sooner or later the next expires it."""
     await _prepare(site, mode, OFTEN)
-    origin, files = site.cluster.sim_bucket, list[str]()
+    origin, files = site.origin, list[str]()
     cases = list(itertools.product((origin.failing_keys, origin.refused_keys), (True, False), PAUSES_S))
     site.rng.shuffle(cases)
 
@@ -120,13 +114,13 @@ async def _commit_with_hindrances(site: IncidentSite, mode: str) -> None:
     async def commit(hindered: set[str]) -> None:
         files.append(path := f"{BUCKET}/t/{len(files)}")
         site.bodies[path] = b"metadata"
-        if (await site.ask("PUT", path, b"metadata")).status != 201:
+        if (await site.client.ask("PUT", path, b"metadata")).status != 201:
             hindered.clear()
             await site.put(path, size_bytes=9)
         await _commit(site, path)
         for expired in files[-2:-1]:
             site.bodies[expired] = None
-            await site.ask("DELETE", expired)
+            await site.client.ask("DELETE", expired)
 
     async with _verified(site) as checkpoints:
         await _interrupt_commit(site)
@@ -144,7 +138,7 @@ async def _commit_with_hindrances(site: IncidentSite, mode: str) -> None:
 async def write_back_states_its_time(site: IncidentSite) -> None:
     """The origin has all from before `complete_until_ms`, the status counts the rest, and an idle site is silent."""
     await _prepare(site, "write_back", OFTEN)
-    origin, hot = site.cluster.sim_bucket, f"{BUCKET}/hot"
+    origin, hot = site.origin, f"{BUCKET}/hot"
 
     async def has_passed(time_ms: int) -> bool:
         return (await _checkpoint(origin.objects())).manifest.complete_until_ms > time_ms
@@ -157,7 +151,7 @@ async def write_back_states_its_time(site: IncidentSite) -> None:
             await site.put(hot, f"{BUCKET}/other", size_bytes=9)
             await asyncio.sleep(1)
         expect("whether the time has passed a write that is not shipped", await has_passed(began_ms), False)
-        waited_s, exposure = (site.cluster.now_ms() - began_ms) / 1000, await _ask(site, "GET", "recovery")
+        waited_s, exposure = (site.cluster.now_ms() - began_ms) / 1000, await site.operator.call("admin:GetExposure")
         expect(f"whether {exposure} has it", exposure["objects"] in (1, 2) and exposure["seconds"] >= waited_s, True)
         hindered.clear()
         await until("the time has passed all writes", partial(has_passed, site.cluster.now_ms() - 1000))
@@ -166,18 +160,18 @@ async def write_back_states_its_time(site: IncidentSite) -> None:
     await asyncio.sleep(A_WHILE_S)
     expect("the losses, and the requests", (await _losses(site), origin.requests.total()), ({}, requests))
     await site.put("local/a", "local/b", size_bytes=9)
-    await site.stop("n3")
+    await site.operator.stop("n3")
     expect("the losses without one node", await _losses(site), {"no_origin": 2})
-    await site.stop("n2")
-    exposure = await _ask(site, "GET", "recovery")
+    await site.operator.stop("n2")
+    exposure = await site.operator.call("admin:GetExposure")
     expect(f"whether {exposure} names the silent nodes", "backlog of n2, n3" in str(exposure), True)
-    await site.start("n2", "n3")
+    await site.operator.start("n2", "n3")
 
 
 async def checkpoint_is_kept_whole(site: IncidentSite) -> None:
     """Collection leaves just what is needed while volumes change, and any damage is repaired."""
-    await _prepare(site, "write_through", replace(OFTEN, verify_every_s=2))
-    origin = site.cluster.sim_bucket
+    await _prepare(site, "write_through", OFTEN | {"verify_every_s": 2})
+    origin = site.origin
 
     async def is_tidy() -> bool:
         with suppress(AmberioError):
@@ -193,7 +187,7 @@ async def checkpoint_is_kept_whole(site: IncidentSite) -> None:
             await collector.run(collector.server.checkpoints.publisher.collect_garbage())
         await using
         earlier = origin.objects()[PREFIX + MANIFEST]
-        await site.create("later")
+        await site.client.create("later")
         await until("only needed chunks are left", is_tidy)
     damages: list[Callable[[str], object]] = [origin.flip_bit, lambda key: origin.fake_bucket.swap(key, None)]
     cases: list[tuple[Callable[[str], object], str]] = [
@@ -208,27 +202,31 @@ async def checkpoint_is_kept_whole(site: IncidentSite) -> None:
 
 async def checkpoint_moves(site: IncidentSite) -> None:
     """The checkpoint follows its origin, and leaves a detached one. Other origins say where it is."""
-    await _prepare(site, site.rng.choice(MODES), replace(OFTEN, volumes_every_s=3600))
+    await _prepare(site, site.rng.choice(MODES), OFTEN | {"volumes_every_s": 3600})
     await _use_volume(site)
-    await _ask(site, "PUT", "buckets/other/origin", url="s3://cloud/other/", mode="write_back")
+    await site.operator.attach("other", "s3://cloud/other/", mode="write_back")
 
     async def points(prefix: str, home: str) -> bool:
-        return f"s3://cloud/{home}" in str(await _problems(site.cluster.sim_bucket.objects(), prefix))
+        return f"s3://cloud/{home}" in str(await _problems(site.origin.objects(), prefix))
 
     await until("the other origin has a pointer", partial(points, "other/", PREFIX))
-    for method, fields, home in (("POST", {"url": "s3://cloud/second/"}, "second/"), ("DELETE", {}, "other/")):
-        await site.put(old := f"{BUCKET}/t/{method}-old", new := f"{BUCKET}/t/{method}-new", size_bytes=9)
+    for is_move, home in ((True, "second/"), (False, "other/")):
+        await site.put(old := f"{BUCKET}/t/{home}old", new := f"{BUCKET}/t/{home}new", size_bytes=9)
         await _commit(site, old)
-        await admin(site, method, "origin", **fields)
+        await (
+            site.operator.change_origin(BUCKET, url=f"s3://cloud/{home}")
+            if is_move
+            else site.operator.detach(BUCKET, waits=False)
+        )
         await _commit(site, new)
         await site.delete(old)
-        await await_transfer(site)
-        has_tables = TABLES[0] in (await _checkpoint(site.cluster.sim_bucket.objects(), home)).registers
-        expect(f"whether {home} has the tables", has_tables, method == "POST")
-        expect(f"the problems of {home}", await _problems(site.cluster.sim_bucket.objects(), home), [])
+        await (site.operator.await_transfer if is_move else site.operator.await_detached)(BUCKET)
+        has_tables = TABLES[0] in (await _checkpoint(site.origin.objects(), home)).registers
+        expect(f"whether {home} has the tables", has_tables, is_move)
+        expect(f"the problems of {home}", await _problems(site.origin.objects(), home), [])
         expect(
             f"whether {home} has the volumes",
-            (await _checkpoint(site.cluster.sim_bucket.objects(), home)).volumes_ms > 0,
+            (await _checkpoint(site.origin.objects(), home)).volumes_ms > 0,
             True,
         )
     expect("whether the first origin has a pointer", await points(PREFIX, "second/"), True)
@@ -238,16 +236,15 @@ async def checkpoint_moves(site: IncidentSite) -> None:
 async def key_outlasts_checkpoint(site: IncidentSite) -> None:
     """A master key is retired only once a recovery works without it."""
     await _prepare(site, "write_back", NEVER)
-    origin, new = site.cluster.sim_bucket, KeySettings(secret="the new master key, of enough length")
+    origin, new = site.origin, KeySettings(secret="the new master key, of enough length")
     for node in site.cluster.nodes:
-        await site.reconfigure(node, "encryption", keys=(new,))
+        await site.operator.reconfigure({"encryption": {"keys": [{"secret": new.secret}]}}, node)
 
     async def is_retired() -> bool:
-        canary = await site.at("n1", _server(site, "n1").services.keys.canary())
-        return any(use.state == "retired" for use in canary.values())
+        return any(key["state"] == "retired" for key in (await site.operator.call("admin:ListMasterKeys"))["keys"])
 
     origin.refused_keys.add(PREFIX + MANIFEST)
-    await site.cluster.sim_node("n1").run(_server(site, "n1").services.rotation.begin())
+    await site.operator.call("admin:RotateMasterKeys")
     await asyncio.sleep(A_WHILE_S)
     expect("whether the key is retired", await is_retired(), False)
     expect("the problems with the new key alone", len(await _problems(origin.objects(), keys=MasterKeys([new]))), 1)
@@ -266,35 +263,27 @@ async def volumes_come_back(site: IncidentSite) -> None:
         async with gateway.open(await gateway.find(name, None)) as disk:
             return await disk.read(0, VOLUME_BYTES)
 
-    for epoch, recovery in enumerate((NEVER, replace(OFTEN, every_s=A_WHILE_S)), 1):
-        expect("the losses after a checkpoint", (await _ask(site, "POST", "recovery/checkpoint"))["losses"], [])
-        await site.lose_cluster()
-        for node in map(site.cluster.sim_node, site.cluster.nodes):
-            section = SiteSettings(epoch, site.cluster.now_ms(), f"s3://cloud/{PREFIX}")
-            node.settings = replace(node.settings, site=section, recovery=recovery)
-        await site.start(*site.cluster.nodes)
-        await site.must(200, "HEAD", f"/{BUCKET}", at="n2")
+    for recovery in (NEVER, OFTEN | {"every_s": A_WHILE_S}):
+        expect("the losses after a checkpoint", (await site.operator.call("admin:SaveCheckpoint"))["losses"], [])
+        await site.deployment.lose_site()
+        site.operator.configure({"recovery": recovery})
+        await site.operator.recover_site(f"s3://cloud/{PREFIX}")
+        await site.operator.await_health(*site.cluster.nodes)
+        await site.client.must(200, "HEAD", f"/{BUCKET}", at="n2")
         if recovery is NEVER:
             images["disk"] = await _write_blocks(site, images["disk"])
             expect("the losses after a write", await _losses(site), {"state": 0})
-    await admin(site, "DELETE", "origin")
-    await await_transfer(site)
+    await site.operator.detach(BUCKET)
     expect("the chunks that are left", _keys(site, PREFIX + CHUNKS), [])
     for name, image in images.items():
-        expect(f"the image of {name}", await site.at("n2", read(name)), image)
+        expect(f"the image of {name}", await site.deployment.at("n2", read(name)), image)
 
 
-async def _prepare(site: IncidentSite, mode: str, recovery: RecoverySettings) -> None:
-    await site.stop(*site.cluster.nodes)
-    for node in map(site.cluster.sim_node, site.cluster.nodes):
-        archive = replace(node.settings.archive, request_lifetime_s=6, quarantine_retry_s=2)
-        node.settings = replace(
-            node.settings, archive=archive, recovery=recovery, jobs=JobSettings(upload_metrics=False)
-        )
-        node.settings = replace(node.settings, encryption=replace(node.settings.encryption, rotation_grace_s=1))
-        node.access_keys = Credentials([Credential(Identity("operator", "operator", True), "secret", OPERATOR_TOKEN)])
-    await site.start(*site.cluster.nodes)
-    await admin(site, "PUT", "origin", url=f"s3://cloud/{PREFIX}", mode=mode, access_key_id="id", secret_access_key="s")
+async def _prepare(site: IncidentSite, mode: str, recovery: Sections) -> None:
+    archive = {"request_lifetime_s": 6, "quarantine_retry_s": 2}
+    rotation = {"jobs": {"key_rotation": True}, "encryption": {"rotation_grace_s": 1}}
+    await site.operator.reconfigure({"archive": archive, "recovery": recovery, **rotation})
+    await site.operator.attach(BUCKET, f"s3://cloud/{PREFIX}", mode=mode, access_key_id="id", secret_access_key="s")
 
 
 async def _commit(site: IncidentSite, metadata: str, at: str = "") -> None:
@@ -313,19 +302,20 @@ async def _interrupt_commit(site: IncidentSite) -> None:
     """Kill a node that has changed only one of the tables."""
     await site.put(path := f"{BUCKET}/interrupted", size_bytes=9)
     committing = asyncio.ensure_future(_commit(site, path, "n3"))
-    await until("a table has an intent", lambda: site.rows("n1").get(TABLES[0]), FAST_POLL_S)
+    await until("a table has an intent", lambda: site.deployment.rows("n1").get(TABLES[0]), FAST_POLL_S)
     await site.cluster.kill("n3")
     await committing
-    await site.start("n3", wait_s=2)
+    await site.operator.start("n3")
+    await asyncio.sleep(1)
 
 
 async def _use_volume(site: IncidentSite) -> dict[str, bytes]:
     """Create a volume, and write to it between collections. Returns its image and that of a clone, by name."""
     volumes = _server(site, "n2").component(RunningVolumes).service
-    await site.at("n2", volumes.operations.create("disk", VOLUME_BYTES, LAYOUT))
+    await site.deployment.at("n2", volumes.operations.create("disk", VOLUME_BYTES, LAYOUT))
     cloned = await _write_blocks(site, bytes(VOLUME_BYTES))
-    await site.at("n2", volumes.operations.snapshot("disk", "then"))
-    await site.at("n2", volumes.operations.clone("disk", "then", "clone"))
+    await site.deployment.at("n2", volumes.operations.snapshot("disk", "then"))
+    await site.deployment.at("n2", volumes.operations.clone("disk", "then", "clone"))
     return {"clone": cloned, "disk": await _write_blocks(site, cloned)}
 
 
@@ -348,7 +338,7 @@ async def _write_blocks(site: IncidentSite, before: bytes) -> bytes:
 @asynccontextmanager
 async def _verified(site: IncidentSite) -> AsyncIterator[list[Checkpoint]]:
     """Requests overtake each other within. Afterwards, the list has the checkpoint of each state of the origin."""
-    origin, states, checkpoints = site.cluster.sim_bucket, list[Objects](), list[Checkpoint]()
+    origin, states, checkpoints = site.origin, list[Objects](), list[Checkpoint]()
 
     def keep() -> None:
         now = origin.objects()
@@ -386,20 +376,15 @@ async def _problems(objects: Objects, prefix: str = PREFIX, keys: MasterKeys = K
 
 
 def _keys(site: IncidentSite, *starts: str) -> list[str]:
-    return sorted(key for key in site.cluster.sim_bucket.objects() if key.startswith(starts))
+    return sorted(key for key in site.origin.objects() if key.startswith(starts))
 
 
 def _server(site: IncidentSite, node: str) -> Server:
     return site.cluster.sim_node(node).server
 
 
-async def _ask(site: IncidentSite, method: str, path: str, **fields: object) -> Any:
-    body, token = msgspec.json.encode(fields) if fields else b"", f"Bearer {OPERATOR_TOKEN}"
-    return msgspec.json.decode((await site.must(200, method, f"/_admin/v1/{path}", body, authorization=token)).body)
-
-
 async def _losses(site: IncidentSite) -> dict[str, int]:
-    return {loss["kind"]: loss["objects"] for loss in (await _ask(site, "GET", "recovery"))["losses"]}
+    return {loss["kind"]: loss["objects"] for loss in (await site.operator.call("admin:GetExposure"))["losses"]}
 
 
 INCIDENTS: Final = {

@@ -5,13 +5,15 @@ All are one random walk, on different clusters. A client writes, deletes, reads 
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
 from impl.node.runtime import NodeRuntime
 from tracegen.core.errors import HarnessError
+from tracegen.systems.amberio.client.sender import Unavailable
+from tracegen.systems.amberio.operators.operator import Operator
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.scripting import expect, until
 from tracegen.systems.amberio.targets.incidents.origin import THROUGH
@@ -39,6 +41,7 @@ class _Walk:
     def __init__(self, site: IncidentSite, least: int, tolerance: int) -> None:
         self._site = site
         self._rng = site.rng
+        self._once = Operator(site.deployment, retry_for_s=0)
         self._least = least
         self._tolerance = tolerance
         self._node = site.cluster.sim_node(NODE)
@@ -68,10 +71,10 @@ class _Walk:
                 path, draw = self._rng.choice(PATHS), self._rng.random()
                 if draw < 0.5:
                     site.bodies[path] = body = self._rng.randbytes(LARGE if draw < 0.04 else INLINE_BYTES)
-                    await site.must(201, "PUT", path, body)
+                    await site.client.must(201, "PUT", path, body)
                 elif draw < 0.7:
                     site.bodies[path] = None
-                    await site.must((200, 404, 410), "DELETE", path)
+                    await site.client.must((200, 404, 410), "DELETE", path)
                 elif draw < 0.95:
                     await site.read(*site.bodies.keys() & {path})
                 else:
@@ -82,7 +85,7 @@ class _Walk:
 
     @property
     def _running(self) -> NodeRuntime:
-        return self._site.running(NODE)
+        return self._site.deployment.runtime(NODE)
 
     @property
     def _is_moving(self) -> bool:
@@ -96,26 +99,29 @@ class _Walk:
 
     async def _drain(self) -> None:
         path, number = self._rng.choice(list(self._used.items()))
-        await self._change(lambda: self._running.disk_operations.drain(number, self._disks, force=False))
+        await self._change(lambda: self._once.drain_disk(NODE, number))
         if path not in self._used:
             expect(f"the files left in {path.name}", [name for name, _ in self._disks[path].files("/slots/")], [])
             self._disks[path].empty()
 
     async def _add(self) -> None:
         path = self._rng.choice([path for path in self._disks if path not in self._used])
-        await self._change(lambda: self._running.disk_operations.add(str(path), self._rng.choice((1.0, 3.0))))
+        await self._change(lambda: self._once.add_disk(NODE, str(path), self._rng.choice((1.0, 3.0))))
 
     async def _change(self, operation: Callable[[], Coroutine[Any, Any, object]]) -> None:
         """After a crash, a disk may be missing for one start."""
         before = list(self._used)
-        asked = asyncio.ensure_future(self._node.run(operation()))
+        asked = asyncio.ensure_future(operation())
         if self._rng.random() < CRASH_SHARE:
             await asyncio.sleep(self._rng.uniform(0, self._rng.choice(CRASH_AFTER_S)))
             await self._crash()
             if self._rng.random() < 0.5:
                 await self._start_without(self._rng.choice(before))
-            await self._site.start(NODE, wait_s=0.2)
-        await asked
+            await self._site.operator.start(NODE)
+            with suppress(Unavailable):
+                await asked
+        else:
+            await asked
         await self._until_whole()
 
     async def _start_without(self, path: Path) -> None:
@@ -133,14 +139,17 @@ class _Walk:
     async def _lose(self) -> None:
         """While the node serves, or is down; at once, or one after the other."""
         site, lost = self._site, dict(self._rng.sample(list(self._used.items()), self._tolerance))
-        is_live, rows = self._rng.random() < 0.5, {path for path, generation in site.rows(NODE).items() if generation}
+        is_live, rows = (
+            self._rng.random() < 0.5,
+            {path for path, generation in site.deployment.rows(NODE).items() if generation},
+        )
         if not is_live:
             await self._crash()
         for path in lost:
             self._disks[path].unplug()
             await asyncio.sleep(self._rng.choice((0.0, 0.0, 1.5)) * is_live)
         if not is_live:
-            await site.start(NODE)
+            await site.operator.start(NODE)
         await until(
             "the loss is noticed", lambda: list(self._running.node.disks().values()).count("failed") == len(lost)
         )
@@ -148,15 +157,13 @@ class _Walk:
         await self._check_writes()
         await self._check_all()
         for path, number in lost.items():
-            self._disks[path].empty()
-            self._disks[path].is_failing = False
-            await self._node.run(self._running.disk_operations.replace(number, None))
+            await self._once.replace_disk(NODE, number, str(path))
         if self._rng.random() < CRASH_SHARE:
             await asyncio.sleep(self._rng.uniform(0, self._rng.choice(CRASH_AFTER_S)))
             await self._crash()
-            await site.start(NODE, wait_s=0)
-        await until("the node has recovered", lambda: NODE in site.ready(), FAST_POLL_S)
-        expect("the rows that it lacks when it is ready", rows - site.rows(NODE).keys(), set())
+            await site.operator.launch(NODE)
+        await until("the node has recovered", lambda: NODE in site.deployment.ready(), FAST_POLL_S)
+        expect("the rows that it lacks when it is ready", rows - site.deployment.rows(NODE).keys(), set())
 
     async def _crash(self) -> None:
         cluster = self._site.cluster
@@ -175,17 +182,19 @@ class _Walk:
         site = self._site
 
         def is_done() -> bool:
-            is_repaired = not site.metric("stripes_damaged") and not site.metric("stripes_unchecked")
-            return is_repaired and self._running.rebalancer.progress() is None and NODE in site.ready()
+            is_repaired = not site.deployment.metric("stripes_damaged") and not site.deployment.metric(
+                "stripes_unchecked"
+            )
+            return is_repaired and self._running.rebalancer.progress() is None and NODE in site.deployment.ready()
 
         await until("the disks are rebalanced", is_done, timeout_s=WAIT_S)
         await self._until_linked()
         expect("the disks out of service", set(self._running.node.disks().values()), {"healthy"})
         async with self._client_may_run:
             await asyncio.sleep(HEALED_S * (len(site.cluster.nodes) > 1))
-            found = await site.durability(NODE)
-        expect("the objects that lack copies", (found.trouble, found.examples), ("", []))
-        survived = min((each.of_disks for each in found.slots.values()), default=self._tolerance)
+            found = await site.operator.count_copies(NODE)
+        expect("the objects that lack copies", (found["trouble"], found["examples"]), ("", []))
+        survived = min((each.get("disks", each["nodes"]) for each in found["slots"].values()), default=self._tolerance)
         expect(f"whether all survives {self._tolerance} lost disks, by {survived}", survived >= self._tolerance, True)
         await self._check_all()
 
@@ -195,7 +204,7 @@ class _Walk:
         async with self._client_may_run:
             for path in 2 * PATHS:
                 site.bodies[path] = body = self._rng.randbytes(self._rng.choice((1, 1, 1, LARGE)))
-                expect(f"the status of writing {path}", (await site.ask("PUT", path, body, at=NODE)).status, 201)
+                expect(f"the status of writing {path}", (await site.client.ask("PUT", path, body, at=NODE)).status, 201)
 
     async def _check_all(self) -> None:
         async with self._client_may_run:
@@ -204,7 +213,7 @@ class _Walk:
 
     async def _check_list(self) -> None:
         there = sorted(path for path, body in self._site.bodies.items() if body is not None)
-        expect("the list", await self._site.listed(), there)
+        expect("the list", await self._site.client.listed(), there)
 
 
 async def slots_move(site: IncidentSite) -> None:
@@ -225,7 +234,7 @@ async def disks_change_in_a_cluster(site: IncidentSite) -> None:
 ALONE: Final = ClusterShape(nodes=1, factor=1, min_write_replicas=1, slots=8, disks_per_node=3)
 THREE: Final = ClusterShape(slots=8, disks_per_node=3)
 INCIDENTS: Final = {
-    "slots-move-between-disks": Incident(slots_move, ALONE),
+    "slots-move-between-disks": Incident(slots_move, ALONE, seeds=range(1, 5)),
     "slots-move-between-disks-of-files": Incident(slots_move, replace(ALONE, engine="files"), seeds=range(1, 2)),
     "two-of-six-disks-are-lost": Incident(two_disks_are_lost, replace(ALONE, disks_per_node=7, code="rs 4+2")),
     "disks-change-in-a-cluster": Incident(disks_change_in_a_cluster, replace(THREE, code="rs 4+2"), seeds=range(1, 2)),

@@ -32,16 +32,16 @@ async def eviction_is_not_confirmed(site: IncidentSite) -> None:
 
 async def small_bodies_are_evicted(site: IncidentSite) -> None:
     """Inline bodies leave all rows. They are back before a new version replaces them."""
-    await site.create("bucket")
+    await site.client.create("bucket")
     await site.put(*(paths := [f"bucket/{number}" for number in range(12)]), size_bytes=1000)
     await until("all are evicted", lambda: not _inline(site))
-    expect("the parts that eviction has stored", site.metric("parts_stored_total"), 0)
+    expect("the parts that eviction has stored", site.deployment.metric("parts_stored_total"), 0)
     await site.read(*paths)
     older = site.bodies[paths[0]]
-    await site.must(200, "PUT", "/bucket?versioning", versioning("Enabled").encode())
+    await site.client.must(200, "PUT", "/bucket?versioning", versioning("Enabled").encode())
     await site.put(paths[0])
     await site.until_shipped()
-    expect("the older version", (await site.must(200, "GET", f"/{paths[0]}?versionId=null")).body, older)
+    expect("the older version", (await site.client.must(200, "GET", f"/{paths[0]}?versionId=null")).body, older)
 
 
 async def small_body_is_not_confirmed(site: IncidentSite) -> None:
@@ -62,23 +62,23 @@ async def small_body_is_not_confirmed(site: IncidentSite) -> None:
 
 async def tombstones_are_evicted(site: IncidentSite) -> None:
     """Under pressure finalized deletions do not wait for their grace period, and their objects stay deleted."""
-    await site.create("bucket")
+    await site.client.create("bucket")
     await site.put(*(paths := [f"bucket/{number:03}-{'x' * 950}" for number in range(85)]), size_bytes=10)
     for path in paths:
         await site.delete(path)
 
     def forgotten() -> list[str]:
-        return sorted(set(paths) - {path for node in site.cluster.nodes for path in site.rows(node)})
+        return sorted(set(paths) - {path for node in site.cluster.nodes for path in site.deployment.rows(node)})
 
     await until("tombstones are gone from all nodes", lambda: len(forgotten()) >= 4)
-    await site.must(404, "GET", f"/{forgotten()[0]}")
+    await site.client.must(404, "GET", f"/{forgotten()[0]}")
     await site.put(forgotten()[1])
 
 
 async def slot_has_no_quorum(site: IncidentSite) -> None:
     """While one slot has no quorum, the others evict small and large bodies, but no part that an upload needs."""
-    await site.create("bucket")
-    locate, names = site.running("n1").node.locate, [f"bucket/{number}" for number in range(60)]
+    await site.client.create("bucket")
+    locate, names = site.deployment.runtime("n1").node.locate, [f"bucket/{number}" for number in range(60)]
 
     def survives(path: str, down: tuple[str, ...]) -> bool:
         return not set(down) <= set(locate(path)[1].nodes)
@@ -91,14 +91,14 @@ async def slot_has_no_quorum(site: IncidentSite) -> None:
     await site.put(stuck, small, size_bytes=1000)
     await site.put(large, shared)
     upload = await begin_upload(site, shared)
-    await site.must(200, "PUT", f"{upload}&partNumber=1", site.bodies[shared] or b"")
-    await site.stop(*down)
+    await site.client.must(200, "PUT", f"{upload}&partNumber=1", site.bodies[shared] or b"")
+    await site.operator.stop(*down)
     site.origin.faults.outage = None
     await until("the others are evicted", lambda: _inline(site) == {stuck} and set(site.holders(large)) <= set(down))
     await asyncio.sleep(4 * A_WHILE_S)
     expect("who has the upload's part", site.holders(shared), sorted(locate(shared)[1].nodes))
-    await site.start(*down)
-    await site.must(204, "DELETE", upload)
+    await site.operator.start(*down)
+    await site.client.must(204, "DELETE", upload)
 
 
 async def replaced_parts_are_evicted(site: IncidentSite) -> None:
@@ -110,11 +110,11 @@ async def replaced_parts_are_evicted(site: IncidentSite) -> None:
 async def import_is_read_in_ranges(site: IncidentSite) -> None:
     """Concurrent readers of an imported object get their own ranges."""
     await site.put("a", size_bytes=3 * LARGE)
-    await site.lose_cluster()
-    await site.start("n1")
+    await site.deployment.lose_site()
+    await site.operator.start("n1")
 
     async def read(first: int) -> None:
-        response = await site.must(206, "GET", "a", range=f"bytes={first}-")
+        response = await site.client.must(206, "GET", "a", range=f"bytes={first}-")
         expect(f"the bytes from {first} on", response.body, (site.bodies["a"] or b"")[first:])
 
     await asyncio.gather(*map(read, range(0, 3 * LARGE, LARGE)))
@@ -122,7 +122,7 @@ async def import_is_read_in_ranges(site: IncidentSite) -> None:
 
 async def unshipped_version_is_lost(site: IncidentSite) -> None:
     """A node that loses a version which the origin lacks fetches it from a replica. Once shipped, it is evicted."""
-    await site.create("bucket", versioning=versioning("Enabled"))
+    await site.client.create("bucket", versioning=versioning("Enabled"))
     await site.until_shipped()
     site.origin.faults.outage = "refuses"
     await site.put("bucket/a")
@@ -130,28 +130,28 @@ async def unshipped_version_is_lost(site: IncidentSite) -> None:
     site.lose_body("bucket/a", "n2")
     await until("n2 has the current one again", lambda: "n2" in site.holders("bucket/a"))
     older = site.bodies["bucket/a"]
-    await site.must(200, "PUT", "/bucket?versioning", versioning("Suspended").encode())
+    await site.client.must(200, "PUT", "/bucket?versioning", versioning("Suspended").encode())
     await site.put("bucket/a")
     site.bodies["bucket/a"] = older
     site.lose_body("bucket/a", "n1")
     await until("n1 has the older one again", lambda: "n1" in site.holders("bucket/a"))
     site.origin.faults.outage = None
     await until("it is evicted", lambda: not site.holders("bucket/a"))
-    await site.must(204, "DELETE", "/bucket/a?versionId=null")
+    await site.client.must(204, "DELETE", "/bucket/a?versionId=null")
 
 
 async def older_version_shares_a_part(site: IncidentSite) -> None:
     """A shipped object is not evicted while an older version that is not shipped has the same bytes."""
-    await site.create("bucket")
-    await site.create("local", versioning=versioning("Enabled"))
+    await site.client.create("bucket")
+    await site.client.create("local", versioning=versioning("Enabled"))
     site.bodies["bucket/a"] = body = site.rng.randbytes(LARGE)
-    version = header(await site.must(200, "PUT", "/local/a", body), b"x-amz-version-id")
-    await site.must(204, "DELETE", "/local/a")
-    await site.must(200, "PUT", "/bucket/a", body)
+    version = header(await site.client.must(200, "PUT", "/local/a", body), b"x-amz-version-id")
+    await site.client.must(204, "DELETE", "/local/a")
+    await site.client.must(200, "PUT", "/bucket/a", body)
     await site.put("bucket/b")
     await until("another body is evicted", lambda: not site.holders("bucket/b"))
     await asyncio.sleep(A_WHILE_S)
-    expect("the older version", (await site.must(200, "GET", f"/local/a?versionId={version}")).body, body)
+    expect("the older version", (await site.client.must(200, "GET", f"/local/a?versionId={version}")).body, body)
 
 
 async def reader_hangs_up(site: IncidentSite) -> None:
@@ -159,57 +159,61 @@ async def reader_hangs_up(site: IncidentSite) -> None:
 
     async def give_up() -> bool:
         with suppress(TimeoutError):
-            await asyncio.wait_for(site.inside("n1").server.node.restore("a"), 0.1)
+            await asyncio.wait_for(site.deployment.inside("n1").server.node.restore("a"), 0.1)
         return True
 
     await site.put("a")
     await until("it is evicted", lambda: not site.holders("a"))
     site.origin.route("n1").faults.slow_s = 0.3
-    _, response = await asyncio.gather(site.at("n1", give_up()), site.ask("POST", f"{STATE}/restore/a"))
+    _, response = await asyncio.gather(
+        site.deployment.at("n1", give_up()), site.client.ask("POST", f"{STATE}/restore/a")
+    )
     expect("the other reader's status", response.status, 200)
 
 
 async def part_occurs_twice(site: IncidentSite) -> None:
     """An evicted body can be read though two of its parts are equal."""
-    await site.create("bucket")
+    await site.client.create("bucket")
     upload, parts = await begin_upload(site, "bucket/a"), {1: b"again", 2: b"again", 3: b"last"}
-    sent = {at: await site.must(200, "PUT", f"{upload}&partNumber={at}", part) for at, part in parts.items()}
-    await site.must(200, "POST", upload, completion((at, header(sent[at], b"etag")) for at in parts).encode())
+    sent = {at: await site.client.must(200, "PUT", f"{upload}&partNumber={at}", part) for at, part in parts.items()}
+    await site.client.must(200, "POST", upload, completion((at, header(sent[at], b"etag")) for at in parts).encode())
     site.bodies["bucket/a"] = b"".join(parts.values())
     await asyncio.sleep(A_WHILE_S)
     await site.read("bucket/a")
-    await site.must(200, "POST", f"{STATE}/restore/bucket/a")
+    await site.client.must(200, "POST", f"{STATE}/restore/bucket/a")
 
 
 async def evicted_body_is_tagged(site: IncidentSite) -> None:
     """An evicted body does not count as lost while its new tags wait for the origin, unless the origin loses it."""
-    await site.create("bucket")
+    await site.client.create("bucket")
     await site.put("bucket/a")
     await until("it is evicted", lambda: not site.holders("bucket/a"))
     site.origin.faults.outage = "refuses"
-    await site.must(200, "PUT", "/bucket/a?tagging", tagging("key", "value").encode())
-    totals = await site.durability("n1")
-    expect("the lost and the unchecked objects", (totals.lost, totals.kinds["origin"].unchecked), (0, 1))
+    await site.client.must(200, "PUT", "/bucket/a?tagging", tagging("key", "value").encode())
+    totals = await site.operator.count_copies("n1")
+    expect("the lost and the unchecked objects", (totals["lost"], totals["kinds"]["origin"]["unchecked"]), (0, 1))
     site.origin.flip_bit(f"{KEY_PREFIX}bucket/a")
     site.origin.faults.outage = None
     await asyncio.sleep(4 * A_WHILE_S)
-    expect("the lost objects", (await site.durability("n1")).lost, 1)
+    expect("the lost objects", (await site.operator.count_copies("n1"))["lost"], 1)
     await site.put("bucket/a")
 
 
 async def import_is_corrupt(site: IncidentSite) -> None:
     """A new cluster does not serve an object that is corrupt in the origin of the old one."""
     await site.put("a")
-    await site.lose_cluster()
+    await site.deployment.lose_site()
     site.origin.flip_bit(f"{KEY_PREFIX}a")
-    await site.start("n1")
-    await site.must(502, "GET", "a")
+    await site.operator.start("n1")
+    await site.client.must(502, "GET", "a")
     await site.put("a")
 
 
 def _inline(site: IncidentSite) -> set[str]:
     """The objects whose bodies are in a row of any node that is ready."""
-    rows = (row for node in site.ready() for row in site.inside(node).rows if row.path in site.bodies)
+    rows = (
+        row for node in site.deployment.ready() for row in site.deployment.inside(node).rows if row.path in site.bodies
+    )
     return {row.path for row in rows if row.register and row.register.head and not row.register.head.parts}
 
 

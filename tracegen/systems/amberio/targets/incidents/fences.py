@@ -5,10 +5,7 @@ import itertools
 from contextlib import suppress
 from typing import Final
 
-from msgspec.structs import replace
-
 from impl.base.errors import Fenced
-from impl.config.recovery import RecoverySettings
 from impl.origin.bucket.fence import FENCE_KEY, OriginFence, SiteIdentity, read_fence
 from impl.origin.definition import ALL_BUCKETS
 from tracegen.core.cluster import RouteFaults
@@ -26,12 +23,12 @@ LATE_S: Final = 4.0
 
 async def replaced_site_stops(site: IncidentSite) -> None:
     """Of two recoveries, one wins. It finds all that is ever acknowledged, however slow the former site's links are."""
-    cluster, origin, acknowledged = site.cluster, site.cluster.sim_bucket, set[str]()
+    cluster, origin, acknowledged = site.cluster, site.origin, set[str]()
     await _claim_origin(site)
 
     async def write(node: str) -> None:
         for number in itertools.count():
-            status = (await site.ask("PUT", path := f"{node}-{number}", b"x", at=node)).status
+            status = (await site.client.ask("PUT", path := f"{node}-{number}", b"x", at=node)).status
             if status == 409:
                 return
             site.bodies[path] = b"x"
@@ -51,33 +48,33 @@ async def replaced_site_stops(site: IncidentSite) -> None:
     expect("the acknowledged writes that the recovery lacks", acknowledged - found[0], set())
     expect("whether all nodes refuse writes", writing.done(), True)
     with suppress(Fenced):
-        tier = site.inside("n1").server.tiering.resolver.tiers()[0]
-        await site.at("n1", tier.origin_bucket.put(f"{KEY_PREFIX}job", b""))
+        tier = site.deployment.inside("n1").server.tiering.resolver.tiers()[0]
+        await site.deployment.at("n1", tier.origin_bucket.put(f"{KEY_PREFIX}job", b""))
     expect("whether a background job can still write", "job" in site.archived(), False)
     origin.fake_bucket.swap(KEY_PREFIX + FENCE_KEY, fence)  # for the final checks, which need all to be shipped
 
 
 async def replaced_site_restarts(site: IncidentSite) -> None:
     """A site that restarts goes on in an outage, but not if it can read that it was replaced, or has ever read that."""
-    origin = site.cluster.sim_bucket
+    origin = site.origin
 
     async def restart(faults: RouteFaults) -> None:
-        await site.stop("n1")
+        await site.operator.stop("n1")
         origin.route("n1").faults = faults
-        await site.start("n1", wait_s=0)
+        await site.operator.launch("n1")
 
     await _claim_origin(site)
     for outage in (RouteFaults(outage="refuses"), RouteFaults(outage="silent")):
         await restart(outage)
         await asyncio.sleep(5 * A_WHILE_S if outage.outage == "silent" else 0)
         await site.put("in-an-outage", size_bytes=1)
-        lag = await site.at("n1", site.inside("n1").server.tiering.lag_of(ALL_BUCKETS))
+        lag = await site.deployment.at("n1", site.deployment.inside("n1").server.tiering.lag_of(ALL_BUCKETS))
         expect("whether the status calls the fence unchecked", lag and lag.is_fence_unchecked, True)
     await restart(RouteFaults(deny=1.0))
     await asyncio.sleep(A_WHILE_S)
-    refused = await site.ask("PUT", "while-denied", b"x", at="n1")
+    refused = await site.client.ask("PUT", "while-denied", b"x", at="n1")
     expect("the status of a write while the origin refuses to show the fence", refused.status, 503)
-    trouble = site.inside("n1").server.tiering.resolver.trouble()
+    trouble = site.deployment.inside("n1").server.tiering.resolver.trouble()
     expect("whether the health names the fence", trouble and trouble.is_fence_unreadable, True)
     origin.route("n1").faults = RouteFaults()
     await site.put("while-denied", size_bytes=1)
@@ -87,24 +84,20 @@ async def replaced_site_restarts(site: IncidentSite) -> None:
     await _recover(site, "successor", 0)
     for faults in (RouteFaults(slow_s=2.0), RouteFaults(outage="refuses")):
         await restart(faults)
-        await site.must(409, "PUT", "never-shipped", b"x")
+        await site.client.must(409, "PUT", "never-shipped", b"x")
     origin.fake_bucket.swap(KEY_PREFIX + FENCE_KEY, fence)
     await restart(RouteFaults())
     await site.put("given-back", size_bytes=1)
 
 
 async def _claim_origin(site: IncidentSite) -> None:
-    cluster = site.cluster
-    await site.stop(*cluster.nodes)
-    for node in map(cluster.sim_node, cluster.nodes):
-        node.settings = replace(node.settings, recovery=RecoverySettings(lease_s=LEASE_S))
-    await site.start(*cluster.nodes)
+    await site.operator.reconfigure({"recovery": {"enabled": True, "lease_s": LEASE_S}})
     await site.put("first", size_bytes=1)
 
 
 async def _recover(site: IncidentSite, name: str, delay_s: float) -> set[str]:
     """The keys that a recovery finds; none if it loses. Its writes are delayed, and it may be killed once."""
-    clock, origin = SimClock(site.cluster.loop), site.cluster.sim_bucket
+    clock, origin = SimClock(site.cluster.loop), site.origin
     origin_bucket = open_bucket(origin, name, clock, site.rng)
     origin_bucket = origin_bucket.guarded(lambda is_write: asyncio.sleep(delay_s * is_write))
     record, _ = await read_fence(origin_bucket, KEY_PREFIX)

@@ -25,19 +25,19 @@ VERSIONS: Final = 10
 
 async def flush_is_late(site: IncidentSite) -> None:
     """A flush that resumes after its version was deleted and forgotten does not bring it back."""
-    node, ids = site.running("n1").node, await _begin(site)
+    node, ids = site.deployment.runtime("n1").node, await _begin(site)
     head, doomed = await _head(site), ids.pop()
     ids += await _put(site, VERSIONS)
     await _delete(site, doomed)
     await asyncio.sleep(A_WHILE_S)
-    await site.at("n1", node.flusher.flush(PATH, head, everything=True))
+    await site.deployment.at("n1", node.flusher.flush(PATH, head, everything=True))
     expect("the versions", await _listed(site), ids)
     await _delete_all(site, ids)
 
 
 async def flush_stops(site: IncidentSite) -> None:
     """Nothing stays of a last version whose removal is not flushed, nor of a late flush that stops after one write."""
-    node, (first, *others) = site.running("n1").node, await _begin(site)
+    node, (first, *others) = site.deployment.runtime("n1").node, await _begin(site)
 
     async def write_once(path: str, change: Change, confirm: Confirm | None) -> Result:
         await node.flusher._propose(path, change, None)
@@ -45,12 +45,12 @@ async def flush_stops(site: IncidentSite) -> None:
 
     await _delete(site, *others)
     last = Delete("last", version=first)
-    last = replace(last, load=await site.at("n1", load_for(node, PATH, last)))
-    head = (await site.at("n1", node.flusher._propose(PATH, last, None))).head
+    last = replace(last, load=await site.deployment.at("n1", load_for(node, PATH, last)))
+    head = (await site.deployment.at("n1", node.flusher._propose(PATH, last, None))).head
     assert head is not None
     await _delete_all(site, [])
     with suppress(NoQuorum):
-        await site.at("n1", Flusher(node, write_once).flush(PATH, head))
+        await site.deployment.at("n1", Flusher(node, write_once).flush(PATH, head))
     await _delete_all(site, [])
 
 
@@ -73,7 +73,7 @@ async def deletes_contend(site: IncidentSite) -> None:
     ids, nodes = await _begin(site), site.cluster.nodes  # so few that the head remembers all deletes
 
     async def delete(node: str, own: list[int]) -> list[bytes]:
-        responses = [await site.ask("DELETE", f"/{PATH}?versionId={version}", at=node) for version in own]
+        responses = [await site.client.ask("DELETE", f"/{PATH}?versionId={version}", at=node) for version in own]
         return [each.body for each in responses if each.status != 204]
 
     errors = await asyncio.gather(*(delete(node, ids[first :: len(nodes)]) for first, node in enumerate(nodes)))
@@ -83,22 +83,24 @@ async def deletes_contend(site: IncidentSite) -> None:
 
 async def _begin(site: IncidentSite) -> list[int]:
     versioning = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
-    await site.create("bucket", versioning=versioning)
+    await site.client.create("bucket", versioning=versioning)
     return await _put(site, 1, site.rng.randbytes(LARGE)) + await _put(site, VERSIONS)
 
 
 async def _put(site: IncidentSite, count: int, body: bytes = b"small") -> list[int]:
-    return [int((await site.must(200, "PUT", f"/{PATH}", body)).headers[b"x-amz-version-id"]) for _ in range(count)]
+    return [
+        int((await site.client.must(200, "PUT", f"/{PATH}", body)).headers[b"x-amz-version-id"]) for _ in range(count)
+    ]
 
 
 async def _delete(site: IncidentSite, *ids: int) -> None:
     for version in ids:
-        await site.must(204, "DELETE", f"/{PATH}?versionId={version}")
+        await site.client.must(204, "DELETE", f"/{PATH}?versionId={version}")
 
 
 async def _delete_all(site: IncidentSite, ids: list[int]) -> None:
     def is_clean(node: str) -> bool:
-        has_rows = any(path.startswith((VERSIONS_START, PATH)) for path in site.rows(node))
+        has_rows = any(path.startswith((VERSIONS_START, PATH)) for path in site.deployment.rows(node))
         return not has_rows and not site.cluster.sim_node(node).parts()
 
     await _delete(site, *site.rng.sample(ids, len(ids)))
@@ -106,13 +108,13 @@ async def _delete_all(site: IncidentSite, ids: list[int]) -> None:
 
 
 async def _head(site: IncidentSite) -> Head:
-    head = await site.at("n1", site.running("n1").node.head(PATH))
+    head = await site.deployment.at("n1", site.deployment.runtime("n1").node.head(PATH))
     assert head is not None
     return head
 
 
 async def _listed(site: IncidentSite) -> list[int]:
-    page = (await site.must(200, "GET", "/bucket?versions")).body
+    page = (await site.client.must(200, "GET", "/bucket?versions")).body
     return [int(each) for each in reversed(re.findall(rb"<VersionId>(\d+)<", page))]
 
 

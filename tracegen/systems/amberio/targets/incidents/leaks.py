@@ -30,7 +30,7 @@ UNUSED: Final = "Uses._unused_since_s"
 
 async def nothing_leaks(site: IncidentSite) -> None:
     """Once objects are deleted and forgotten, nodes do not remember most of them, outside their caches."""
-    await site.must(200, "PUT", "/bucket")
+    await site.client.must(200, "PUT", "/bucket")
     before, after = [await _sizes_after(site, f"bucket/{name}") for name in ("first", "second")]
     grown = {name: more for name, more in (after - before).items() if more > GROWTH_MAX and name not in CACHES}
     expect("what has grown", grown, {})
@@ -39,12 +39,12 @@ async def nothing_leaks(site: IncidentSite) -> None:
 async def garbage_vanishes(site: IncidentSite) -> None:
     """A node forgets garbage that is gone before it was collected, as a temporary file is."""
     await site.put(*(paths := [str(number) for number in range(OBJECTS)]))
-    await asyncio.gather(*(site.must(200, "DELETE", path) for path in paths))
-    await until("n1 has seen the garbage", lambda: _sizes(site.running("n1"))[UNUSED])
+    await asyncio.gather(*(site.client.must(200, "DELETE", path) for path in paths))
+    await until("n1 has seen the garbage", lambda: _sizes(site.deployment.runtime("n1"))[UNUSED])
     for path in paths:
         site.lose_body(path)
         site.bodies[path] = None
-    await until("n1 has forgotten it", lambda: not _sizes(site.running("n1"))[UNUSED])
+    await until("n1 has forgotten it", lambda: not _sizes(site.deployment.runtime("n1"))[UNUSED])
 
 
 async def _sizes_after(site: IncidentSite, prefix: str) -> Counter[str]:
@@ -55,13 +55,13 @@ async def _sizes_after(site: IncidentSite, prefix: str) -> Counter[str]:
     for path in paths:
         await site.delete(path)
     await asyncio.sleep(3 * A_WHILE_S)
-    return sum((_sizes(site.running(node)) for node in cluster.nodes), Counter())
+    return sum((_sizes(site.deployment.runtime(node)) for node in cluster.nodes), Counter())
 
 
 async def _use(site: IncidentSite, path: str) -> None:
     for method, target in (("PUT", path), ("GET", "/bucket?list-type=2"), ("PUT", f"/{path}"), ("GET", path)):
         await asyncio.sleep(site.rng.uniform(0, A_WHILE_S / 3))
-        await site.ask(method, target, site.rng.randbytes(LARGE) if method == "PUT" else b"")
+        await site.client.ask(method, target, site.rng.randbytes(LARGE) if method == "PUT" else b"")
 
 
 def _sizes(root: object) -> Counter[str]:

@@ -9,74 +9,76 @@ from pathlib import Path
 from typing import Final
 
 from tracegen.backends.sim.vfs import is_intact
+from tracegen.systems.amberio.client.retrying import BLOBS
 from tracegen.systems.amberio.scenario import ClusterShape, OriginShape
 from tracegen.systems.amberio.scripting import expect, until
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, IncidentSite
-from tracegen.systems.amberio.workload.native import BLOBS
 from tracegen.systems.amberio.workload.prefill import STATE
 
 
 async def only_row_is_corrupt(site: IncidentSite) -> None:
     """An object whose only row is corrupt returns an error, and keeps its body, until it is written or deleted."""
     await site.put("intact", "rewritten", "deleted")
-    node, holders = site.running("n1").node.locate("intact")[1].nodes[0], site.holders("rewritten")
-    await site.stop(node)
-    site.cluster.corrupt_paths(node, "rewritten", "deleted")
-    await site.start(node)
-    await site.must(500, "GET", "rewritten", at=node)
+    node, holders = site.deployment.runtime("n1").node.locate("intact")[1].nodes[0], site.holders("rewritten")
+    await site.operator.stop(node)
+    site.deployment.corrupt_rows(node, "rewritten", "deleted")
+    await site.operator.start(node)
+    await site.client.must(500, "GET", "rewritten", at=node)
     await site.read("intact")
-    expect("the list", await site.listed(), ["intact"])
+    expect("the list", await site.client.listed(), ["intact"])
     await asyncio.sleep(A_WHILE_S)
     expect("who has the body", site.holders("rewritten"), holders)
-    expect("the slots in which nothing is collected", site.metric("gc_slots_unreadable"), 1)
-    expect("the registers that are still being recovered", site.metric("registers_lost"), 0)
-    totals = await site.durability(node)
-    expect("what the ledger calls lost", {each.path for each in totals.examples}, {"rewritten", "deleted"})
+    expect("the slots in which nothing is collected", site.deployment.metric("gc_slots_unreadable"), 1)
+    expect("the registers that are still being recovered", site.deployment.metric("registers_lost"), 0)
+    totals = await site.operator.count_copies(node)
+    expect("what the ledger calls lost", {each["path"] for each in totals["examples"]}, {"rewritten", "deleted"})
     await site.put("rewritten", at=node)
     if site.cluster.origin is not None:  # or it counts as never written, and stays in the origin
         await site.put("deleted")
         for path in ("rewritten", "deleted"):  # only the rows showed that the origin's objects are ours
-            await until("the conflict is found", lambda: site.metric("quarantined"))
-            await site.must(200, "POST", f"{STATE}/keep-ours/{path}")
+            await until("the conflict is found", lambda: site.deployment.metric("quarantined"))
+            await site.client.must(200, "POST", f"{STATE}/keep-ours/{path}")
     await site.delete("deleted", at=node)
 
 
 async def corruption_after_the_factor_rose(site: IncidentSite) -> None:
     """Once there are more copies, a list fails rather than leave out a corrupt row."""
-    await site.change("factor 3; finalize")
-    await site.stop("n3")
+    await site.membership.follow("factor 3; finalize")
+    await site.operator.stop("n3")
     await site.put("a")
-    await site.stop("n2")
-    site.cluster.corrupt_paths("n1", "a")
-    await site.start("n3")
-    await site.must(503, "GET", BLOBS)
-    await site.start("n2")
+    await site.operator.stop("n2")
+    site.deployment.corrupt_rows("n1", "a")
+    await site.operator.start("n3")
+    await site.client.must(503, "GET", BLOBS)
+    await site.operator.start("n2")
 
 
 async def only_database_is_damaged(site: IncidentSite) -> None:
     """A node that has no replicas does not discard a damaged database. It starts from a copy."""
     await site.put("a")
-    await site.stop("n1")
-    await site.cluster.copy_disk("n1")
+    await site.operator.stop("n1")
+    await site.deployment.back_up("n1")
     await site.cluster.corrupt_table_rows("n1", "", "node_root")
     await site.must_not_start("n1", "backup")
-    site.cluster.numbered_disks("n1")[1].put_back()
-    await site.start("n1")
+    site.deployment.roll_back_disks("n1")
+    await site.operator.start("n1")
 
 
 async def body_is_lost(site: IncidentSite) -> None:
     """A body is called lost only once all nodes have answered. It does not block replacing a disk."""
     await site.put("intact", "rewritten", "deleted")
-    await site.stop("n3")
+    await site.operator.stop("n3")
     site.lose_body("rewritten")
     site.lose_body("deleted")
-    await site.must(503, "GET", "rewritten")
-    await site.cluster.lose_disk("n3")
-    await site.start("n3")
-    await site.must(500, "GET", "rewritten")
+    await site.client.must(503, "GET", "rewritten")
+    await site.deployment.lose_disk("n3")
+    await site.operator.start("n3")
+    await site.client.must(500, "GET", "rewritten")
     await until("the new disk has the intact body", lambda: "n3" in site.holders("intact"))
-    totals = await site.durability("n1", repairs=True)
-    expect("the objects that are short, and what they survive", (totals.short, totals.slots[0].nodes), (2, -1))
+    totals = await site.operator.count_copies("n1", repairs=True)
+    expect(
+        "the objects that are short, and what they survive", (totals["short"], totals["slots"]["0"]["nodes"]), (2, -1)
+    )
     await site.put("rewritten")
     await site.delete("deleted")
 
@@ -84,68 +86,71 @@ async def body_is_lost(site: IncidentSite) -> None:
 async def last_copy_is_away(site: IncidentSite) -> None:
     """What a node that is down may still have is not given up: all copies come back with it."""
     await site.put("a")
-    await site.stop("n3")
-    site.lose_body("a", "n1", *(["n2"] if site.cluster.operators.shape.code == "none" else []))
-    await site.must(503, "GET", "a")
+    await site.operator.stop("n3")
+    site.lose_body("a", "n1", *(["n2"] if site.deployment.shape.code == "none" else []))
+    await site.client.must(503, "GET", "a")
     await asyncio.sleep(A_WHILE_S)
-    await site.start("n3")
+    await site.operator.start("n3")
     await until("all nodes have their share again", lambda: len(site.holders("a")) == 3)
 
 
 async def rack_is_lost_after_a_write(site: IncidentSite) -> None:
     """A coded write that one node has missed survives the loss of any rack, if a whole stripe would."""
     for missing, rack in (("n1", ("n2", "n5")), ("n5", ("n3", "n6"))):
-        await site.stop(missing)
+        await site.operator.stop(missing)
         await site.put("a")
-        await site.stop(*rack)
-        await site.start(missing)
+        await site.operator.stop(*rack)
+        await site.operator.start(missing)
         await site.read("a")
-        await site.start(*rack)
+        await site.operator.start(*rack)
     await site.put("a")
-    survives = (await site.durability("n1")).slots[0]
-    expect("the nodes and racks that may be lost", (survives.nodes, survives.racks), (2, 1))
+    survives = (await site.operator.count_copies("n1"))["slots"]["0"]
+    expect("the nodes and racks that may be lost", (survives["nodes"], survives["racks"]), (2, 1))
 
 
 async def repaired_by_hand(site: IncidentSite) -> None:
     """Without healing, the ledger counts what is missing, says when it cannot, and repairs only when it is asked to."""
     await site.put("a", "b")
     site.lose_body("a", "n2")
-    await site.stop("n2", "n3")
-    expect("whether a count without a quorum says so", bool((await site.durability("n1")).trouble), True)
-    await site.start("n2", "n3")
-    expect("the objects that are short", (await site.durability("n1")).short, 1)
+    await site.operator.stop("n2", "n3")
+    expect("whether a count without a quorum says so", bool((await site.operator.count_copies("n1"))["trouble"]), True)
+    await site.operator.start("n2", "n3")
+    expect("the objects that are short", (await site.operator.count_copies("n1"))["short"], 1)
     expect("who has the body", site.holders("a"), ["n1", "n3"])
-    expect("the objects that are short after repairing", (await site.durability("n1", repairs=True)).short, 0)
+    expect(
+        "the objects that are short after repairing", (await site.operator.count_copies("n1", repairs=True))["short"], 0
+    )
     expect("who has the body", site.holders("a"), ["n1", "n2", "n3"])
 
 
 async def slot_repaired_by_hand(site: IncidentSite) -> None:
     """Without healing, a repair of a slot takes over all that a node has missed, however many pages that is."""
-    await site.reconfigure("n1", "advanced", repair_batch=2)
-    await site.stop("n1")
+    await site.operator.reconfigure({"advanced": {"repair_batch": 2}}, "n1")
+    await site.operator.stop("n1")
     await site.put(*"abcde", size_bytes=1)
-    await site.start("n1")
+    await site.operator.start("n1")
     for is_dry_run, healed in ((True, 0), (False, 5)):
-        done = await site.at("n1", site.running("n1").healer.repair("n2", 0, [], is_dry_run))
+        done = await site.deployment.at("n1", site.deployment.runtime("n1").healer.repair("n2", 0, [], is_dry_run))
         expect("the paths that were behind, and are repaired", (done.behind, done.healed), (5, healed))
-    expect("the rows of n1", site.rows("n1"), site.rows("n2"))
+    expect("the rows of n1", site.deployment.rows("n1"), site.deployment.rows("n2"))
 
 
 async def stripes_are_watched(site: IncidentSite) -> None:
     """The metrics by which an operator waits before replacing the next disk count what is not whole."""
     await site.put("a", "b", "c")
-    await until("all stripes are checked", lambda: not site.metric("stripes_unchecked"))
-    await site.stop("n3")
-    await until("all stripes lack a shard", lambda: site.metric("stripes_damaged") == 3)
-    await site.cluster.lose_disk("n3")
+    await until("all stripes are checked", lambda: not site.deployment.metric("stripes_unchecked"))
+    await site.operator.stop("n3")
+    await until("all stripes lack a shard", lambda: site.deployment.metric("stripes_damaged") == 3)
+    await site.deployment.lose_disk("n3")
     site.lose_body("a", "n2")
-    await site.start("n3")
+    await site.operator.start("n3")
     await until(
-        "only one is damaged", lambda: (site.metric("stripes_damaged"), site.metric("stripes_unchecked")) == (1, 0)
+        "only one is damaged",
+        lambda: (site.deployment.metric("stripes_damaged"), site.deployment.metric("stripes_unchecked")) == (1, 0),
     )
     expect("the shards of the others", len(site.holders("b") + site.holders("c")), 6)
     await site.delete("a")
-    await until("none is damaged", lambda: not site.metric("stripes_damaged"))
+    await until("none is damaged", lambda: not site.deployment.metric("stripes_damaged"))
 
 
 async def body_is_altered_on_its_way(site: IncidentSite) -> None:
@@ -161,7 +166,7 @@ async def body_is_altered_on_its_way(site: IncidentSite) -> None:
     await site.put("a")
     site.lose_body("a", "n1")
     ways["n2", "n1"].bodies_to_alter = ways["n3", "n1"].bodies_to_alter = 1
-    response = await site.ask("GET", "a", at="n1")
+    response = await site.client.ask("GET", "a", at="n1")
     expect("the answers left to alter", min(ways[node, "n1"].bodies_to_alter for node in ("n2", "n3")), 0)
     expect("whether other bytes are served", response.status == 200 and response.body != site.bodies["a"], False)
     ways["n2", "n1"].bodies_to_alter = ways["n3", "n1"].bodies_to_alter = 0
@@ -171,14 +176,14 @@ async def body_is_altered_on_its_way(site: IncidentSite) -> None:
 async def shards_are_misplaced(site: IncidentSite) -> None:
     """Wherever the shards of a stripe have got to, each node ends up with one of them."""
     await site.put(*map(str, range(12)))
-    await site.stop(*(nodes := site.cluster.nodes))
+    await site.operator.stop(*(nodes := site.cluster.nodes))
     shards = [(node, *file) for node in nodes for file in site.cluster.disk(node).files("/shards/")]
     for path in site.bodies:
         site.lose_body(path)
     for node, name, content in shards:
         for other in site.rng.sample(nodes, site.rng.randint(1, 2)):
             site.cluster.disk(other).write_durably(Path(name.replace(f"/{node}/", f"/{other}/")), [content])
-    await site.start(*nodes)
+    await site.operator.start(*nodes)
     await until("all stripes are spread", lambda: all(site.holders(path) == [*nodes] for path in site.bodies))
 
 

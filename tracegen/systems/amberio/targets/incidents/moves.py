@@ -7,7 +7,7 @@ from typing import Final
 from impl.cluster import wire
 from impl.node.membership import register
 from tracegen.systems.amberio.scenario import ClusterShape
-from tracegen.systems.amberio.scripting import expect, until
+from tracegen.systems.amberio.scripting import POLL_S, TIMEOUT_S, expect, until
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, FAST_POLL_S, Incident, IncidentSite
 
 PATHS: Final = tuple(f"object-{number}" for number in range(8))
@@ -17,23 +17,23 @@ async def lost_body_stops_a_move(site: IncidentSite) -> None:
     """A move copies all other objects, names the lost one, and ends once that is deleted."""
     await site.put("lost", *PATHS)
     site.lose_body("lost")
-    await site.change("replace n3 n4")
-    await site.must_wait("paths are not copied, such as lost")
-    await site.change("replace n3 n4")  # a retry is harmless
-    expect("what the receiver lacks", set(PATHS) - site.rows("n4").keys(), set())
+    await site.membership.follow("replace n3 n4")
+    await _must_wait(site, "paths are not copied, such as lost")
+    await site.membership.follow("replace n3 n4")  # a retry is harmless
+    expect("what the receiver lacks", set(PATHS) - site.deployment.rows("n4").keys(), set())
     await site.delete("lost")
-    await site.change("finalize; find copies")
+    await site.membership.follow("finalize; find copies")
 
 
 async def copied_body_is_lost(site: IncidentSite) -> None:
     """A move ends only if the copies are still there when it verifies them."""
     await site.put(*PATHS)
-    await site.change("limit 200000; replace n3 n4")
-    await until("an object is copied", lambda: PATHS[0] in site.rows("n4"))
+    await site.membership.follow("limit 200000; replace n3 n4")
+    await until("an object is copied", lambda: PATHS[0] in site.deployment.rows("n4"))
     site.lose_body(PATHS[0])
-    await site.must_wait(PATHS[0])
+    await _must_wait(site, PATHS[0])
     await site.put(PATHS[0])
-    await site.change("finalize; find copies")
+    await site.membership.follow("finalize; find copies")
 
 
 async def move_is_paused(site: IncidentSite) -> None:
@@ -45,61 +45,63 @@ async def move_is_paused(site: IncidentSite) -> None:
     await site.put(*PATHS)
     await site.put("deleted", size_bytes=1)
     await site.delete("deleted")
-    await site.change("limit 50000; replace n3 n4")
+    await site.membership.follow("limit 50000; replace n3 n4")
     await until("a part is copied", copied)
-    await site.change("pause; sleep 0.5")
+    await site.membership.follow("pause; sleep 0.5")
     before = copied()
     await asyncio.sleep(A_WHILE_S)
     expect("the parts copied during the pause", copied(), before)
-    await site.change("resume")
-    await site.stop("n2", "n3")
-    await site.must_wait("too few nodes reported their contents")
-    await site.must(503, "GET", "deleted", at="n4")  # leaves a promise there, above the tombstone's ballot
-    await site.start("n2")
-    await site.change("limit 100000000; finalize; find copies")
-    expect("the generation of the tombstone on n4", site.rows("n4").get("deleted"), 2)
+    await site.membership.follow("resume")
+    await site.operator.stop("n2", "n3")
+    await _must_wait(site, "too few nodes reported their contents")
+    await site.client.must(503, "GET", "deleted", at="n4")  # leaves a promise there, above the tombstone's ballot
+    await site.operator.start("n2")
+    await site.membership.follow("limit 100000000; finalize; find copies")
+    expect("the generation of the tombstone on n4", site.deployment.rows("n4").get("deleted"), 2)
 
 
 async def source_dies_during_a_move(site: IncidentSite) -> None:
     """The receiver turns to the other replicas."""
     await site.put(*PATHS)
-    await site.change(f"limit 50000; replace {(old := site.rng.choice(('n1', 'n2', 'n3')))} n4; sleep 1.5")
+    await site.membership.follow(f"limit 50000; replace {(old := site.rng.choice(('n1', 'n2', 'n3')))} n4; sleep 1.5")
     await site.cluster.kill(old)
-    await site.cluster.lose_disk(old)
-    await site.change("limit 100000000; finalize")
+    await site.deployment.lose_disk(old)
+    await site.membership.follow("limit 100000000; finalize")
 
 
 async def leaving_holder_is_down(site: IncidentSite) -> None:
     """A node that holds shards is not removed while it is down: it may have the last ones of some stripe."""
     await site.put(*PATHS)
     leaving = site.holders(PATHS[0])[0]
-    await site.stop(leaving)
-    await site.change(f"remove {leaving}")
-    await site.must_wait(f"shards cannot be moved while {leaving} is down")
+    await site.operator.stop(leaving)
+    await site.membership.follow(f"remove {leaving}")
+    await _must_wait(site, f"shards cannot be moved while {leaving} is down")
     await site.cluster.start_node(leaving)
-    await site.change("finalize")
+    await site.membership.follow("finalize")
     expect("the shards on the other nodes", {len({*site.holders(path)} - {leaving}) for path in PATHS}, {3})
 
 
 async def disk_fails_before_a_move(site: IncidentSite) -> None:
     """A node with a failed disk leaves a move to others, and is not mistaken for one that holds nothing there."""
     await site.put(*PATHS)
-    await site.fail_disk("n1", register.PATH)
-    await site.change("limit 50000; replace n3 n4")
+    await _fail_disk(site, "n1", register.PATH)
+    await site.membership.follow("limit 50000; replace n3 n4")
     await until("a part is copied", lambda: any("n4" in site.holders(path) for path in PATHS))
-    await site.stop("n3")
-    await site.must_wait("a disk has failed")
-    await site.repair_disks("n1")
-    await site.start("n1")
-    await site.change("limit 100000000; finalize; find copies")
+    await site.operator.stop("n3")
+    await _must_wait(site, "a disk has failed")
+    await site.operator.stop("n1")
+    site.deployment.repair_disks("n1")
+    await site.operator.start("n1")
+    await site.membership.follow("limit 100000000; finalize; find copies")
 
 
 async def node_with_a_failed_disk_is_replaced(site: IncidentSite) -> None:
     """The first node can be replaced after the disk has failed on which it kept the membership."""
     await site.put(*PATHS)
-    await site.fail_disk("n1", register.PATH)
-    await site.change("replace n1 n4; finalize; find copies")
-    await site.repair_disks("n1")
+    await _fail_disk(site, "n1", register.PATH)
+    await site.membership.follow("replace n1 n4; finalize; find copies")
+    await site.operator.stop("n1")
+    site.deployment.repair_disks("n1")
 
 
 async def operators_race(site: IncidentSite) -> None:
@@ -108,90 +110,100 @@ async def operators_race(site: IncidentSite) -> None:
     async def raise_weight(node: str) -> None:
         for weight in range(2, 31):
             await asyncio.sleep(site.rng.uniform(0, 0.3))
-            await site.change(f"weight {node} {weight}")
+            await site.membership.follow(f"weight {node} {weight}")
 
-    await site.change("pause")
+    await site.membership.follow("pause")
     for node in ("n2", "n3"):  # the others know that a change is chosen before n1, which made it
         site.cluster.wire(node, "n1").delay(0.03, 0.02, "")
     await asyncio.gather(*map(raise_weight, site.cluster.nodes))
     await asyncio.sleep(A_WHILE_S)
-    now = site.running("n1").node.membership()
+    now = site.deployment.runtime("n1").node.membership()
     expect("the weights", {member.weight for member in now.members}, {30})
-    expect("the number of memberships", max(site.rows(node)[register.PATH] for node in site.cluster.nodes), now.epoch)
+    expect(
+        "the number of memberships",
+        max(site.deployment.rows(node)[register.PATH] for node in site.cluster.nodes),
+        now.epoch,
+    )
 
 
 async def moved_row_is_corrupt(site: IncidentSite) -> None:
     """A corrupt row of a slot that has moved away is dropped, not recovered."""
     await site.put(*PATHS, size_bytes=1)
-    await site.stop("n3")
-    await site.change("add n4, weight n3 0.01; finalize")
-    moved = {path for path in PATHS if "n3" not in site.running("n1").node.locate(path)[1].nodes}
-    site.cluster.corrupt_paths("n3", *sorted(moved))
-    await site.start("n3")
-    await until("n3 has dropped what has moved", lambda: moved and not moved & site.rows("n3").keys())
+    await site.operator.stop("n3")
+    await site.membership.follow("add n4, weight n3 0.01; finalize")
+    moved = {path for path in PATHS if "n3" not in site.deployment.runtime("n1").node.locate(path)[1].nodes}
+    site.deployment.corrupt_rows("n3", *sorted(moved))
+    await site.operator.start("n3")
+    await until("n3 has dropped what has moved", lambda: moved and not moved & site.deployment.rows("n3").keys())
 
 
 async def only_disk_is_lost_as_a_move_ends(site: IncidentSite) -> None:
     """With a factor of 1, a receiver that may have served alone does not recover from its source. It takes a backup."""
 
     def is_finishing() -> bool:
-        found = site.inside("n1").cached(register.PATH)
+        found = site.deployment.inside("n1").cached(register.PATH)
         return bool(found and found.head and found.head.body and not wire.decode_membership(found.head.body).move)
 
     nodes = site.cluster.nodes
     await site.put("a")
-    await site.change("replace n1 n2")
-    await until("the move has begun", lambda: all(site.running(node).node.membership().move for node in nodes))
-    await asyncio.gather(*map(site.cluster.copy_disk, nodes))
+    await site.membership.follow("replace n1 n2")
+    await until(
+        "the move has begun", lambda: all(site.deployment.runtime(node).node.membership().move for node in nodes)
+    )
+    await site.deployment.back_up()
     site.cluster.wire("n2", "n1").delay(0.02, 0, "")
     await until("n1 has accepted the end of the move", is_finishing, FAST_POLL_S)
     await asyncio.gather(*map(site.cluster.kill, nodes))
-    await site.cluster.lose_disk("n2")
+    await site.deployment.lose_disk("n2")
     await asyncio.gather(*map(site.cluster.start_node, nodes))
     await asyncio.sleep(A_WHILE_S)
-    await site.must(503, "GET", "a", at="n2")
-    await site.restore_all()
-    await site.change("finalize")
+    await site.client.must(503, "GET", "a", at="n2")
+    await site.operator.restore(*site.cluster.nodes)
+    await site.membership.follow("finalize")
 
 
 async def founders_are_replaced(site: IncidentSite) -> None:
     """Nodes that were added, and have not restarted since, scrub, heal, and notice a rolled-back disk."""
-    await site.change("add n4 n5 n6, remove n1 n2 n3; finalize")
-    await site.stop("n1", "n2", "n3")
+    await site.membership.follow("add n4 n5 n6, remove n1 n2 n3; finalize")
+    await site.operator.stop("n1", "n2", "n3")
     await site.put("a")
-    await site.cluster.copy_disk("n6")
+    await site.deployment.back_up("n6")
     site.cluster.disk("n4").flip_bit()
     await until("n4 has a good copy", lambda: site.bodies["a"] in site.cluster.sim_node("n4").parts().values())
-    with site.cut_off("n5"):
+    with site.deployment.cut_off("n5"):
         await site.put("b", at="n4")
         await asyncio.sleep(A_WHILE_S)
-    await until("n5 has caught up", lambda: "b" in site.rows("n5"))
-    await site.stop("n6")
-    site.cluster.numbered_disks("n6")[1].put_back()
-    await site.start("n6")
-    expect("whether n6 has begun a new disk generation", site.inside("n6").store.records.disk_generation > 1, True)
+    await until("n5 has caught up", lambda: "b" in site.deployment.rows("n5"))
+    await site.operator.stop("n6")
+    site.deployment.roll_back_disks("n6")
+    await site.operator.start("n6")
+    expect(
+        "whether n6 has begun a new disk generation",
+        site.deployment.inside("n6").store.records.disk_generation > 1,
+        True,
+    )
 
 
 async def write_quorum_is_raised(site: IncidentSite) -> None:
     """A change of the write quorum alone takes effect."""
-    await site.change("factor 3 3; finalize")
-    await site.stop("n3")
-    await site.must(503, "PUT", "a", b"on two nodes")
-    await site.start("n3")
+    await site.membership.follow("factor 3 3; finalize")
+    await site.operator.stop("n3")
+    await site.client.must(503, "PUT", "a", b"on two nodes")
+    await site.operator.start("n3")
     await site.put("a")
 
 
 async def node_dies_during_a_recovery(site: IncidentSite) -> None:
     """A node with a new disk does not wait for another once that is declared dead."""
     await site.put("a")
-    replicas = site.running("n1").node.locate("a")[1].nodes
+    replicas = site.deployment.runtime("n1").node.locate("a")[1].nodes
     (other,) = set(site.cluster.nodes) - set(replicas)
-    await site.stop(replicas[-1])
-    await site.cluster.lose_disk(replicas[-1])
+    await site.operator.stop(replicas[-1])
+    await site.deployment.lose_disk(replicas[-1])
     await site.cluster.start_node(replicas[-1])
     await site.cluster.kill(other)
-    await site.change(f"sleep 1; dead {other}; finalize")
-    await until("all replicas are ready", lambda: set(site.ready()) == set(replicas))
+    await site.membership.follow(f"sleep 1; dead {other}; finalize")
+    await until("all replicas are ready", lambda: set(site.deployment.ready()) == set(replicas))
 
 
 async def clients_never_pause(site: IncidentSite) -> None:
@@ -199,13 +211,34 @@ async def clients_never_pause(site: IncidentSite) -> None:
 
     async def keep_writing(path: str) -> None:
         while not moving.done():
-            await site.ask("PUT", path, b"busy", at="n1")
+            await site.client.ask("PUT", path, b"busy", at="n1")
         await site.put(path)
 
     await site.put(*PATHS)
     site.cluster.disk("n1").delay_s = site.cluster.disk("n2").delay_s = 0.05
-    moving = asyncio.create_task(site.change("sleep 2; limit 100000; replace n3 n4; finalize"))
+    moving = asyncio.create_task(site.membership.follow("sleep 2; limit 100000; replace n3 n4; finalize"))
     await asyncio.gather(moving, *map(keep_writing, "abc"))
+
+
+async def _must_wait(site: IncidentSite, reason: str) -> None:
+    """A change of membership must stay unfinished, and its status must eventually contain this text."""
+    await asyncio.sleep(A_WHILE_S)
+    for _ in range(int(TIMEOUT_S / POLL_S)):
+        lines = await site.membership.unfinalized()
+        if not lines or any(reason in line for line in lines):
+            break
+        await asyncio.sleep(POLL_S)
+    expect(f"whether the change waits for `{reason}`, by {lines}", any(reason in line for line in lines), True)
+
+
+async def _fail_disk(site: IncidentSite, node: str, path: str) -> None:
+    """The disk that holds this path fails, on a node that has several. Writes make the node notice."""
+    running = site.deployment.runtime(node)
+    site.cluster.numbered_disks(node)[
+        site.deployment.inside(node).disk_of(running.node.locate(path)[0])
+    ].is_failing = True
+    await site.put(*(f"noticed-{number}" for number in range(12)), size_bytes=1, at=site.deployment.ready()[-1])
+    await until(f"{node} has given the disk up", lambda: "failed" in running.node.disks().values())
 
 
 WITH_A_SPARE: Final = ClusterShape(nodes=4, spares=1, slots=4, parts_grace_s=2.0)

@@ -32,13 +32,13 @@ async def key_is_refused(site: IncidentSite) -> None:
     """A write-through that the origin refuses, while it takes others, gets a 424. It is kept, and shipped later."""
     site.origin.refused_keys.add(f"{KEY_PREFIX}a")
     site.bodies["a"] = b"refused"
-    await site.must(424, "PUT", "a", b"refused")
+    await site.client.must(424, "PUT", "a", b"refused")
     await site.read("a")
     await site.put("b")
     await until("it is quarantined", lambda: _quarantined(site))
     site.origin.faults.refuse = True
     site.bodies["c"] = b"waits"
-    await site.must(503, "PUT", "c", b"waits")
+    await site.client.must(503, "PUT", "c", b"waits")
     await asyncio.sleep(A_WHILE_S)
     expect("what is quarantined", await _quarantined(site), ["a"])
     site.origin.faults.refuse = False
@@ -59,7 +59,7 @@ async def trouble_is_reported(site: IncidentSite) -> None:
     async def must_stay(status: str) -> None:
         await asyncio.sleep(2 * A_WHILE_S)
         for _ in range(12):
-            found = (await site.json("/_/api/v1/healthz"))["status"], site.metric("origin_up")
+            found = (await site.client.json("/_/api/v1/healthz"))["status"], site.deployment.metric("origin_up")
             expect("the health, and the metric", found, (status, float(status == "ok")))
             await asyncio.sleep(0.5)
 
@@ -86,13 +86,13 @@ async def key_keeps_failing(site: IncidentSite) -> None:
 
 async def completion_is_repeated(site: IncidentSite) -> None:
     """With write-through, no attempt to complete an upload succeeds before the origin has the object."""
-    await site.create("bucket")
+    await site.client.create("bucket")
     upload, site.bodies["bucket/a"] = await begin_upload(site, "bucket/a"), b"a"
-    parts = completion([(1, header(await site.must(200, "PUT", f"{upload}&partNumber=1", b"a"), b"etag"))])
+    parts = completion([(1, header(await site.client.must(200, "PUT", f"{upload}&partNumber=1", b"a"), b"etag"))])
     site.origin.faults.outage = "refuses"
     for _ in range(2):
-        expect("whether it fails", b"<Error>" in (await site.ask("POST", upload, parts.encode())).body, True)
-        await site.ask("DELETE", upload)  # too late, but from now on only the object's head knows of the upload
+        expect("whether it fails", b"<Error>" in (await site.client.ask("POST", upload, parts.encode())).body, True)
+        await site.client.ask("DELETE", upload)  # too late, but from now on only the object's head knows of the upload
     site.origin.faults.outage = None
 
 
@@ -101,7 +101,7 @@ async def retry_is_refused(site: IncidentSite) -> None:
     await site.put("deleted", "replaced", size_bytes=1)
     for method, path, body in (("DELETE", "deleted", None), ("PUT", "replaced", b"new")):
         site.bodies[path] = body
-        asking = asyncio.create_task(site.ask(method, path, body or b""))
+        asking = asyncio.create_task(site.client.ask(method, path, body or b""))
         await _next_request(site, "head_object")
         site.origin.failing_keys.add(KEY_PREFIX + path)
         await _next_request(site, f"{method.lower()}_object")
@@ -114,12 +114,12 @@ async def retry_is_refused(site: IncidentSite) -> None:
 async def key_is_too_long(site: IncidentSite) -> None:
     """The longest key that S3 takes is shipped. A longer one is refused when it is written."""
     longest = "x" * (KEY_BYTES_MAX - len(KEY_PREFIX))
-    await site.must(404, "GET", f"{longest}x")
-    refused = await site.must(400, "PUT", f"{longest}x", b"refused")
+    await site.client.must(404, "GET", f"{longest}x")
+    refused = await site.client.must(400, "PUT", f"{longest}x", b"refused")
     expect(f"whether {refused.body!r:.100} says KeyTooLong", b"KeyTooLong" in refused.body, True)
-    await site.must(404, "DELETE", f"{longest}x")
+    await site.client.must(404, "DELETE", f"{longest}x")
     await site.put(longest)
-    await site.must(404, "POST", f"{STATE}/blobs/{longest}x")
+    await site.client.must(404, "POST", f"{STATE}/blobs/{longest}x")
 
 
 async def unshipped_body_is_lost(site: IncidentSite) -> None:
@@ -129,7 +129,7 @@ async def unshipped_body_is_lost(site: IncidentSite) -> None:
     site.lose_body("a")
     await asyncio.sleep(A_WHILE_S)  # until no attempt has it in memory
     site.origin.faults.outage = None
-    await until("nothing waits", lambda: not site.metric("unshipped"))
+    await until("nothing waits", lambda: not site.deployment.metric("unshipped"))
     expect("what is quarantined, and archived", (await _quarantined(site), [*site.archived()]), (["a"], ["b"]))
     await site.put("a")
 
@@ -139,15 +139,19 @@ async def evicted_body_is_corrupt(site: IncidentSite) -> None:
     await site.put("a", "b")
     await until("both are evicted", lambda: not site.holders("a") + site.holders("b"))
     site.origin.flip_bit(f"{KEY_PREFIX}a")
-    await site.must(500, "GET", "a")
+    await site.client.must(500, "GET", "a")
     site.origin.faults.outage = "refuses"
-    await site.must(503, "GET", "b")
-    await site.must(503, "POST", f"{STATE}/restore/b")
+    await site.client.must(503, "GET", "b")
+    await site.client.must(503, "POST", f"{STATE}/restore/b")
     site.origin.faults.outage = None
-    await site.stop("n2", "n3")
-    await site.must(503, "GET", "only-promised")
-    await site.start("n2", "n3")
-    expect("what the ledger calls short", [each.path for each in (await site.durability("n1")).examples], ["a"])
+    await site.operator.stop("n2", "n3")
+    await site.client.must(503, "GET", "only-promised")
+    await site.operator.start("n2", "n3")
+    expect(
+        "what the ledger calls short",
+        [each["path"] for each in (await site.operator.count_copies("n1"))["examples"]],
+        ["a"],
+    )
     await site.delete("a")
 
 
@@ -155,15 +159,15 @@ async def archived_body_is_lost(site: IncidentSite) -> None:
     """A new disk takes from the origin what no other node has any more. In an outage, it is not called lost."""
     await site.put("a")
     await site.until_shipped()
-    await site.stop("n3")
-    await site.cluster.lose_disk("n3")
+    await site.operator.stop("n3")
+    await site.deployment.lose_disk("n3")
     site.lose_body("a")
-    await site.start("n3")
+    await site.operator.start("n3")
     await until("the new disk has its share", lambda: "n3" in site.holders("a"))
     site.origin.faults.outage = "refuses"
     await asyncio.sleep(1)
     site.lose_body("a")
-    await site.must(503, "GET", "a")
+    await site.client.must(503, "GET", "a")
     site.origin.faults.outage = None
 
 
@@ -178,7 +182,7 @@ async def disks_are_over_their_limit(site: IncidentSite) -> None:
         {kept[node] for node in site.cluster.nodes} <= {3, 4, 5, 6},
         True,
     )
-    expect("the parts that were fetched", site.metric("fetched_parts_total"), 0)
+    expect("the parts that were fetched", site.deployment.metric("fetched_parts_total"), 0)
 
 
 async def imports_are_restored(site: IncidentSite) -> None:
@@ -187,11 +191,11 @@ async def imports_are_restored(site: IncidentSite) -> None:
     await site.put("deleted")
     await site.delete("deleted")
     for path in ("deleted", "unknown"):
-        await site.must(404, "POST", f"{STATE}/restore/{path}")
+        await site.client.must(404, "POST", f"{STATE}/restore/{path}")
     for path in OLD:
-        await site.must(200, "POST", f"{STATE}/restore/{path}")
-    await site.must(404, "HEAD", "/top")
-    block = (await site.must(200, "GET", "/old?publicAccessBlock")).body
+        await site.client.must(200, "POST", f"{STATE}/restore/{path}")
+    await site.client.must(404, "HEAD", "/top")
+    block = (await site.client.must(200, "GET", "/old?publicAccessBlock")).body
     expect("the kinds of public access that such a bucket blocks", block.count(b">true<"), 4)
     site.origin.faults.outage = "refuses"
     await site.read(*OLD)
@@ -201,18 +205,18 @@ async def imports_are_restored(site: IncidentSite) -> None:
 async def foreign_object_is_changed(site: IncidentSite) -> None:
     """Clients see a foreign object's properties, and change its tags in place. What would rewrite it is refused."""
     site.bodies |= OLD | {"new/k": b"theirs"}
-    await site.create("new")
+    await site.client.create("new")
     site.origin.hold([ExistingObject(key := f"{KEY_PREFIX}new/k", b"theirs", "text/plain", foreign.PROTECTED)])
     before, tags = site.archived()["new/k"], site.origin.fake_bucket.tags
-    await site.must(200, "PUT", "/new/k?tagging", tagging("seen", "yes").encode())
+    await site.client.must(200, "PUT", "/new/k?tagging", tagging("seen", "yes").encode())
     expect("whether the origin has the tag", b"<Key>seen</Key>" in tags.get(key, b""), True)
-    await site.must(204, "DELETE", "/new/k?tagging")
+    await site.client.must(204, "DELETE", "/new/k?tagging")
     expect("the origin's tags", tags[key], b"")
-    await site.must(409, "PUT", "/new/k?acl", x_amz_acl="public-read")
-    await site.must(409, "POST", f"{STATE}/restore/new/k")
-    await site.must(200, "PUT", "/new?versioning", versioning("Enabled").encode())
-    await site.must(409, "DELETE", "/new/k")
-    response = await site.must(200, "HEAD", "/new/k")
+    await site.client.must(409, "PUT", "/new/k?acl", x_amz_acl="public-read")
+    await site.client.must(409, "POST", f"{STATE}/restore/new/k")
+    await site.client.must(200, "PUT", "/new?versioning", versioning("Enabled").encode())
+    await site.client.must(409, "DELETE", "/new/k")
+    response = await site.client.must(200, "HEAD", "/new/k")
     for name, value in foreign.PROTECTED.items():
         expect(name, header(response, name.encode()), value if name.startswith("x-amz-") else "")
     expect("the origin's object", site.archived()["new/k"], before)
@@ -221,33 +225,33 @@ async def foreign_object_is_changed(site: IncidentSite) -> None:
 async def label_is_forged(site: IncidentSite) -> None:
     """A label that imitates the cluster's own gives an object no ACL, and no header that a PUT could not store."""
     site.bodies |= OLD | {"new/ours": b"page", "new/forged": b"page"}
-    await site.create("new")
-    await site.must(200, "PUT", "/new/ours", b"page", x_amz_acl="public-read")
+    await site.client.create("new")
+    await site.client.must(200, "PUT", "/new/ours", b"page", x_amz_acl="public-read")
     label = {name: value for name, value in site.archived()["new/ours"][0].metadata.items() if name != "amberio-key"}
     planted = b'{"set-cookie": "planted", "content type": "a/b\\r\\nplanted: 1", "part-sizes": "planted"}'
     label["amberio-exact"] = f"1 {base64.b64encode(planted).decode()}"
     site.origin.hold([ExistingObject(f"{KEY_PREFIX}new/forged", b"page", "text/plain")], label)
-    headers = (await site.must(200, "GET", "/new/forged")).headers
+    headers = (await site.client.must(200, "GET", "/new/forged")).headers
     expect("the planted headers", [pair for pair in headers.items() if b"planted" in b"".join(pair)], [])
     for name in ("ours", "forged"):
-        acl = (await site.must(200, "GET", f"/new/{name}?acl")).body
+        acl = (await site.client.must(200, "GET", f"/new/{name}?acl")).body
         expect(f"whether {name} is public", b"AllUsers" in acl, name == "ours")
 
 
 async def stopped_while_it_hangs(site: IncidentSite) -> None:
     """Nodes stop in time while the origin is silent, and ship what was in progress after their next start."""
     site.bodies |= OLD
-    expect("the objects", await site.listed(), sorted(OLD))
+    expect("the objects", await site.client.listed(), sorted(OLD))
     site.origin.faults.outage = "silent"
     site.bodies["a"] = b"under way"
-    asking = asyncio.gather(site.ask("PUT", "a", b"under way"), site.ask("GET", "old/large"))
+    asking = asyncio.gather(site.client.ask("PUT", "a", b"under way"), site.client.ask("GET", "old/large"))
     await asyncio.sleep(A_WHILE_S)
     began_s = site.cluster.loop.time()
-    await site.stop(*site.cluster.nodes)
+    await site.operator.stop(*site.cluster.nodes)
     expect("whether they stopped within 15 s", site.cluster.loop.time() - began_s < 15, True)
     expect("the requests that succeeded", [each for each in await asking if each.status in (200, 201)], [])
     site.origin.faults.outage = None
-    await site.start(*site.cluster.nodes)
+    await site.operator.start(*site.cluster.nodes)
 
 
 async def origin_asks_for_time(site: IncidentSite) -> None:
@@ -272,12 +276,16 @@ async def directory_is_unmounted(site: IncidentSite) -> None:
     await asyncio.gather(*map(site.cluster.kill, site.cluster.nodes))
     root.rename(elsewhere)
     root.mkdir()
-    await site.start(*site.cluster.nodes)
+    await site.operator.start(*site.cluster.nodes)
     await site.put("b")
     await asyncio.sleep(A_WHILE_S)
-    expect("what is at the mount point, and who finds it up", ([*root.iterdir()], site.metric("origin_up")), ([], 0))
+    expect(
+        "what is at the mount point, and who finds it up",
+        ([*root.iterdir()], site.deployment.metric("origin_up")),
+        ([], 0),
+    )
     elsewhere.replace(root)
-    await until("all find it up", lambda: site.metric("origin_up") == 3)
+    await until("all find it up", lambda: site.deployment.metric("origin_up") == 3)
 
 
 async def refusal_comes_late(site: IncidentSite) -> None:
@@ -310,9 +318,9 @@ async def origin_recovers_after_a_refusal(site: IncidentSite) -> None:
 async def import_during_an_outage(site: IncidentSite) -> None:
     """While the origin is unreachable, no path that may be there is called missing, nor its bucket free."""
     site.bodies |= OLD
-    await site.must(503, "GET", "unknown")
-    await site.must(503, "PUT", "/new")
-    await site.change("limit 1000000")
+    await site.client.must(503, "GET", "unknown")
+    await site.client.must(503, "PUT", "/new")
+    await site.membership.follow("limit 1000000")
     site.origin.faults.outage = None
     await asyncio.sleep(A_WHILE_S)
 
@@ -322,8 +330,11 @@ async def lookup_comes_late(site: IncidentSite) -> None:
     site.bodies |= OLD
     async with _late_lookup(site, "old/small"):
         await site.delete("old/small", at="n2")
-        await until("it is forgotten", lambda: not any("old/small" in site.rows(node) for node in site.ready()))
-    await site.must(404, "HEAD", "old/small")
+        await until(
+            "it is forgotten",
+            lambda: not any("old/small" in site.deployment.rows(node) for node in site.deployment.ready()),
+        )
+    await site.client.must(404, "HEAD", "old/small")
 
 
 async def deletion_is_not_shipped(site: IncidentSite) -> None:
@@ -331,15 +342,15 @@ async def deletion_is_not_shipped(site: IncidentSite) -> None:
     site.bodies |= OLD
     await site.delete("old/small")
     await asyncio.sleep(A_WHILE_S)
-    expect("the objects", await site.listed(), sorted(OLD.keys() - {"old/small"}))
+    expect("the objects", await site.client.listed(), sorted(OLD.keys() - {"old/small"}))
     site.origin.fake_bucket.delete_object(f"{KEY_PREFIX}old/small", None)
-    await until("it is forgotten", lambda: "old/small" not in site.rows("n1"))
+    await until("it is forgotten", lambda: "old/small" not in site.deployment.rows("n1"))
 
 
 @asynccontextmanager
 async def _late_lookup(site: IncidentSite, path: str) -> AsyncIterator[None]:
     """n1 has asked the origin for a path, and gets the response at the end of this context."""
-    origin = site.inside("n1").server.tiering.resolver.tiers()[0].origin_bucket
+    origin = site.deployment.inside("n1").server.tiering.resolver.tiers()[0].origin_bucket
     head, is_asked, is_due = origin.head, asyncio.Event(), asyncio.Event()
 
     async def late(key: str) -> OriginObject:
@@ -349,7 +360,7 @@ async def _late_lookup(site: IncidentSite, path: str) -> AsyncIterator[None]:
         return about
 
     with patch.object(origin, "head", late):
-        asking = asyncio.ensure_future(site.ask("HEAD", path, at="n1"))
+        asking = asyncio.ensure_future(site.client.ask("HEAD", path, at="n1"))
         await is_asked.wait()
     yield
     is_due.set()
@@ -358,11 +369,12 @@ async def _late_lookup(site: IncidentSite, path: str) -> AsyncIterator[None]:
 
 async def first_replica_is_behind(site: IncidentSite) -> None:
     """A head is shipped although the replica that should ship it has missed it, and nothing heals."""
-    first = site.running("n1").node.locate("a")[1].nodes[0]
+    first = site.deployment.runtime("n1").node.locate("a")[1].nodes[0]
     site.origin.faults.outage = "refuses"
-    await site.stop(first)
+    await site.operator.stop(first)
     await site.put("a", size_bytes=1)
-    await site.start(first, wait_s=A_WHILE_S)
+    await site.operator.start(first)
+    await asyncio.sleep(A_WHILE_S)
     site.origin.faults.outage = None
 
 
@@ -371,7 +383,7 @@ async def shipment_takes_too_long(site: IncidentSite) -> None:
     await site.put("a", size_bytes=1)
     site.origin.route("n1").faults.slow_s = 0.3
     site.bodies["a"] = b"slow"
-    await site.must(503, "PUT", "a", b"slow")
+    await site.client.must(503, "PUT", "a", b"slow")
     expect("what is quarantined", await _quarantined(site), [])
     site.origin.route("n1").faults.slow_s = 0.0
 
@@ -379,9 +391,9 @@ async def shipment_takes_too_long(site: IncidentSite) -> None:
 async def index_has_gaps(site: IncidentSite) -> None:
     """The origin's index has every object, also beyond pages of rows that it leaves out."""
     for bucket in ("one", "two", "three", "four"):
-        await site.create(bucket)
+        await site.client.create(bucket)
     await site.put("!", "a", "b", "c", size_bytes=1)
-    expect("the index", await site.listed(f"{STATE}/index"), [*site.bodies])
+    expect("the index", await site.client.listed(f"{STATE}/index"), [*site.bodies])
 
 
 async def directory_is_changed(site: IncidentSite) -> None:
@@ -390,7 +402,7 @@ async def directory_is_changed(site: IncidentSite) -> None:
     await asyncio.sleep(1)
     shutil.rmtree(site.directory.root)
     site.directory.root.mkdir()
-    await site.reconfigure("n1", "archive", directory=site.directory.root)
+    await site.operator.reconfigure({"archive": {"directory": site.directory.root}}, "n1")
     await site.put("a")
 
 
@@ -400,7 +412,7 @@ async def _next_request(site: IncidentSite, operation: str) -> None:
 
 
 async def _quarantined(site: IncidentSite) -> list[str]:
-    return [each["path"] for each in (await site.json(STATE))["refused"]]
+    return [each["path"] for each in (await site.client.json(STATE))["refused"]]
 
 
 THREE: Final = ClusterShape(slots=2, parts_grace_s=2.0)

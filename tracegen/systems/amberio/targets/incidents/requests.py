@@ -24,7 +24,7 @@ ENCRYPTION: Final = "x-amz-server-side-encryption"
 
 async def attempt_is_overtaken(site: IncidentSite) -> None:
     """An attempt that arrives after its retry has left the path's recent writes is not applied again."""
-    await site.create("bucket")
+    await site.client.create("bucket")
     await site.put(path := "bucket/a", source := "bucket/source", size_bytes=9)
     attempts = (
         ("DELETE", path, b"", {WRITE_ID: "1"}),
@@ -35,40 +35,42 @@ async def attempt_is_overtaken(site: IncidentSite) -> None:
         ("PUT", f"/{path}?tagging", xml(Tagging=xml(TagSet="")).encode(), {"amz-sdk-invocation-id": "6"}),
     )
     for method, target, body, headers in attempts:
-        await site.must((200, 201, 204), method, target, body, **headers)
+        await site.client.must((200, 201, 204), method, target, body, **headers)
     await site.put(source, *[path] * RECENT_WRITES_MAX, size_bytes=9)
     for method, target, body, headers in attempts:
-        late = await site.ask(method, target, body, **headers)
+        late = await site.client.ask(method, target, body, **headers)
         expect(f"the outcome of a late {method} {target}", header(late, OUTCOME), "unknown")
     await site.read(path)
 
 
 async def invocation_id_is_reused(site: IncidentSite) -> None:
     """A put under a used invocation id is a new write if it asks for anything else."""
-    await site.create("bucket")
+    await site.client.create("bucket")
     site.bodies["bucket/a"] = b"a"
-    put = partial(site.must, 200, "PUT", "/bucket/a", b"a", amz_sdk_invocation_id="used")
+    put = partial(site.client.must, 200, "PUT", "/bucket/a", b"a", amz_sdk_invocation_id="used")
     await put()
     others = {"content-type": "a/b", "cache-control": "no-store", "x-amz-meta-colour": "amber", ENCRYPTION: "AES256"}
     for name, value in others.items():
         await put(**{name: value})
-        expect(name, header(await site.must(200, "HEAD", "/bucket/a"), name.encode()), value)
+        expect(name, header(await site.client.must(200, "HEAD", "/bucket/a"), name.encode()), value)
 
 
 async def limits_are_reached(site: IncidentSite) -> None:
     """What is just within one of S3's limits is taken, and what is just beyond is refused."""
-    await site.create("bucket")
+    await site.client.create("bucket")
     upload = await begin_upload(site, "bucket/a")
     for status, more in ((200, 0), (400, 1)):
-        await site.must(status, "PUT", f"{upload}&partNumber={1 - more}", b"first")
-        await site.must(status, "PUT", f"{upload}&partNumber={10_000 + more}", b"last")
-        await site.must(status, "PUT", f"/bucket/{'k' * (1024 + more)}")
-        await site.must(status, "PUT", "/bucket/a", x_amz_tagging="&".join(f"{tag}=" for tag in range(10 + more)))
-        await site.must(status, "PUT", "/bucket/a", x_amz_tagging=f"{'k' * (128 + more)}=")
-        await site.must(status, "PUT", "/bucket/a", x_amz_tagging=f"k={'v' * (256 + more)}")
-    expect("the parts", texts(await site.must(200, "GET", upload), "PartNumber"), ["1", "10000"])
+        await site.client.must(status, "PUT", f"{upload}&partNumber={1 - more}", b"first")
+        await site.client.must(status, "PUT", f"{upload}&partNumber={10_000 + more}", b"last")
+        await site.client.must(status, "PUT", f"/bucket/{'k' * (1024 + more)}")
+        await site.client.must(
+            status, "PUT", "/bucket/a", x_amz_tagging="&".join(f"{tag}=" for tag in range(10 + more))
+        )
+        await site.client.must(status, "PUT", "/bucket/a", x_amz_tagging=f"{'k' * (128 + more)}=")
+        await site.client.must(status, "PUT", "/bucket/a", x_amz_tagging=f"k={'v' * (256 + more)}")
+    expect("the parts", texts(await site.client.must(200, "GET", upload), "PartNumber"), ["1", "10000"])
     for target in (upload, "/bucket/a", f"/bucket/{'k' * 1024}"):
-        await site.must(204, "DELETE", target)
+        await site.client.must(204, "DELETE", target)
 
 
 async def replica_is_forged(site: IncidentSite) -> None:
@@ -76,13 +78,13 @@ async def replica_is_forged(site: IncidentSite) -> None:
     actions = ["s3:PutObject*", "s3:DeleteObject"]
     grant = {"Effect": "Allow", "Principal": "*", "Action": actions, "Resource": "arn:aws:s3:::bucket/*"}
     policy = msgspec.json.encode({"Version": "2012-10-17", "Statement": [grant]}).decode()
-    await site.reconfigure("n1", "s3", anonymous=False)
+    await site.operator.reconfigure({"s3": {"anonymous": False}}, "n1")
     for query, document in (("", ""), ("?versioning", VERSIONED), ("?policy", policy)):
-        await site.must((200, 204), "PUT", f"/bucket{query}", document.encode(), **AS_HOST)
+        await site.client.must((200, 204), "PUT", f"/bucket{query}", document.encode(), **AS_HOST)
     site.bodies["bucket/a"] = b"a"
-    await site.must(200, "PUT", "/bucket/a", b"a", **AS_GUEST)
+    await site.client.must(200, "PUT", "/bucket/a", b"a", **AS_GUEST)
     for method, query in (("PUT", ""), ("DELETE", ""), ("POST", "?uploads"), ("PUT", "?tagging")):
-        await site.must(403, method, f"/bucket/a{query}", **AS_GUEST, **{STAMP_HEADER: "other/bucket:9:a"})
+        await site.client.must(403, method, f"/bucket/a{query}", **AS_GUEST, **{STAMP_HEADER: "other/bucket:9:a"})
 
 
 SHAPE: Final = ClusterShape(slots=4, disks_per_node=2)

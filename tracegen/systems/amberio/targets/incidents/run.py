@@ -1,13 +1,18 @@
-"""Runs one incident. In the end, every path must hold what its script expects, and the cluster be quiescent."""
+"""Runs one incident, and checks its traces.
+
+In the end, every path must hold what the script expects, and the cluster must be quiescent.
+"""
 
 from collections.abc import Mapping
 from typing import Final
 
+import msgspec
+
 from impl.config.limits import ADVANCED_DEFAULTS
 from tracegen.core.run_paths import RunPaths
+from tracegen.systems.amberio.deployment.checking import check_parts
+from tracegen.systems.amberio.deployment.simulated import SimDeployment
 from tracegen.systems.amberio.scripting import BrokenPromise, expect
-from tracegen.systems.amberio.sim.cluster import SimCluster
-from tracegen.systems.amberio.sim.origin import DirectoryOrigin
 from tracegen.systems.amberio.sim.simulation import simulation
 from tracegen.systems.amberio.sim.small_limits import draw_advanced
 from tracegen.systems.amberio.targets.case import Case, RunResult, TargetScenario
@@ -65,20 +70,15 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
     """The seed draws timings, the nodes that get requests, and small limits if it is even."""
     incident, seed = INCIDENTS[str(case.scenario)], case.seed
     advanced = ADVANCED_DEFAULTS if seed % 2 else draw_advanced(seed, is_small=True, has_few_keys=True)
-    run_paths.root.mkdir(parents=True)
+    run_paths.make()
     with simulation(seed, SIMULATED_S_MAX) as sim:
-        cluster = SimCluster(
-            incident.shape, run_paths, sim.loop, str(seed), origin=incident.origin, trace=False, advanced=advanced
-        )
-        sim.at_exit(cluster.close)
-        directory = DirectoryOrigin(run_paths.origin, sim.loop, seed) if incident.origin.kind == "directory" else None
-        if directory is not None:
-            sim.at_exit(directory.close)
-        for node in map(cluster.sim_node, cluster.nodes):
-            node.is_guarded, node.directory = True, directory.access if directory else None
-        return RunResult.of(
-            sim.errors_of(_follow(incident, IncidentSite(cluster, directory, f"{case.scenario}/{seed}")))
-        )
+        deployment = SimDeployment(sim, run_paths, incident.shape, incident.origin, advanced=advanced)
+        problems = sim.errors_of(_follow(incident, IncidentSite(deployment, str(case.scenario), seed)))
+        deployment.traces.end()
+    about = {"id": case.name, "scenario": case.scenario, "seed": seed, "backend": "sim", "problems": problems}
+    run_paths.run.write_bytes(msgspec.json.encode(about | deployment.traces.finish("the incident's script")))
+    verdict, reached = check_parts(run_paths)
+    return RunResult(verdict=verdict, counts={"events": verdict.events}, reached=reached)
 
 
 async def _follow(incident: Incident, site: IncidentSite) -> None:
@@ -88,14 +88,16 @@ async def _follow(incident: Incident, site: IncidentSite) -> None:
         site.origin.faults.outage = "refuses"
     await site.cluster.start(incident.existing)
     await incident.script(site)
-    members = await site.cluster.operators.present()
-    await site.stop(
+    members = await site.membership.present()
+    await site.operator.stop(
         *(node for node in site.cluster.nodes if node not in members and site.cluster.state(node) != "gone")
     )
     if incident.origin.is_there:
         await site.until_shipped()
     await site.read(*site.bodies)
-    expect("the list", await site.listed(), sorted(path for path, body in site.bodies.items() if body is not None))
-    expect("the slots without a quorum", site.metric("slots_without_quorum"), 0)
-    if problems := [*site.cluster.operators.problems, *await site.cluster.stop()]:
+    expect(
+        "the list", await site.client.listed(), sorted(path for path, body in site.bodies.items() if body is not None)
+    )
+    expect("the slots without a quorum", site.deployment.metric("slots_without_quorum"), 0)
+    if problems := [*site.membership.problems, *await site.cluster.stop()]:
         raise BrokenPromise("\n".join(problems))

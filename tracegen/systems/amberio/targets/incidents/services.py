@@ -6,26 +6,27 @@ from collections.abc import Mapping
 from typing import Any, Final
 from urllib.parse import urlencode
 
-from impl.config.apis import RuleSettings
-from tracegen.systems.amberio.node_config import GUEST_KEY, KEY
+from tracegen.clients.signatures import AccessKey
+from tracegen.systems.amberio.client.sender import key_of, plain_headers
+from tracegen.systems.amberio.model.steps import ACCOUNTS
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.scripting import xml
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, IncidentSite
 
-AS_HOST, AS_GUEST = ({"x-access-key": key["access_key_id"], "x-secret-key": key["secret"]} for key in (KEY, GUEST_KEY))
+AS_HOST, AS_GUEST = (plain_headers(key_of(account)) for account in ACCOUNTS)
 _ASSUME: Final = {"Effect": "Allow", "Action": "sts:AssumeRole"}
 _POLICY: Final = json.dumps({"Statement": _ASSUME | {"Resource": "*"}})
 
 
 async def write_races_with_expiry(site: IncidentSite) -> None:
     """An object that is due is replaced by the same bytes, which no rule selects. They stay."""
-    await site.reconfigure("n1", "s3", rules=RuleSettings(lifecycle_every_s=0.01))
+    await site.operator.reconfigure({"s3": {"rules": {"lifecycle_every_s": 0.01}}}, "n1")
     rule = xml(Status="Enabled", Filter=xml(Tag=xml(Key="a", Value="b")), Expiration=xml(Date="2020-01-01T00:00:00Z"))
-    await site.create("bucket", lifecycle=xml(LifecycleConfiguration=xml(Rule=rule)))
+    await site.client.create("bucket", lifecycle=xml(LifecycleConfiguration=xml(Rule=rule)))
     site.bodies["bucket/a"] = b"same"
     for _ in range(100):
-        await site.must(200, "PUT", "/bucket/a", b"same", x_amz_tagging="a=b")
-        await site.must(200, "PUT", "/bucket/a", b"same")
+        await site.client.must(200, "PUT", "/bucket/a", b"same", x_amz_tagging="a=b")
+        await site.client.must(200, "PUT", "/bucket/a", b"same")
         await asyncio.sleep(site.rng.uniform(0, 0.02))
         await site.read("bucket/a")
 
@@ -48,19 +49,17 @@ async def account_is_large(site: IncidentSite) -> None:
     for name in "abcde":
         await _call(site, AS_HOST, "CreatePolicy", PolicyName=name, PolicyDocument=_POLICY.ljust(20_000))
     await asyncio.sleep(A_WHILE_S)
-    await site.stop("n1")
-    await site.start("n1")
+    await site.operator.restart("n1")
     await _call(site, AS_HOST, "ListPolicies")
 
 
 async def _call(site: IncidentSite, caller: Mapping[str, str], action: str, status: int = 200, /, **given: str) -> Any:
     form = urlencode({"Action": action, **given}).encode()
-    return json.loads((await site.must(status, "POST", "/", form, accept="application/json", **caller)).body)
+    return json.loads((await site.client.must(status, "POST", "/", form, accept="application/json", **caller)).body)
 
 
 def _headers(key: Mapping[str, str]) -> dict[str, str]:
-    names = {"AccessKeyId": "x-access-key", "SecretAccessKey": "x-secret-key", "SessionToken": "x-amz-security-token"}
-    return {header: key[field] for field, header in names.items() if field in key}
+    return plain_headers(AccessKey(key["AccessKeyId"], key["SecretAccessKey"], key.get("SessionToken")))
 
 
 ONE: Final = ClusterShape(1, 1, 1, slots=1, parts_grace_s=2.0)

@@ -10,15 +10,7 @@ from tracegen.systems.amberio.scripting import expect, texts, until
 from tracegen.systems.amberio.sim.origin import BucketFaults
 from tracegen.systems.amberio.targets.incidents.origin import FORGETTING
 from tracegen.systems.amberio.targets.incidents.site import FAST_POLL_S, LARGE, Incident, IncidentSite
-from tracegen.systems.amberio.targets.incidents.transfers import (
-    BUCKET,
-    MODES,
-    admin,
-    await_transfer,
-    held,
-    live,
-    prepare,
-)
+from tracegen.systems.amberio.targets.incidents.transfers import BUCKET, MODES, held, live, prepare
 from tracegen.systems.amberio.targets.incidents.uploads import begin_upload
 from tracegen.systems.amberio.workload.exchange import header
 
@@ -65,7 +57,7 @@ async def objects_are_replaced(site: IncidentSite) -> None:
     async with _disturbed(site, kills=False):
         await asyncio.gather(*(replace_often(f"{BUCKET}/{name}") for name in "wxyz"))
     _delay_writes(site, 0)
-    await until("no request is late", lambda: not site.cluster.sim_bucket.late)
+    await until("no request is late", lambda: not site.origin.late)
     await _detach(site)
 
 
@@ -73,7 +65,7 @@ async def deletion_is_late(site: IncidentSite) -> None:
     """A copy that brings back the bytes of a deleted object survives a late duplicate of that deletion."""
 
     async def copy_to(path: str) -> None:
-        await site.must(200, "PUT", f"/{path}", x_amz_copy_source=f"{BUCKET}/a")
+        await site.client.must(200, "PUT", f"/{path}", x_amz_copy_source=f"{BUCKET}/a")
         site.bodies[path] = site.bodies[f"{BUCKET}/a"]
 
     await _attach(site, {"a": LARGE}, "write_through")
@@ -81,11 +73,11 @@ async def deletion_is_late(site: IncidentSite) -> None:
         await copy_to(path)
         _delay_writes(site, 1)
         deleting = asyncio.ensure_future(site.delete(path))
-        await until("the deletion is late", lambda: site.cluster.sim_bucket.late, FAST_POLL_S)
+        await until("the deletion is late", lambda: site.origin.late, FAST_POLL_S)
         _delay_writes(site, 0)
         await deleting
         await copy_to(path)
-        await until("it has arrived", lambda: not site.cluster.sim_bucket.late)
+        await until("it has arrived", lambda: not site.origin.late)
         await site.read(path)
     await _detach(site)
 
@@ -93,7 +85,7 @@ async def deletion_is_late(site: IncidentSite) -> None:
 async def _note_copy(site: IncidentSite, source: str, target: str, response: Response) -> None:
     """If its outcome is unknown, a read shows it."""
     expect(f"whether {response.status} is the status of a copy", response.status in (200, 503), True)
-    if response.status == 200 or (await site.must((200, 404), "GET", f"/{target}")).body == site.bodies[source]:
+    if response.status == 200 or (await site.client.must((200, 404), "GET", f"/{target}")).body == site.bodies[source]:
         site.bodies[target] = site.bodies[source]
 
 
@@ -101,20 +93,19 @@ async def _attach(site: IncidentSite, sizes_bytes: dict[str, int], mode: str) ->
     await prepare(site)
     for name, size_bytes in sizes_bytes.items():
         site.bodies[f"{BUCKET}/{name}"] = body = site.rng.randbytes(size_bytes)
-        site.cluster.sim_bucket.hold([ExistingObject(f"first/{name}", body, "text/plain")])
-    await admin(site, "PUT", "origin", url="s3://cloud/first/", mode=mode)
-    await await_transfer(site)
+        site.origin.hold([ExistingObject(f"first/{name}", body, "text/plain")])
+    await site.operator.attach(BUCKET, "s3://cloud/first/", mode=mode)
+    await site.operator.await_transfer(BUCKET)
 
 
 def _delay_writes(site: IncidentSite, share: float) -> None:
     for node in site.cluster.nodes:
-        site.cluster.sim_bucket.route(node).faults = RouteFaults(late=share, late_s=2.0)
+        site.origin.route(node).faults = RouteFaults(late=share, late_s=2.0)
 
 
 async def _detach(site: IncidentSite) -> None:
     await until("the origin has what clients see", lambda: held(site, "first/") == live(site))
-    await admin(site, "DELETE", "origin")
-    await await_transfer(site)
+    await site.operator.detach(BUCKET)
 
 
 async def _copy(site: IncidentSite, source: str, target: str) -> Response:
@@ -124,8 +115,11 @@ async def _copy(site: IncidentSite, source: str, target: str) -> Response:
 
 
 async def _copy_part(site: IncidentSite, source: str, target: str) -> Response:
-    upload, etag = await begin_upload(site, target), header(await site.must(200, "HEAD", f"/{source}"), b"etag") or ""
-    part = await site.must(
+    upload, etag = (
+        await begin_upload(site, target),
+        header(await site.client.must(200, "HEAD", f"/{source}"), b"etag") or "",
+    )
+    part = await site.client.must(
         200, "PUT", f"{upload}&partNumber=1", x_amz_copy_source=source, x_amz_copy_source_if_match=etag
     )
     return await _complete(site, upload, texts(part, "ETag")[0])
@@ -133,7 +127,7 @@ async def _copy_part(site: IncidentSite, source: str, target: str) -> Response:
 
 async def _upload(site: IncidentSite, source: str, target: str) -> Response:
     upload = await begin_upload(site, target)
-    part = await site.must(200, "PUT", f"{upload}&partNumber=1", site.bodies[source] or b"")
+    part = await site.client.must(200, "PUT", f"{upload}&partNumber=1", site.bodies[source] or b"")
     return await _complete(site, upload, header(part, b"etag") or "")
 
 
@@ -144,13 +138,13 @@ async def _complete(site: IncidentSite, upload: str, etag: str) -> Response:
 
 async def _twice(site: IncidentSite, method: str, target: str, body: bytes = b"", /, **headers: str) -> Response:
     """A request, and its retry unless it has succeeded."""
-    first = await site.ask(method, target, body, **headers)
-    return first if first.status == 200 else await site.ask(method, target, body, **headers)
+    first = await site.client.ask(method, target, body, **headers)
+    return first if first.status == 200 else await site.client.ask(method, target, body, **headers)
 
 
 @asynccontextmanager
 async def _disturbed(site: IncidentSite, *, kills: bool = True) -> AsyncIterator[None]:
-    origin, is_over = site.cluster.sim_bucket, asyncio.Event()
+    origin, is_over = site.origin, asyncio.Event()
 
     async def lose_uploads() -> None:
         while not is_over.is_set():
@@ -160,7 +154,7 @@ async def _disturbed(site: IncidentSite, *, kills: bool = True) -> AsyncIterator
     async def kill() -> None:
         await asyncio.sleep(site.rng.uniform(0, 2))
         await site.cluster.kill(node := site.rng.choice(site.cluster.nodes))
-        await site.start(node)
+        await site.operator.start(node)
 
     origin.faults = BucketFaults(fail=0.1)
     tasks = asyncio.gather(lose_uploads(), *([kill()] if kills else []))

@@ -10,10 +10,10 @@ from typing import Final
 
 from impl.base.errors import NoQuorum
 from impl.node.parts.uploads import HEDGE_S
+from tracegen.systems.amberio.client.retrying import BLOBS
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.scripting import expect, texts, until, versioning
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, IncidentSite
-from tracegen.systems.amberio.workload.native import BLOBS
 
 BUCKET: Final = "stale"
 MISSED: Final = ("created", "replaced", "deleted", "revived")
@@ -30,20 +30,21 @@ async def stale_node_is_asked(site: IncidentSite) -> None:
 async def stale_node_among_five(site: IncidentSite) -> None:
     """Lists show missed writes where no node holds every slot, and another replica of some paths is down."""
     await _miss_writes(site)
-    await site.stop("n5")
+    await site.operator.stop("n5")
     await _ask_stale_node(site)
-    await site.start("n5")
+    await site.operator.start("n5")
 
 
 async def stale_beside_a_new_disk(site: IncidentSite) -> None:
     """A node that is catching up after a lost disk does not confirm what a stale one lacks."""
     await _miss_writes(site)
-    await site.stop("n1")
-    await site.cluster.lose_disk("n1")
+    await site.operator.stop("n1")
+    await site.deployment.lose_disk("n1")
     site.cluster.disk("n2").delay_s = 0.2
     await site.cluster.start_node("n1")
     await until(
-        "n3 is linked to n1", lambda: all(each.status == "healthy" for each in site.running("n3").node.members())
+        "n3 is linked to n1",
+        lambda: all(each.status == "healthy" for each in site.deployment.runtime("n3").node.members()),
     )
     await _ask_stale_node(site)
     site.cluster.disk("n2").delay_s = 0.0
@@ -51,10 +52,10 @@ async def stale_beside_a_new_disk(site: IncidentSite) -> None:
 
 async def stale_node_is_left_alone(site: IncidentSite) -> None:
     """A node catches up without any read, also if it had nothing at all."""
-    await site.stop("n3")
+    await site.operator.stop("n3")
     await site.put("a", "b")
-    await site.start("n3")
-    await until("n3 has caught up", lambda: site.rows("n3") == site.rows("n1"))
+    await site.operator.start("n3")
+    await until("n3 has caught up", lambda: site.deployment.rows("n3") == site.deployment.rows("n1"))
 
 
 async def last_copy_is_slow(site: IncidentSite) -> None:
@@ -63,30 +64,30 @@ async def last_copy_is_slow(site: IncidentSite) -> None:
         await site.put("a")
         site.lose_body("a", "n1", quick)
         site.cluster.disk(slow).delay_s = 2.5 * HEDGE_S
-        await site.must(200, "GET", "a", at="n1")
+        await site.client.must(200, "GET", "a", at="n1")
         site.cluster.disk(slow).delay_s = 0.0
         await asyncio.sleep(A_WHILE_S)
-    await site.durability("n1", repairs=True)
+    await site.operator.count_copies("n1", repairs=True)
 
 
 async def stale_node_has_promised(site: IncidentSite) -> None:
     """A node that has only made promises for some paths takes over their versions, also those below a marker."""
-    await site.create(BUCKET, versioning=versioning("Enabled"))
-    await site.stop("n3")
+    await site.client.create(BUCKET, versioning=versioning("Enabled"))
+    await site.operator.stop("n3")
     await site.put(f"{BUCKET}/live", f"{BUCKET}/marked")
     await site.delete(f"{BUCKET}/marked")
-    await site.stop("n1", "n2")
+    await site.operator.stop("n1", "n2")
     await site.cluster.start_node("n3")
     for path in site.bodies:
-        await site.at("n3", _fail_to_read(site, path))
-    await site.start("n1", "n2")
-    await until("n3 has caught up", lambda: all(site.rows("n3").get(path) for path in site.bodies))
+        await site.deployment.at("n3", _fail_to_read(site, path))
+    await site.operator.start("n1", "n2")
+    await until("n3 has caught up", lambda: all(site.deployment.rows("n3").get(path) for path in site.bodies))
 
 
 async def _fail_to_read(site: IncidentSite, path: str) -> bool:
     """A request would not get past its bucket."""
     with suppress(NoQuorum):
-        await site.running("n3").node.head(path)
+        await site.deployment.runtime("n3").node.head(path)
     return True
 
 
@@ -94,22 +95,22 @@ async def _miss_writes(site: IncidentSite) -> None:
     def paths(*prefixes: str) -> list[str]:
         return [f"{BUCKET}/{prefix}/{number}" for prefix in prefixes for number in range(KEYS)]
 
-    await site.must(200, "PUT", f"/{BUCKET}")
+    await site.client.must(200, "PUT", f"/{BUCKET}")
     await site.put(*paths("replaced", "deleted", "revived"), size_bytes=1)
     await asyncio.gather(*map(site.delete, paths("revived")))
     await asyncio.sleep(0.1)
-    await site.stop("n3")
+    await site.operator.stop("n3")
     await site.put(*paths("created", "replaced", "revived"), size_bytes=2)
     await asyncio.gather(*map(site.delete, paths("deleted")))
-    await site.start("n3")
+    await site.operator.start("n3")
 
 
 async def _ask_stale_node(site: IncidentSite) -> None:
     async def ask(prefix: str) -> None:
         there = {path: body for path, body in site.bodies.items() if body and f"/{prefix}/" in path}
         by_s3, native = await asyncio.gather(
-            site.ask("GET", f"/{BUCKET}?list-type=2&prefix={prefix}/", at="n3"),
-            site.ask("GET", f"{BLOBS}?prefix={BUCKET}/{prefix}/", at="n3"),
+            site.client.ask("GET", f"/{BUCKET}?list-type=2&prefix={prefix}/", at="n3"),
+            site.client.ask("GET", f"{BLOBS}?prefix={BUCKET}/{prefix}/", at="n3"),
         )
         if by_s3.status != 503:
             expect(f"the sizes of what was {prefix}", texts(by_s3, "Size"), [str(len(each)) for each in there.values()])

@@ -13,31 +13,31 @@ KEYS: Final = ("a", "a/b", "c")
 
 async def begin_upload(site: IncidentSite, path: str) -> str:
     """The target of a new multipart upload."""
-    return f"/{path}?uploadId={texts(await site.must(200, 'POST', f'/{path}?uploads'), 'UploadId')[0]}"
+    return f"/{path}?uploadId={texts(await site.client.must(200, 'POST', f'/{path}?uploads'), 'UploadId')[0]}"
 
 
 async def upload_is_left_open(site: IncidentSite) -> None:
     """All replicas keep the part of an open upload, also those that hold no record of any upload."""
-    await site.must(200, "PUT", f"/{NAME}")
+    await site.client.must(200, "PUT", f"/{NAME}")
     for path in (f"{NAME}/{key}" for key in KEYS):
         upload = await begin_upload(site, path)
         site.bodies[path] = body = site.rng.randbytes(LARGE)
-        await site.must(200, "PUT", f"{upload}&partNumber=1", body)
+        await site.client.must(200, "PUT", f"{upload}&partNumber=1", body)
         await asyncio.sleep(2 * A_WHILE_S)
         expect("the copies of the part", len(site.holders(path)), 3)
-        await site.must(204, "DELETE", upload)
+        await site.client.must(204, "DELETE", upload)
         site.bodies[path] = None
 
 
 async def uploads_outlive_a_disk(site: IncidentSite) -> None:
     """A new disk gets the parts of all open uploads, in however many slots."""
-    await site.create(NAME)
+    await site.client.create(NAME)
     for path in (f"{NAME}/{number}" for number in range(8)):
         site.bodies[path] = body = site.rng.randbytes(LARGE)
-        await site.must(200, "PUT", f"{await begin_upload(site, path)}&partNumber=1", body)
-    await site.stop("n1")
-    await site.cluster.lose_disk("n1")
-    await site.start("n1")
+        await site.client.must(200, "PUT", f"{await begin_upload(site, path)}&partNumber=1", body)
+    await site.operator.stop("n1")
+    await site.deployment.lose_disk("n1")
+    await site.operator.start("n1")
     expect("the uploads whose part n1 lacks", [path for path in site.bodies if "n1" not in site.holders(path)], [])
     site.bodies.clear()
 

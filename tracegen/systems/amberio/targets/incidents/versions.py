@@ -7,24 +7,11 @@ from contextlib import suppress
 from typing import Final
 from zlib import crc32
 
-from msgspec.structs import replace
-
-from impl.config.recovery import SiteSettings
 from tracegen.systems.amberio.origin.records import RESERVED, is_reserved, versions_in
 from tracegen.systems.amberio.scripting import expect, until, xml
 from tracegen.systems.amberio.targets.incidents.origin import FORGETTING
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, IncidentSite
-from tracegen.systems.amberio.targets.incidents.transfers import (
-    BUCKET,
-    KEYS,
-    MODES,
-    admin,
-    await_transfer,
-    flush,
-    held,
-    live,
-    prepare,
-)
+from tracegen.systems.amberio.targets.incidents.transfers import BUCKET, KEYS, MODES, held, live, prepare
 
 PATHS: Final = [f"{BUCKET}/{key}" for key in KEYS[-3:]]
 _TAGS: Final = xml(Tagging=xml(TagSet=xml(Tag=xml(Key="k", Value="v")))).encode()
@@ -39,17 +26,17 @@ class VersionedClient:
 
     async def set_versioning(self, status: str) -> None:
         document = xml(VersioningConfiguration=xml(Status=status)).encode()
-        await self._site.must(200, "PUT", f"/{BUCKET}?versioning", document)
+        await self._site.client.must(200, "PUT", f"/{BUCKET}?versioning", document)
 
     async def write(self, path: str, size_bytes: int) -> None:
         """Make a version; of 0 bytes, a delete marker."""
         body = self._site.rng.randbytes(size_bytes)
-        response = await self._site.must((200, 204), "PUT" if body else "DELETE", f"/{path}", body)
+        response = await self._site.client.must((200, 204), "PUT" if body else "DELETE", f"/{path}", body)
         self.versions[path].pop(version := response.headers.get(b"x-amz-version-id", b"null").decode(), None)
         self.versions[path][version], self._site.bodies[path] = body, body or None
 
     async def remove(self, path: str, version: str) -> None:
-        await self._site.must(204, "DELETE", f"/{path}?versionId={version}")
+        await self._site.client.must(204, "DELETE", f"/{path}?versionId={version}")
         del self.versions[path][version]
         self._site.bodies[path] = [b"", *self.versions[path].values()][-1] or None
 
@@ -61,14 +48,14 @@ class VersionedClient:
             if len(own) < 3 or rng.random() < 0.5:
                 await self.write(path, rng.choice((0, 999, LARGE)))
             elif own[version] and rng.random() < 0.5:
-                await self._site.must(200, "PUT", f"/{path}?tagging&versionId={version}", _TAGS)
+                await self._site.client.must(200, "PUT", f"/{path}?tagging&versionId={version}", _TAGS)
             else:
                 await self.remove(path, version)
 
     async def read(self) -> None:
         for path, own in self.versions.items():
             for version, body in own.items():
-                found = await self._site.must(200 if body else 405, "GET", f"/{path}?versionId={version}")
+                found = await self._site.client.must(200 if body else 405, "GET", f"/{path}?versionId={version}")
                 expect(f"whether {path} has the body of {version}", not body or found.body == body, True)
 
     def check(self, prefix: str) -> None:
@@ -86,19 +73,19 @@ async def versions_follow_their_bucket(site: IncidentSite) -> None:
     await client.set_versioning("Enabled")
     await client.change(12)
     await client.write(PATHS[0], 0)
-    for method, prefix in (("PUT", "first/"), ("POST", "second/")):
-        await admin(site, method, "origin", url=f"s3://cloud/{prefix}", mode=site.rng.choice(MODES))
+    for begin, prefix in ((site.operator.attach, "first/"), (site.operator.change_origin, "second/")):
+        await begin(BUCKET, url=f"s3://cloud/{prefix}", mode=site.rng.choice(MODES))
         await client.change(site.rng.choice((0, 8)))
-        await await_transfer(site)
-        await flush(site)
+        await site.operator.await_transfer(BUCKET)
+        expect("what is not flushed", await site.operator.flush(BUCKET), {})
         client.check(prefix)
         await until("all is evicted", lambda: not any(site.cluster.sim_node(at).parts() for at in site.cluster.nodes))
         await client.read()
         await client.set_versioning(site.rng.choice(("Enabled", "Suspended")))
-    await admin(site, "DELETE", "origin")
+    await site.operator.detach(BUCKET, waits=False)
     await client.change(site.rng.choice((0, 8)))
-    await await_transfer(site)
-    site.cluster.sim_bucket.faults.outage = "refuses"
+    await site.operator.await_detached(BUCKET)
+    site.origin.faults.outage = "refuses"
     await client.read()
 
 
@@ -107,9 +94,9 @@ async def versions_arrive_in_order(site: IncidentSite) -> None:
     replaces it. With write-through, every acknowledged change is there. In the end, no body is left over.
     """
     await prepare(site)
-    await admin(site, "PUT", "origin", url="s3://cloud/first/", mode="write_back")
-    await await_transfer(site)
-    client, origin, states = VersionedClient(site), site.cluster.sim_bucket, []
+    await site.operator.attach(BUCKET, "s3://cloud/first/", mode="write_back")
+    await site.operator.await_transfer(BUCKET)
+    client, origin, states = VersionedClient(site), site.origin, []
     await client.set_versioning("Enabled")
     origin.on_change = lambda: states.append(recoverable(site, "first/"))
     origin.faults.slow_s = 0.2
@@ -120,7 +107,7 @@ async def versions_arrive_in_order(site: IncidentSite) -> None:
             await client.write(path, 999)
             for version in before[path] if removes else ():
                 await client.remove(path, version)
-        await flush(site)
+        expect("what is not flushed", await site.operator.flush(BUCKET), {})
         for path, own in client.versions.items():
             needed = {*map(crc32, before[path].values())}
             safe = (needed <= {*at[path]} or (removes and crc32([*own.values()][-1]) in at[path]) for at in states)
@@ -128,34 +115,32 @@ async def versions_arrive_in_order(site: IncidentSite) -> None:
         expect("whether a record lacked its body", any(-1 in own for at in states for own in at.values()), False)
         states.clear()
     origin.faults.slow_s = 0
-    await admin(site, "POST", "origin", mode="write_through")
+    await site.operator.change_origin(BUCKET, mode="write_through")
     for _ in range(12):
         await client.change(1)
         client.check("first/")
     await asyncio.sleep(2 * A_WHILE_S)
     large = sum(len(body) == LARGE for own in client.versions.values() for body in own.values())
     expect("the separate bodies", sum(f"{RESERVED}bodies/" in key for key in origin.objects()), large)
-    await admin(site, "DELETE", "origin")
-    await await_transfer(site)
+    await site.operator.detach(BUCKET)
 
 
 async def site_is_lost_midway(site: IncidentSite) -> None:
     """With write-through, a site that is lost between any two requests, even during a move, loses no version that was
     acknowledged. Its successor serves them, brings the ordinary objects up to date, and goes on.
     """
-    nodes, origin = [*map(site.cluster.sim_node, site.cluster.nodes)], site.cluster.sim_bucket
-    for node in nodes:
-        node.settings = replace(node.settings, recovery=replace(node.settings.recovery, enabled=True, lease_s=1))
+    origin = site.origin
+    site.operator.configure({"recovery": {"enabled": True, "lease_s": 1}})
     await prepare(site)
-    await admin(site, "PUT", "origin", url="s3://cloud/first/", mode="write_through")
-    await await_transfer(site)
+    await site.operator.attach(BUCKET, "s3://cloud/first/", mode="write_through")
+    await site.operator.await_transfer(BUCKET)
     client = VersionedClient(site)
     await client.set_versioning("Enabled")
     await client.change(9)
     await client.write(PATHS[0], 0)
     if (prefix := site.rng.choice(("first/", "second/"))) == "second/":
         origin.refused_keys.add(f"second/{KEYS[0]}")  # so the move cannot end
-        await admin(site, "POST", "origin", url="s3://cloud/second/")
+        await site.operator.change_origin(BUCKET, url="s3://cloud/second/")
         await asyncio.sleep(site.rng.uniform(0, 3))
         await site.put(f"{BUCKET}/new")
 
@@ -164,39 +149,37 @@ async def site_is_lost_midway(site: IncidentSite) -> None:
             await client.write(path, site.rng.choice((0, 999, LARGE)))
 
     origin.refused_keys.add(prefix + KEYS[-3])  # so this write gets its record, but not its ordinary object
-    await site.ask("PUT", f"/{PATHS[0]}", b"not acknowledged")
+    await site.client.ask("PUT", f"/{PATHS[0]}", b"not acknowledged")
     with suppress(TimeoutError):
         await asyncio.wait_for(asyncio.gather(*map(write, PATHS[1:])), site.rng.uniform(0.5, 1))
-    await site.lose_cluster()
+    await site.deployment.lose_site()
     await asyncio.sleep(1)
     manifests = [about for key, (about, _) in origin.objects().items() if key.endswith(f"{RESERVED}site/manifest")]
     url = "s3://cloud/" + max(manifests, key=lambda about: about.size_bytes).key.partition(RESERVED)[0]
-    for node in nodes:
-        node.settings = replace(node.settings, site=SiteSettings(epoch=1, recovered_ms=node.clock.now_ms(), url=url))
     origin.refused_keys.clear()
-    await site.start(*site.cluster.nodes)
-    listed = (await site.must(200, "GET", f"/{BUCKET}?versions")).body.decode()
+    await site.operator.recover_site(url)
+    await site.operator.await_health(*site.cluster.nodes)
+    listed = (await site.client.must(200, "GET", f"/{BUCKET}?versions")).body.decode()
     for path, own in client.versions.items():
         ids = set(re.findall(f"<Key>{path.partition('/')[2]}</Key><VersionId>(\\w+)", listed))
         expect(f"the versions of {path} that are lost", own.keys() - ids, set())
         for version in ids - own.keys():  # it was not acknowledged
-            found = await site.must((200, 405), "GET", f"/{path}?versionId={version}")
+            found = await site.client.must((200, 405), "GET", f"/{path}?versionId={version}")
             own[version] = found.body if found.status == 200 else b""
             site.bodies[path] = own[version] or None
     await site.read(*site.bodies)
-    await await_transfer(site)
+    await site.operator.await_transfer(BUCKET)
     for count in (0, 6):
         await client.change(count)
-        await flush(site)
+        expect("what is not flushed", await site.operator.flush(BUCKET), {})
         client.check(prefix)
-    await admin(site, "DELETE", "origin")
-    await await_transfer(site)
+    await site.operator.detach(BUCKET)
     await client.read()
 
 
 def recoverable(site: IncidentSite, prefix: str) -> defaultdict[str, list[int]]:
     """By path, the checksums of the bodies that a new site would find; -1 for one that is missing."""
-    contents = {key: body for key, (_, body) in site.cluster.sim_bucket.objects().items() if key.startswith(prefix)}
+    contents = {key: body for key, (_, body) in site.origin.objects().items() if key.startswith(prefix)}
     found = defaultdict[str, list[int]](list)
     for version in versions_in(contents):
         found[version.path].append(-1 if version.body is None else crc32(version.body))

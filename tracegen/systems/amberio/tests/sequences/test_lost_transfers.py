@@ -18,7 +18,7 @@ from impl.protocol.operations import Write
 from tracegen.systems.amberio.model.steps import Step
 from tracegen.systems.amberio.scripting import expect, until
 from tracegen.systems.amberio.sequences.actions import origins
-from tracegen.systems.amberio.sequences.actions.operator import Operator, eventually
+from tracegen.systems.amberio.sequences.actions.operator import ModelOperator
 from tracegen.systems.amberio.sequences.actions.site import lose_site_now
 from tracegen.systems.amberio.sequences.driver import Driver
 from tracegen.systems.amberio.sequences.features import Setup
@@ -108,7 +108,7 @@ def test_a_site_that_is_lost_while_it_leaves_an_origin_keeps_its_versions() -> N
         for key in ("moved", "stuck") * 2:
             await site.s3("PutObject", Key=key, Body=b"new")
         with stuck_at("stuck"):
-            await site.operator.call("admin:DetachOrigin", bucket=BUCKET, objects="leave")
+            await site.operator.detach(BUCKET, "leave", waits=False)
             await asyncio.sleep(A_WHILE_S)
             before = await site.survives_loss()
         await site.detach("leave")
@@ -131,7 +131,7 @@ def test_what_is_deleted_during_a_move_stays_deleted(is_versioned: bool) -> None
             await site.s3("DeleteObject", Key="thinned", VersionId="null")
             await site.s3("PutObject", Key="reused", Body=b"new")
             before = await site.survives_loss()
-        await site.operator.poll("admin:GetCacheStatus", {"transfer": None}, bucket=BUCKET)
+        await site.operator.await_transfer(BUCKET)
         expect("the versions after the move", await site.versions(), before)
         await site.operator.call("cloud:GetObject", Bucket=FIRST, Key="found")
 
@@ -155,15 +155,15 @@ def test_a_crash_while_stale_copies_are_deleted_leaves_no_delete_marker(changes:
         await site.attach()
         await site.erase("deleted")
         with patch.object(StaleCopies, "_run", run_and_hang):
-            await operator.call("admin:DetachOrigin", bucket=BUCKET, objects="fetch")
+            await operator.detach(BUCKET, "fetch", waits=False)
             await until("the pass hangs", lambda: len(made) >= changes)
             if meanwhile == "write":
                 await site.s3("PutObject", Key="deleted", Body=b"new")
             await asyncio.sleep(A_WHILE_S)
             if meanwhile == "abandon":
-                await operator.call("admin:DetachOrigin", bucket=BUCKET, objects="abandon")
+                await operator.detach(BUCKET, "abandon", waits=False)
             await operator.deployment.cut_power("n1")
-        await operator.start(["n1"])
+        await operator.start("n1")
         await site.until_detached()
         if meanwhile == "nothing":
             expect("whether the origin has the stale copy", await site.is_archived("deleted"), False)
@@ -176,7 +176,7 @@ def test_a_crash_while_stale_copies_are_deleted_leaves_no_delete_marker(changes:
 class Site:
     """A cluster with a default origin, and one bucket."""
 
-    operator: Operator
+    operator: ModelOperator
 
     async def s3(self, operation: str, by: str = "root", **parameters: Any) -> Any:
         step = Step(0, by, f"s3:{operation}", Bucket=BUCKET, **parameters)
@@ -217,14 +217,11 @@ class Site:
         await asyncio.sleep(A_WHILE_S)
 
     async def detach(self, how: str) -> None:
-        await self.operator.call("admin:DetachOrigin", bucket=BUCKET, objects=how)
+        await self.operator.detach(BUCKET, how, waits=False)
         await self.until_detached()
 
     async def until_detached(self) -> None:
-        async def count() -> int:
-            return sum(each["bucket"] != "*" for each in await self.operator.call("admin:ListOrigins"))
-
-        await eventually("the number of origins", count, 0)
+        await self.operator.await_detached(BUCKET)
         await self.operator.call("admin:SaveCheckpoint")
 
     async def survives_loss(self) -> list[tuple[str, str, bytes | None]]:
@@ -240,7 +237,7 @@ def follow(script: Callable[[Site], Awaitable[None]], *features: str) -> None:
     """Run a script in the place of the model's last check."""
 
     async def finish(driver: Driver) -> None:
-        await script(Site(Operator(driver.deployment, driver.requests, driver.state)))
+        await script(Site(ModelOperator(driver.deployment, driver.requests, driver.state)))
 
     with patch.object(Driver, "finish", finish):
         replay(replace(SETUP, features=SETUP.features + features))

@@ -15,7 +15,7 @@ from tracegen.core.workload import RunContext
 from tracegen.systems.amberio.sequences.driver import Driver
 from tracegen.systems.amberio.sequences.features import FEATURES, Setup
 from tracegen.systems.amberio.sequences.generator import Generator
-from tracegen.systems.amberio.sequences.simulated import SimDeployment
+from tracegen.systems.amberio.sequences.system import simulated_deployment
 from tracegen.systems.amberio.sequences.workload import as_test
 from tracegen.systems.amberio.sim.simulation import simulation
 
@@ -33,8 +33,8 @@ class OneNode(RuleBasedStateMachine):
         paths.make()
         self.sim = self.cleanup.enter_context(simulation(setup.seed))
         recorder = self.cleanup.enter_context(closing(Recorder(paths.history, RunClock(self.sim.loop.time))))
-        deployment = SimDeployment(setup, self.sim, paths)
-        self.driver = Driver(deployment, RunContext(deployment.cluster, recorder, paths))
+        deployment = simulated_deployment(setup, self.sim, paths)
+        self.driver = Driver(setup, deployment, RunContext(deployment.cluster, recorder, paths))
         self.generator = Generator(setup)
         self.cleanup.callback(lambda: note(as_test(setup, self.driver.taken)))
         self.sim.run(deployment.cluster.start())

@@ -24,14 +24,15 @@ def test_a_put_that_only_one_replica_accepted_leaves_its_backlog(
     async def script(site: IncidentSite) -> None:
         await site.put("a", size_bytes=1)
         await site.until_shipped()
-        slot, group = site.running("n1").node.locate("a")
+        slot, group = site.deployment.runtime("n1").node.locate("a")
         node = group.nodes[rank]
-        store = site.inside(node).store
-        chosen = await site.at(node, store.registers.read("a"))
+        store = site.deployment.inside(node).store
+        chosen = await site.deployment.at(node, store.registers.read("a"))
         assert chosen.head is not None
         head = replace(chosen.head, generation=chosen.generation + 1)
+        site.deployment.traces.end()  # no coordinator has proposed this head
         accept = Accept("a", Ballot(chosen.promised.round + 1, node), head, NO_BALLOT)
-        await site.at(node, store.registers.apply("a", slot, partial(on_accept, request=accept)))
+        await site.deployment.at(node, store.registers.apply("a", slot, partial(on_accept, request=accept)))
         assert store.registers.backlog.registers == 1
         await until("the backlog is empty", lambda: store.registers.backlog.registers == 0)
 

@@ -37,15 +37,15 @@ def test_an_object_that_is_replaced_and_evicted_during_a_count_is_not_lost(
 
     async def script(site: IncidentSite) -> None:
         await put_and_evict(site)
-        counting = asyncio.create_task(site.durability("n1"))
+        counting = asyncio.create_task(site.operator.count_copies("n1"))
         for has_read_rows, is_replaced in races:
             await has_read_rows.wait()
             await put_and_evict(site)
             is_replaced.set()
         totals = await counting
-        assert (totals.lost, totals.short) == (0, 0)
-        unchecked = sum(kind.unchecked for kind in totals.kinds.values())
-        assert (totals.kinds["origin"].total, unchecked) == ((1, 0) if overwrites < CHECKS_MAX else (0, 1))
+        assert (totals["lost"], totals["short"]) == (0, 0)
+        unchecked = sum(kind["unchecked"] for kind in totals["kinds"].values())
+        assert (totals["kinds"]["origin"]["total"], unchecked) == ((1, 0) if overwrites < CHECKS_MAX else (0, 1))
 
     monkeypatch.setattr(Restorer, "verify", verify_late)
     monkeypatch.setattr(run, "INCIDENTS", {"replaced": Incident(script, ONE, EVICTING)})

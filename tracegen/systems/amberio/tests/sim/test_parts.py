@@ -8,6 +8,7 @@ from tracegen.core.run_paths import RunPaths
 from tracegen.search.seeds import run_case
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio import simulator
+from tracegen.systems.amberio.deployment import simulated
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.targets.case import Case, RunResult
 
@@ -30,7 +31,7 @@ def test_what_no_head_names_is_collected_and_nothing_else(tmp_path: Path, monkey
                 removed[node] = len(self.disk(node).removed)
             return await super().stop()
 
-    monkeypatch.setattr(simulator, "SimCluster", Counted)
+    monkeypatch.setattr(simulated, "SimCluster", Counted)
     report = simulator.simulate(SCENARIO, 1, RunPaths(tmp_path / "run"))
     assert (report.problems, report.inadequate) == ([], [])
     assert len(removed) == SCENARIO.cluster.nodes and all(count > 0 for count in removed.values()), removed

@@ -5,10 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from impl.access.credentials import Credential, Credentials, Identity
 from tracegen.search.seeds import run_case
+from tracegen.systems.amberio.node_config import ACCESS_KEYS
 from tracegen.systems.amberio.scenario import ClusterShape
-from tracegen.systems.amberio.sim import node
 from tracegen.systems.amberio.targets.case import Case
 from tracegen.systems.amberio.targets.incidents import run
 from tracegen.systems.amberio.targets.incidents.site import Incident, IncidentSite
@@ -16,15 +15,14 @@ from tracegen.systems.amberio.targets.incidents.site import Incident, IncidentSi
 
 def test_the_admin_api_drains_a_simulated_node_and_audits_that(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def script(site: IncidentSite) -> None:
-        url, body, token = "/_admin/v1/nodes/n1", b'{"draining": true}', "Bearer a-root-token"
-        assert (await site.ask("PUT", f"{url}/drain", body, at="n1")).status == 403
-        assert (await site.ask("PUT", f"{url}/drain", body, at="n1", authorization=token)).status == 200
-        assert "n1" not in site.ready()
-        events = json.loads((await site.ask("GET", f"{url}/audit", at="n1", authorization=token)).body)
+        await site.put("a")
+        url, body, token = "/_admin/v1/nodes/n1", b'{"draining": true}', f"Bearer {ACCESS_KEYS[0]['token']}"
+        assert (await site.client.ask("PUT", f"{url}/drain", body, at="n1")).status == 403
+        assert (await site.client.ask("PUT", f"{url}/drain", body, at="n1", authorization=token)).status == 200
+        assert "n1" not in site.deployment.ready()
+        events = json.loads((await site.client.ask("GET", f"{url}/audit", at="n1", authorization=token)).body)
         assert sorted(event["kind"] for event in events) == ["change", "denial"]
-        await site.ask("PUT", f"{url}/drain", b'{"draining": false}', at="n1", authorization=token)
+        await site.client.ask("PUT", f"{url}/drain", b'{"draining": false}', at="n1", authorization=token)
 
-    root = Credential(Identity("AKIAROOT", "root", root=True), "a-secret", "a-root-token")
-    monkeypatch.setattr(node, "KEYS", Credentials([root]))
     monkeypatch.setattr(run, "INCIDENTS", {"drained": Incident(script, ClusterShape(3, 3, 2))})
     assert run_case(Case(1, "incidents", "drained"), tmp_path).found == ()

@@ -36,15 +36,15 @@ class SimTiers:
         self._cluster = cluster
         self._rng = random.Random(f"{seed}/log")
         self._hot: dict[str, MemoryFiles] = {}
-        self._directory = DirectoryOrigin(directory, cluster.loop, seed) if directory else None
+        self.directory = DirectoryOrigin(directory, cluster.loop, seed) if directory else None
         self.log = SharedLog(cluster.loop, self._rng, latency_s=0.002)
         for node in map(cluster.sim_node, cluster.nodes):
             node.log_tier = self._open
-            node.directory = self._directory.access if self._directory else None
+            node.directory = self.directory.access if self.directory else None
 
     def archived(self) -> dict[str, OriginEntry]:
         """See `Deployment`."""
-        origin = self._directory or self._cluster.origin
+        origin = self.directory or self._cluster.origin
         return entries_of(origin.objects()) if origin else {}
 
     def lose_log(self) -> None:
@@ -59,17 +59,17 @@ class SimTiers:
         """See `Deployment`."""
         node = self._cluster.sim_node(self._cluster.nodes[0])
         rng, prefix = SimRandom(self._rng), node.settings.archive.key_prefix + node.settings.of(LogSettings).prefix
-        if self._directory is None:
+        if self.directory is None:
             origin_bucket = open_bucket(self._cluster.sim_bucket, node.name, node.clock, self._rng)
         else:
-            tree, link = self._directory.access("operator", True), OriginLink(node.clock)
+            tree, link = self.directory.access("operator", True), OriginLink(node.clock)
             origin_bucket = RemoteBucket(DirectoryBucket(tree, link, node.clock), link, OriginLimits(), node.clock, rng)
         cold = ColdTier(origin_bucket, prefix, SharedTrace())
         await reseed(SimLogClient(self.log, node.name), cold, "operator", node.clock.now_ms())
 
     def close(self) -> None:
-        if self._directory:
-            self._directory.close()
+        if self.directory:
+            self.directory.close()
 
     async def _open(
         self, settings: Settings, node: str, locks: ExitStack, origin: OriginBucket, prefix: str

@@ -8,7 +8,7 @@ import asyncio
 import hashlib
 import itertools
 import random
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -16,13 +16,14 @@ from typing import Any, Final
 from checker.history.amberio.shared_cache import VERSION, WRITES
 from checker.operations import Operation, Outcome
 from tracegen.core.calling import together
-from tracegen.core.cluster import Connection, PluginCluster, Response
+from tracegen.core.cluster import PluginCluster, Response
 from tracegen.core.errors import Lost, NotSent
 from tracegen.core.workload import LoadPhase, RunContext, Workload
 from tracegen.systems.amberio import CACHE_MANIFEST_NAME
-from tracegen.systems.amberio.origin.attachment import attach
+from tracegen.systems.amberio.deployment.interface import Deployment
+from tracegen.systems.amberio.operators.operator import Operator
 from tracegen.systems.amberio.origin.metadata import GENERATION
-from tracegen.systems.amberio.origin.s3 import BUCKET, SOMEBODY
+from tracegen.systems.amberio.origin.s3 import BUCKET, SOMEBODY, location
 from tracegen.systems.amberio.probes import until_connected
 from tracegen.systems.amberio.scenario import KEY_PREFIX, AmberioScenario
 from tracegen.systems.amberio.scripting import BrokenPromise, texts, until
@@ -55,19 +56,19 @@ class _Request:
 
 
 class SharedBucketClients(Workload):
-    """`to_origin` opens a connection past the cluster and all faults."""
+    """The clients of both buckets, and one that writes to the origin past the cluster and all faults."""
 
     def __init__(
         self,
         scenario: AmberioScenario,
         context: RunContext,
-        to_origin: Callable[[], Connection],
+        deployment: Deployment,
         mutants: Sequence[str],
     ) -> None:
         assert scenario.shared_origin is not None
         self._scenario, self._origin, self._load = scenario, scenario.shared_origin, scenario.workload
         self._cluster, self._recorder = context.cluster, context.recorder
-        self._to_origin = to_origin
+        self._to_origin, self._operator = deployment.origin_connection, Operator(deployment)
         self._mutants = mutants
         self._rng = rng = random.Random(f"{scenario.seed}/shared")
         self._mix = {kind: weight * rng.choice((0.2, 1, 1)) for kind, weight in (MIX | WRITE_MIX).items()}
@@ -84,8 +85,8 @@ class SharedBucketClients(Workload):
         for node in self._cluster.nodes:
             self._cluster.origin.route(node).flaw = self._origin.flaw
         for site in SITES:
-            await attach(
-                self._cluster, site, KEY_PREFIX, ttl_s=self._origin.ttl_s, serves_stale=self._origin.serves_stale
+            await self._operator.attach(
+                site, **location(KEY_PREFIX), ttl_s=self._origin.ttl_s, serves_stale=self._origin.serves_stale
             )
 
     async def run(self, phase: LoadPhase) -> None:

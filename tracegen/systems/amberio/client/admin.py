@@ -1,22 +1,33 @@
 """The client of the admin API. It takes methods and paths from the server's own table of endpoints."""
 
-from typing import Any, Final
+from collections.abc import Mapping
+from functools import cache
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote, urlencode
 
 import msgspec
 
-from impl.api.admin.endpoints import PREFIX
-from impl.server.components import ADMIN_ENDPOINTS
 from tracegen.core.cluster import Response
+from tracegen.systems.amberio.client.sender import PAGES_MAX, Sender
 from tracegen.systems.amberio.model.steps import Reply
-from tracegen.systems.amberio.sequences.clients.sender import PAGES_MAX, Sender
 
-ENDPOINTS: Final = {each.name: each for each in ADMIN_ENDPOINTS}
+if TYPE_CHECKING:
+    from impl.api.admin.endpoints import Endpoint
+
+PREFIX: Final = "/_admin/v1"
 _JOBS: Final = ("WarmCache", "FlushOrigin")
 
 
+@cache
+def endpoints() -> Mapping[str, "Endpoint"]:
+    """Return the operations of the admin API, by name."""
+    from impl.server.components import ADMIN_ENDPOINTS  # late: most runs of real nodes need not import the server
+
+    return {each.name: each for each in ADMIN_ENDPOINTS}
+
+
 async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Client`. A response with `next_after` is the sum of all its pages, and that of a job of all its steps."""
+    """Execute an operation, and return the sum of all its pages, or of all steps of a job. Raises Unavailable."""
     position = "cursor" if name in _JOBS else "after"
     whole: dict[str, Any] = {}
     for _ in range(PAGES_MAX):
@@ -35,7 +46,7 @@ def _sum(one: Any, other: Any) -> Any:
 
 
 async def _request(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
-    endpoint = ENDPOINTS[name]
+    endpoint = endpoints()[name]
     target = PREFIX + endpoint.path.format(**{each: quote(parameters.pop(each), "") for each in endpoint.parameters})
     if endpoint.method in ("PUT", "POST"):
         return json_reply(await sender.send(endpoint.method, target, {}, msgspec.json.encode(parameters)))

@@ -11,10 +11,10 @@ from urllib.parse import urlsplit
 from impl.access.credentials import Credential, Credentials, Identity
 from impl.origin.client.transport import HttpRequest, HttpResponse
 from tracegen.core.cluster import Response
+from tracegen.systems.amberio.client.sender import send_once
 from tracegen.systems.amberio.model.rules.origins import ORIGIN_KEY
 from tracegen.systems.amberio.model.state import LOCATIONS
 from tracegen.systems.amberio.model.steps import ROOT
-from tracegen.systems.amberio.scripting import send_once
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.origin import SimBucket
 from tracegen.systems.amberio.sim.transport import DEFAULT_ENDPOINT, SimTransport
@@ -67,8 +67,7 @@ class SimCloud:
             await self._send("PUT", f"/{urlsplit(url).netloc}", _PLAIN_KEY | self._of_buckets, b"")
 
     async def _send(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Response:
-        content = body if method in ("PUT", "POST") else None
-        response = await send_once(self.cluster, NODE, method, target, content, headers, TIMEOUT_S)
+        response = await send_once(self.cluster, NODE, method, target, body, headers, TIMEOUT_S)
         assert response is not None, "the origin has no faults"
         return response
 

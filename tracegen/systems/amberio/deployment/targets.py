@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from itertools import cycle
 from typing import Final
 from urllib.parse import quote
@@ -12,8 +12,7 @@ from tornado.netutil import bind_sockets
 from tornado.web import Application, RequestHandler
 
 from tracegen.core.cluster import Cluster, Response
-from tracegen.systems.amberio.model.steps import ROOT
-from tracegen.systems.amberio.scripting import send_once
+from tracegen.systems.amberio.client.sender import ROOT_KEY, Sender, Unavailable
 
 TIMEOUT_S: Final = 5.0
 TRIES_MAX: Final = 8
@@ -62,11 +61,10 @@ class Targets:
             del self._uploads[0]
 
     async def _forward(self, method: str, url: str, headers: Mapping[str, str], body: bytes) -> Response:
-        headers = {**headers, "authorization": f"Bearer the-bearer-token-of-{ROOT}"}
         for _ in range(TRIES_MAX):
-            response = await send_once(self._cluster, next(self._nodes), method, url, body, headers, TIMEOUT_S)
-            if response and response.status != 503:
-                return response
+            with suppress(Unavailable):
+                sender = Sender(self._cluster, next(self._nodes), ROOT_KEY, timeout_s=TIMEOUT_S)
+                return await sender.send(method, url, headers, body)
         return _UNAVAILABLE
 
 

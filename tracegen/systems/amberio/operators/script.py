@@ -1,6 +1,6 @@
-"""Operators who change the membership of a cluster alongside its load and its faults.
+"""Scripts that change the membership of a cluster, such as the `changes` of a scenario.
 
-They follow the scenario's `changes`, each request at a node chosen at random:
+Steps are separated by semicolons. Each request goes to a random node, and is repeated until one confirms it:
 
     add n4 n5, remove n1    one change; also `replace n1 n4`, `dead n2`, `weight n1 3`, `factor 5`
     factor 3 3              with a write quorum
@@ -18,59 +18,62 @@ In the end all nodes are added, so that the usual checks apply. The cluster must
 
 import asyncio
 import random
-from abc import ABC, abstractmethod
-from collections.abc import Collection, Mapping, Sequence
-from typing import Any, Final, Literal
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from typing import Any, Final
 
-import msgspec
-
-from tracegen.core.cluster import Cluster
 from tracegen.core.errors import HarnessError
 from tracegen.core.workload import Workload
-from tracegen.systems.amberio.node_config import OPERATOR_TOKEN, REQUEST_S
-from tracegen.systems.amberio.scenario import ClusterShape
-from tracegen.systems.amberio.scripting import send_once
+from tracegen.systems.amberio.client import admin
+from tracegen.systems.amberio.deployment.interface import Deployment
+from tracegen.systems.amberio.operators.operator import Operator
+from tracegen.systems.amberio.scripting import TIMEOUT_S, BrokenPromise
 
 AGAIN_S: Final = 0.1
-TIMEOUT_S: Final = 60.0
 REFUSALS: Final = 2
 THINK_S_MAX: Final = 7.0
-MEMBERSHIP: Final = "/_admin/v1/membership"
 
-Topic = Literal["members", "pace"]
-Request = Mapping[str, object]
+Request = Mapping[str, Any]
 """The body of a request to the admin API."""
+Send = Callable[[Request], Awaitable[object]]
 
 
-class Operators(Workload, ABC):
-    """The operators of one run. After `stop`, `late` has what they still waited for when the load ended.
+class MembershipScript(Workload):
+    """Follows the `changes` of the deployment's shape. After `stop`, `late` has what the load's end has cut short."""
 
-    `least_write_quorum` is the smallest that the cluster has had, or has been asked for.
-    """
+    timeout_s = 180.0
 
-    timeout_s = TIMEOUT_S
-
-    def __init__(self, shape: ClusterShape, seed: str) -> None:
-        self.shape = shape
+    def __init__(self, deployment: Deployment, seed: int) -> None:
+        self.shape = shape = deployment.shape
         self.rng = random.Random(f"{seed}/members")
+        self.operator = Operator(deployment, self.rng, retry_for_s=0)
+        admin.endpoints()  # the import would otherwise stall the clients
         self.late: list[str] = []
-        self.least_write_quorum = shape.min_write_replicas
         self.problems: list[str] = []
         self._steps_left = [step.strip() for step in shape.changes.split(";")]
         self._is_over = False
         self._script: asyncio.Task[None]
 
-    @abstractmethod
-    async def send(self, topic: Topic, request: Request) -> bool:
-        """Ask some node once; True if it confirms."""
+    async def change(self, request: Request) -> Any:
+        """Ask one node for a change of members, and return its plan. Raises BrokenPromise unless it confirms."""
+        return await self.operator.change_members(**request)
 
-    @abstractmethod
     async def present(self) -> Collection[str]:
-        """The nodes that are not removed."""
+        """Return the nodes that are not removed."""
+        members = (each["member"] for each in (await self.operator.membership())["members"])
+        return set(self.shape.node_ids).difference(each["node"] for each in members if each["state"] == "removed")
 
-    @abstractmethod
     async def unfinalized(self) -> list[str]:
-        """Why the slots are not where they should be; empty if they are."""
+        """Return why the slots are not where they should be; nothing if they are."""
+        return await self.operator.unfinalized()
+
+    async def follow(self, script: str) -> None:
+        """Take these steps now. Raises BrokenPromise if one does not end in time."""
+        for step in map(str.strip, script.split(";")):
+            try:
+                async with asyncio.timeout(TIMEOUT_S):
+                    await self.run_step(step)
+            except TimeoutError:
+                raise BrokenPromise(f"`{step}` does not end: {await self.unfinalized()}") from None
 
     async def unfinished(self) -> list[str]:
         """The work that must finish by the end of the run, and is still pending."""
@@ -87,26 +90,26 @@ class Operators(Workload, ABC):
             case ["sleep", seconds]:
                 await asyncio.sleep(float(seconds))
             case ["auto", seconds]:
-                await self._insist("pace", {"dead_after_s": float(seconds)})
+                await self._insist(self._set_pace, {"dead_after_s": float(seconds)})
             case ["limit", bytes_per_s]:
-                await self._insist("pace", {"bytes_per_s": int(bytes_per_s)})
+                await self._insist(self._set_pace, {"bytes_per_s": int(bytes_per_s)})
             case ["pause" | "resume" as which]:
-                await self._insist("pace", {"is_paused": which == "pause"})
+                await self._insist(self._set_pace, {"is_paused": which == "pause"})
             case ["removed", node]:
                 while node in await self.present() and not self._is_over:  # noqa: ASYNC110 # as above
                     await asyncio.sleep(AGAIN_S)
             case ["refuse", *change]:
-                if any([await self.send("members", self._parsed(" ".join(change))) for _ in range(REFUSALS)]):
+                if any([await _is_confirmed(self.change, self._parsed(" ".join(change))) for _ in range(REFUSALS)]):
                     self.problems.append(f"`{' '.join(change)}` was confirmed")
             case _:
-                await self._insist("members", self._parsed(step))
+                await self._insist(self.change, self._parsed(step))
 
     def left_unchecked(self) -> Sequence[str]:
         return self.late
 
     async def set_up(self) -> None:
         """Start the script."""
-        self._script = asyncio.create_task(self._follow())
+        self._script = asyncio.create_task(self._follow_changes())
 
     async def stop(self) -> list[str]:
         """Stop it, once all faults are healed, and add all nodes. Returns one line for each finding."""
@@ -118,9 +121,9 @@ class Operators(Workload, ABC):
         try:
             async with asyncio.timeout(self.timeout_s):
                 await self._script
-                while not await self._ask("pace", {"is_paused": False, "dead_after_s": 0}):
+                while not await self._ask(self._set_pace, {"is_paused": False, "dead_after_s": 0}):
                     pass
-                while not await self._ask("members", in_the_end):
+                while not await self._ask(self.change, in_the_end):
                     pass
                 while await self.unfinished():  # noqa: ASYNC110 # no single event to wait for
                     await asyncio.sleep(5 * AGAIN_S)
@@ -129,7 +132,7 @@ class Operators(Workload, ABC):
             return [f"after {self.timeout_s:g} s without load or faults, {'; '.join(lines[:6])}"]
         return self.problems
 
-    async def _follow(self) -> None:
+    async def _follow_changes(self) -> None:
         while self._steps_left and not self._is_over:
             await self.run_step(self._steps_left[0])
             del self._steps_left[0]
@@ -139,9 +142,11 @@ class Operators(Workload, ABC):
             one, other = self.rng.sample(self.shape.node_ids, 2)
             swap, factor = f"add {one}, remove {other}", f"factor {self.rng.randint(2, 4)}"
             steps = (f"add {one}", f"add {one} {other}", swap, swap, f"dead {one}", f"weight {one} 9", factor)
-            if await self._ask("members", self._parsed(self.rng.choice(steps))):
+            if await self._ask(self.change, self._parsed(self.rng.choice(steps))):
                 await asyncio.sleep(self.rng.uniform(0, THINK_S_MAX / 2))
-                await self._ask("pace", {"bytes_per_s": self.rng.randint(10**6, 10**8)})  # an epoch within a move
+                await self._ask(
+                    self._set_pace, {"bytes_per_s": self.rng.randint(10**6, 10**8)}
+                )  # an epoch within a move
                 await asyncio.sleep(self.rng.uniform(0, THINK_S_MAX / 2))
 
     def _added(self, node: str) -> Request:
@@ -171,56 +176,21 @@ class Operators(Workload, ABC):
                     raise HarnessError(f"cluster.changes: {clause.strip()!r} is not a step; see {__name__}")
         return {"nodes": nodes, **replication}
 
-    async def _insist(self, topic: Topic, request: Request) -> None:
-        while not await self._ask(topic, request) and not self._is_over:
+    async def _set_pace(self, request: Request) -> None:
+        await self.operator.call("admin:PutMovePace", **request)
+
+    async def _insist(self, send: Send, request: Request) -> None:
+        while not await self._ask(send, request) and not self._is_over:
             pass
 
-    async def _ask(self, topic: Topic, request: Request) -> bool:
+    async def _ask(self, send: Send, request: Request) -> bool:
         await asyncio.sleep(AGAIN_S)
-        if isinstance(factor := request.get("factor"), int) and "write_quorum" not in request:
-            self.least_write_quorum = min(self.least_write_quorum, factor // 2 + 1)
-        return await self.send(topic, request)
+        return await _is_confirmed(send, request)
 
 
-class RemoteOperators(Operators):
-    """Operators of real nodes, which use the admin API."""
-
-    timeout_s = 3 * TIMEOUT_S
-
-    def __init__(self, cluster: Cluster, shape: ClusterShape, seed: str) -> None:
-        super().__init__(shape, seed)
-        self._cluster = cluster
-        self._latest: Mapping[str, Any] = {"epoch": 0, "is_stable": True, "members": []}
-
-    async def send(self, topic: Topic, request: Request) -> bool:
-        method, target = ("POST", MEMBERSHIP) if topic == "members" else ("PUT", f"{MEMBERSHIP}/pace")
-        response = await self._request(self.rng.choice(self._cluster.nodes), method, target, request)
-        if response is not None and response.get("epoch", 0) > self._latest["epoch"]:
-            self._latest = {**self._latest, "epoch": response["epoch"], "is_stable": False}
-        return response is not None
-
-    async def present(self) -> Collection[str]:
-        await self._refresh()
-        members = (each["member"] for each in self._latest["members"])
-        return set(self.shape.node_ids).difference(each["node"] for each in members if each["state"] == "removed")
-
-    async def unfinalized(self) -> list[str]:
-        await self._refresh()
-        if self._latest["is_stable"]:
-            return []
-        progress = {each["member"]["node"]: each["progress"] for each in self._latest["members"] if each["progress"]}
-        reasons = (f"{node}: {of[key]}" for node, of in progress.items() for key in ("trouble", "waits_for") if of[key])
-        return [f"epoch {self._latest['epoch']} is not stable", *reasons]
-
-    async def _refresh(self) -> None:
-        """A node that is out, or cut off, may answer from an earlier epoch."""
-        status = await self._request(self.rng.choice(self._cluster.nodes), "GET", MEMBERSHIP)
-        if status is not None and status["epoch"] >= self._latest["epoch"]:
-            self._latest = status
-
-    async def _request(self, node: str, method: str, target: str, request: Request | None = None) -> Any:
-        """The decoded response; None unless it is a success."""
-        headers = {"authorization": f"Bearer {OPERATOR_TOKEN}"}
-        body = None if request is None else msgspec.json.encode(request)
-        response = await send_once(self._cluster, node, method, target, body, headers, REQUEST_S)
-        return msgspec.json.decode(response.body) if response and response.status == 200 else None
+async def _is_confirmed(send: Send, request: Request) -> bool:
+    try:
+        await send(request)
+    except BrokenPromise:
+        return False
+    return True

@@ -1,4 +1,7 @@
-"""The operators of a simulated cluster (`tracegen/systems/amberio/operators.py`), who can look into its nodes.
+"""A membership script (`script.py`) in the simulator, whose effects are checked inside the nodes.
+
+Changes go through the admin API. Their progress is observed from inside, because a request for the status tells a node
+the latest epoch, and so would hide that it has not learned it by itself.
 
 Time is exact here, so what a script waits for must happen while the load lasts. In the end, all nodes must also have
 dropped what has moved. A change that is confirmed must be in the epoch that the response names. Each epoch must place
@@ -22,29 +25,24 @@ And these, for runs in which no part is collected, evicted or lost:
 """
 
 import asyncio
-from collections.abc import Callable, Collection, Coroutine, Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Collection, Coroutine, Iterator
 from itertools import islice
 from pathlib import PurePath
-from typing import Any, Final, TypeVar
+from typing import Any, TypeVar
 
 import msgspec
-from msgspec.structs import replace
 
-from impl.base.errors import AmberioError
-from impl.node.membership.changes import MembershipChange, PaceChange
+from impl.node.membership.changes import ChangePlan, MembershipChange
 from impl.node.membership.moves import Moves
 from impl.protocol.membership import Membership
 from impl.storage.uses import Part
-from tracegen.core.errors import HitByAnotherFault
-from tracegen.systems.amberio.operators import AGAIN_S, Operators, Request, Topic
-from tracegen.systems.amberio.scenario import ClusterShape
+from tracegen.systems.amberio.deployment.simulated import SimDeployment
+from tracegen.systems.amberio.operators.script import AGAIN_S, MembershipScript, Request
 from tracegen.systems.amberio.sim.audits.membership import (
     audit_ledger,
     audit_repair,
     audit_totals,
     false_promises,
-    misplaced,
     missing_copies,
     moved_needlessly,
     slot_bytes,
@@ -53,21 +51,21 @@ from tracegen.systems.amberio.sim.audits.membership import (
 )
 from tracegen.systems.amberio.sim.node import SimNode
 
-OUT_AFTER_S: Final = 2.0
-
 Result = TypeVar("Result")
 
 
-class SimOperators(Operators):
-    """See `Operators`."""
+class AuditedScript(MembershipScript):
+    """See `MembershipScript`."""
 
-    def __init__(self, nodes: Sequence[SimNode], shape: ClusterShape, seed: str) -> None:
-        super().__init__(shape, seed)
-        self._nodes = nodes
+    timeout_s = 60.0
+
+    def __init__(self, deployment: SimDeployment, seed: int) -> None:
+        super().__init__(deployment, seed)
+        self._cluster = cluster = deployment.cluster
+        self._nodes = [*map(cluster.sim_node, cluster.nodes)]
+        self._latest = cluster.latest_membership
         self._noted: set[Part] = set()
         self._noted_shards: set[tuple[str, str]] = set()
-        self._first: Membership
-        self._audited = -1
 
     async def run_step(self, step: str) -> None:
         match step.split():
@@ -75,7 +73,7 @@ class SimOperators(Operators):
                 if held := sum(node in group.nodes for group in self._latest().groups):
                     self.problems.append(f"{node} still holds {held} slots")
             case ["only", old, new]:
-                self.problems += islice(moved_needlessly(self._first, self._latest(), old, new), 1)
+                self.problems += islice(moved_needlessly(self._cluster.first_membership, self._latest(), old, new), 1)
             case ["weigh", "slots"]:
                 self.problems += unfair_shares(self._latest())
             case ["refuse", "nonsense"]:
@@ -101,42 +99,20 @@ class SimOperators(Operators):
             case _:
                 await super().run_step(step)
 
-    def audit(self, membership: Membership) -> Iterator[str]:
-        """What is wrong with a membership that a node is in, unless its epoch has been looked at."""
-        if self._audited < 0:
-            self._first = membership
-        if membership.epoch > self._audited:
-            self._audited = membership.epoch
-            yield from (f"epoch {membership.epoch}: {line}" for line in islice(misplaced(self._first, membership), 1))
-
     async def stop(self) -> list[str]:
         found = await super().stop()
         late, self.late = self.late, []  # a finding here, not an excuse
         return found or late
 
-    async def start_node(self, node: SimNode) -> None:
-        """Wait until the node serves, or is out: on an empty disk, it then starts only once it is added again."""
-        starting = asyncio.create_task(node.start())
-        while not (await asyncio.wait([starting], timeout=OUT_AFTER_S))[0]:
-            if any(each.inside() for each in self._nodes) and node.name not in self._latest().serving:
-                starting.add_done_callback(_unless_killed_again)
-                return
-        starting.result()
-
-    async def send(self, topic: Topic, request: Request) -> bool:
-        node = self.rng.choice(self._nodes)
-        if (inside := node.inside()) is None or inside.running.node.not_ready():
-            return False
-        changes = inside.running.moves.changes
-        with suppress(AmberioError):
-            if topic == "pace":
-                return await node.run(changes.set_pace(msgspec.convert(request, PaceChange))) is not None
-            asked = msgspec.convert(request, MembershipChange)
-            plan = await node.run(changes.change(asked))
-            if plan is not None and (now := inside.running.node.membership()).epoch == plan.epoch:
-                self.problems += (f"epoch {now.epoch} was confirmed without {what}" for what in _lacking(now, asked))
-            return plan is not None
-        return False
+    async def change(self, request: Request) -> Any:
+        asked = msgspec.convert(request, MembershipChange)
+        if asked.factor and not asked.write_quorum:
+            self._cluster.least_write_quorum = min(self._cluster.least_write_quorum, asked.factor // 2 + 1)
+        plan = await super().change(request)
+        known = (inside.running.node.membership() for node in self._nodes if (inside := node.inside()))
+        if now := next((each for each in known if each.epoch == plan["epoch"]), None):
+            self.problems += (f"epoch {now.epoch} was confirmed without {what}" for what in _lacking(now, asked))
+        return plan
 
     async def present(self) -> Collection[str]:
         return self._latest().present
@@ -156,9 +132,9 @@ class SimOperators(Operators):
         return await node.complete(work(node.expect_inside().running.moves))
 
     async def _follow_plan(self, change: str) -> None:
-        before, asked = self._latest(), msgspec.convert(self._parsed(change), MembershipChange)
+        before = self._latest()
         size_bytes = slot_bytes(self._nodes, before)
-        plan = await self._at_a_member(lambda moves: moves.changes.change(replace(asked, dry_run=True)))
+        plan = msgspec.convert(await self.operator.change_members(**self._parsed(change), dry_run=True), ChangePlan)
         if self._latest() != before:
             self.problems.append(f"a dry run of `{change}` has changed the membership")
         await self.run_step(change)
@@ -179,10 +155,6 @@ class SimOperators(Operators):
 
     def _shards(self) -> set[tuple[str, str]]:
         return {(node.name, PurePath(file).name) for node in self._nodes for file, _ in node.disk.files("/shards/")}
-
-    def _latest(self) -> Membership:
-        known = (inside.running.node.membership() for node in self._nodes if (inside := node.inside()))
-        return max(known, key=lambda membership: membership.epoch)
 
     def _unfinalized(self) -> Iterator[str]:
         if not (latest := self._latest()).is_stable:
@@ -214,9 +186,3 @@ def _lacking(membership: Membership, asked: MembershipChange) -> Iterator[str]:
             yield f"{change.node} being {change.state}"
         if member is not None and change.weight not in (None, member.weight):
             yield f"the weight {change.weight:g} of {change.node}"
-
-
-def _unless_killed_again(starting: asyncio.Task[None]) -> None:
-    """Raise the error of a start, which the loop reports."""
-    with suppress(HitByAnotherFault, asyncio.CancelledError):
-        starting.result()

@@ -10,35 +10,45 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # the harness forks only to start programs
-
-import grpc
-
 from tracegen.backends.cluster import RealCluster
 from tracegen.clients.http import HttpConnection
 from tracegen.core.errors import Lost
 from tracegen.core.nemesis import Capability
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import Node
+from tracegen.systems.amberio.client.sender import ROOT_KEY, Sender
+from tracegen.systems.amberio.deployment.interface import Deployment, GrpcResult
+from tracegen.systems.amberio.deployment.real_log import SingleEtcd
+from tracegen.systems.amberio.node_config import Sections, merged
+from tracegen.systems.amberio.origin.s3 import ProxiedOrigin
+from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.scripting import expect
-from tracegen.systems.amberio.sequences.clients.sender import ROOT_KEY, TIMEOUT_S, Sender
-from tracegen.systems.amberio.sequences.deployment import Deployment, GrpcResult
-from tracegen.systems.amberio.sequences.features import JOBS_EVERY_S, TARGETS, Sections, Setup, merged
-from tracegen.systems.amberio.sequences.real_log import SingleEtcd
 
+os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # the harness forks only to start programs
+
+TIMEOUT_S: Final = 20.0
 _CHANNEL: Final = (("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1), ("grpc.enable_retries", 0))
 
 
 class RealDeployment(Deployment):
-    """Its cluster is not started yet."""
+    """The plug-in of `cluster` must add `sections_of` to each configuration file that it writes."""
 
     cluster: RealCluster
     capabilities = (Capability.BASIC, Capability.PROXIES, Capability.ORIGIN)
 
-    def __init__(self, setup: Setup, cluster: RealCluster, run_paths: RunPaths) -> None:
-        self._run_paths = run_paths
+    def __init__(
+        self, cluster: RealCluster, shape: ClusterShape, sections: Sections, run_paths: RunPaths, secret: str
+    ) -> None:
+        super().__init__(cluster, shape, sections, run_paths)
+        self.cluster_secret = secret
         self.log = SingleEtcd(run_paths)
-        super().__init__(setup, cluster)
+
+    def origin_connection(self) -> HttpConnection:
+        assert isinstance(self.cluster.origin, ProxiedOrigin)
+        return self.cluster.origin.connection()
+
+    def flush_traces(self) -> None:
+        """Real nodes write each event before they act on it."""
 
     def now_s(self) -> float:
         return time.time() + self._skew_s
@@ -51,6 +61,8 @@ class RealDeployment(Deployment):
         self.cluster.system.prepare(self.cluster.system.cluster[node])
 
     async def call_grpc(self, node: str, method: str, metadata: Mapping[str, str], sent: Sequence[bytes]) -> GrpcResult:
+        import grpc  # late: it is an extra, which scenarios do not need
+
         connection = self.cluster.connection(node)
         assert isinstance(connection, HttpConnection)
         async with grpc.aio.insecure_channel(connection.address, _CHANNEL) as channel:
@@ -65,8 +77,10 @@ class RealDeployment(Deployment):
             return GrpcResult("OK", dict(tuple(await call.trailing_metadata())), received)
 
     async def backlog(self, node: str) -> int | None:
-        await asyncio.sleep(JOBS_EVERY_S)  # the metric is from the last scan
-        metrics = await Sender(self, node, ROOT_KEY, "bearer", "").send("GET", "/_metrics", {})
+        await asyncio.sleep(
+            2 * self.sections[node]["s3"]["rules"]["deliver_every_s"]
+        )  # the metric is from the last scan
+        metrics = await Sender(self.cluster, node, ROOT_KEY, timeout_s=TIMEOUT_S).send("GET", "/_metrics", {})
         return int(sum(map(float, re.findall(rb"(?m)^amberio_undelivered{.*} (.+)", metrics.body))))
 
     async def lose_log(self) -> None:
@@ -84,11 +98,14 @@ class RealDeployment(Deployment):
 
     def sections_of(self, node: Node) -> Sections:
         """A node's `sections`, with real addresses and paths."""
-        targets = [each | {"url": self.targets.url} for each in TARGETS if "targets" in self.setup.features]
+        sections = self.sections[node.name]
+        targets = [
+            each | {"url": self.targets.url} for each in sections.get("s3", {}).get("rules", {}).get("targets", ())
+        ]
         return merged(
-            self.sections[node.name],
-            {"s3": {"rules": {"targets": targets}}},
-            {"log": {"etcd": {"endpoints": [self.log.url]}}} if "log_tier" in self.setup.features else {},
+            sections,
+            {"s3": {"rules": {"targets": targets}}} if targets else {},
+            {"log": {"etcd": {"endpoints": [self.log.url]}}} if "log" in sections else {},
         )
 
 
@@ -96,15 +113,15 @@ class ProcessDeployment(RealDeployment):
     """Its disks are on this machine, so backups are made with the manual's commands."""
 
     def runs_tlc(self) -> bool:
-        return not self.setup.sets_clocks  # under libfaketime, time.sleep fails with EINVAL
+        return True
 
     async def _copy_disks(self, node: str) -> None:
-        self._backup(node).unlink(missing_ok=True)
-        await self._amberio(node, "backup", "node", self._backup(node), "--node", node, "--all-stopped")
+        self._backup_file(node).unlink(missing_ok=True)
+        await self._amberio(node, "backup", "node", self._backup_file(node), "--node", node, "--all-stopped")
 
     async def _restore_disks(self, node: str) -> None:
         await self.cluster.lose_disk(node)
-        await self._amberio(node, "restore", "node", self._backup(node), "--node", node)
+        await self._amberio(node, "restore", "node", self._backup_file(node), "--node", node)
 
-    def _backup(self, node: str) -> Path:
+    def _backup_file(self, node: str) -> Path:
         return self._run_paths.root / f"{node}.zip"

@@ -4,21 +4,23 @@ import asyncio
 import hashlib
 import random
 from base64 import b64encode
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass, field
 from typing import Final
 
 from tracegen.backends.origin_flaws import FLAWS, StoreRequest
 from tracegen.backends.origin_responses import OVERREAD, READ_BYTES_MAX
-from tracegen.core.cluster import Cluster, Connection, Response
+from tracegen.core.cluster import Cluster, Response
 from tracegen.core.errors import HarnessError
 from tracegen.core.workload import LoadPhase, Workload
-from tracegen.systems.amberio.origin.attachment import attach
-from tracegen.systems.amberio.origin.s3 import BUCKET, SOMEBODY
-from tracegen.systems.amberio.origin.shared_buckets import SITES
+from tracegen.systems.amberio.client.sender import send_once
+from tracegen.systems.amberio.deployment.interface import Deployment
+from tracegen.systems.amberio.operators.operator import Operator
+from tracegen.systems.amberio.origin.s3 import BUCKET, SOMEBODY, location
 from tracegen.systems.amberio.scenario import KEY_PREFIX, AmberioScenario
-from tracegen.systems.amberio.scripting import TIMEOUT_S, send_once, xml
+from tracegen.systems.amberio.scripting import TIMEOUT_S, xml
+from tracegen.systems.amberio.shared_origin.buckets import SITES
 
 PRESENT: Final = "guarded/present"
 MISSING: Final = "guarded/missing"
@@ -49,13 +51,12 @@ class FlawClients(Workload):
     """Clients of a shared bucket that send false conditions, and keys that a flawed store takes for another.
 
     The nodes may refuse these requests or forward them. Either way, no request may read or change PRESENT, or create
-    MISSING. `to_origin` opens a connection that bypasses the cluster, its faults and the flaw.
+    MISSING.
     """
 
     scenario: AmberioScenario
-    cluster: Cluster
+    deployment: Deployment
     flaw: str
-    to_origin: Callable[[], Connection]
     _problems: list[str] = field(default_factory=list)
 
     async def set_up(self) -> None:
@@ -63,13 +64,15 @@ class FlawClients(Workload):
         if FLAWS[self.flaw].endangers_shipments:
             await self._expect_exclusive_mode_refused()
         for request in _requests(f"/{SITES[0]}"):  # Later on, a fault may stop the one request that the flaw concerns.
-            await self._send_after(0, self.cluster.nodes[-1], request)
+            await self._send_after(0, self.deployment.cluster.nodes[-1], request)
 
     async def run(self, phase: LoadPhase) -> None:
         rng = random.Random(f"{self.scenario.seed}/flaw clients")
         await asyncio.gather(
             *(
-                self._send_after(rng.uniform(0, self.scenario.duration_s), rng.choice(self.cluster.nodes), request)
+                self._send_after(
+                    rng.uniform(0, self.scenario.duration_s), rng.choice(self.deployment.cluster.nodes), request
+                )
                 for request in _requests(f"/{SITES[0]}")
             )
         )
@@ -83,7 +86,7 @@ class FlawClients(Workload):
 
     async def _expect_exclusive_mode_refused(self) -> None:
         try:
-            await attach(self.cluster, "exclusive", "exclusive/", mode="write_through")
+            await Operator(self.deployment).attach("exclusive", **location("exclusive/"), mode="write_through")
         except HarnessError as refusal:
             if "--allow-unsafe" not in str(refusal):
                 raise
@@ -93,13 +96,15 @@ class FlawClients(Workload):
     async def _send_after(self, delay_s: float, node: str, request: StoreRequest) -> None:
         await asyncio.sleep(delay_s)
         method, target, headers, body = request
-        response = await send_once(self.cluster, node, method, target, body, headers, self.scenario.workload.deadline_s)
+        response = await send_once(
+            self.deployment.cluster, node, method, target, body, headers, self.scenario.workload.deadline_s
+        )
         if response and response.status == 200 and (response.body == _BODY or _ETAG in response.body):
             self._problems.append(f"{method} {target} with the headers {headers} has read {PRESENT}")
 
     async def _ask_origin(self, method: str, key: str, body: bytes | None = None) -> Response:
         headers = (*SOMEBODY, ("content-type", "text/plain"))
-        with closing(self.to_origin()) as connection:
+        with closing(self.deployment.origin_connection()) as connection:
             return await connection.request(method, f"/{BUCKET}/{KEY_PREFIX}{key}", headers, body, TIMEOUT_S)
 
 

@@ -1,19 +1,18 @@
-"""The cluster that a sequence runs on, with what an operator can do to its machines."""
+"""The interface to the machines of a cluster: their configuration files, disks, clocks and backups."""
 
-import os
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Mapping, Sequence
 from datetime import UTC, datetime
-from pathlib import Path
 from typing import NamedTuple
 
-from tracegen.core.cluster import Cluster, OriginEntry, Response
+from tracegen.core.cluster import Cluster, Connection, OriginEntry, Response
 from tracegen.core.nemesis import Capability
 from tracegen.core.run_paths import RunPaths
-from tracegen.systems.amberio.model.state import State
+from tracegen.systems.amberio.deployment.targets import Targets
+from tracegen.systems.amberio.deployment.traces import TracePart, Traces
 from tracegen.systems.amberio.model.steps import DAY_S, Moment
-from tracegen.systems.amberio.sequences.features import Sections, Setup
-from tracegen.systems.amberio.sequences.targets import Targets
+from tracegen.systems.amberio.node_config import Sections
+from tracegen.systems.amberio.scenario import ClusterShape
 
 
 class GrpcResult(NamedTuple):
@@ -24,26 +23,37 @@ class GrpcResult(NamedTuple):
     messages: Sequence[bytes]
 
 
+class _Backup(NamedTuple):
+    """What a backup has besides the disks. `traces` is None unless all disks were copied while no node ran."""
+
+    sections: Mapping[str, Sections]
+    messages: int
+    recoveries: int
+    traces: TracePart | None
+
+
 class Deployment(ABC):
-    """`sections` is the part of each node's configuration that sequences choose, as it is in its file now."""
+    """The machines of one run. `cluster` starts, stops and connects their nodes, and is not started yet.
+
+    `sections` has, for each node, the settings in its file beyond those that follow from `shape`. `recoveries` counts
+    how often the site was recovered. Actions that leave the assumptions of the spec tell `traces` so.
+    """
 
     capabilities: Collection[Capability] = tuple(Capability)
     """Faults that need any other are left out."""
 
     cluster_secret: str
-    _run_paths: RunPaths
     _skew_s = 0
 
-    def __init__(self, setup: Setup, cluster: Cluster) -> None:
-        self.setup = setup
-        self.shape = setup.shape
-        self.recoveries = 0
+    def __init__(self, cluster: Cluster, shape: ClusterShape, sections: Sections, run_paths: RunPaths) -> None:
         self.cluster = cluster
+        self.shape = shape
+        self.recoveries = 0
         self.targets = Targets(cluster)
-        self.sections = dict.fromkeys(cluster.nodes, setup.sections)
-        self._backed_up = dict(self.sections)
-        self._messages_backed_up = 0
-        self._trace_sizes: dict[Path, int] = {}
+        self.sections = dict.fromkeys(cluster.nodes, sections)
+        self.traces = Traces(run_paths, shape.founders, self.flush_traces)
+        self._run_paths = run_paths
+        self._backup: _Backup
         self._day_zero_s = self.now_s() // DAY_S * DAY_S
 
     @abstractmethod
@@ -74,21 +84,37 @@ class Deployment(ABC):
     async def reseed_log(self) -> None:
         """Do what `amberio log reseed` does."""
 
+    @abstractmethod
+    def origin_connection(self) -> Connection:
+        """Open a connection to the run's S3 that no fault hits."""
+
+    @abstractmethod
+    def flush_traces(self) -> None:
+        """Write the nodes' buffered trace events to their files."""
+
+    def running(self) -> list[str]:
+        """Return the nodes that run, whether or not they are members."""
+        return [node for node in self.cluster.nodes if self.cluster.state(node) == "running"]
+
+    def ready(self) -> list[str]:
+        """Return the nodes that are worth a request, as far as that is known without sending one."""
+        return self.running()
+
     def resize(self, count: int) -> None:
         """From the next `configure` on, so many of the machines found the cluster. All disks are empty."""
-        raise NotImplementedError("only the simulator has the feature `resizing`")
+        raise NotImplementedError("only the simulator can change the founders")
 
     async def send_to_origin(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Response:
         """Send a request past the cluster, with the origin's key."""
-        raise NotImplementedError("only the simulator has the feature `origins`")
+        raise NotImplementedError("only the simulator has a cloud")
 
     def unplug_disk(self, node: str, path: str) -> None:
         """All calls to the disk of this data directory fail from now on."""
-        raise NotImplementedError("only the simulator has the feature `disk_changes`")
+        raise NotImplementedError("only the simulator can exchange single disks")
 
     def plug_in_empty_disk(self, node: str, path: str) -> None:
         """Put an empty disk in the place of one that the node does not use."""
-        raise NotImplementedError("only the simulator has the feature `disk_changes`")
+        raise NotImplementedError("only the simulator can exchange single disks")
 
     def runs_tlc(self) -> bool:
         """Can its nodes check their own traces?"""
@@ -104,11 +130,17 @@ class Deployment(ABC):
         """What makes a follower of the log read the present."""
         return {}
 
-    async def lose_all_disks(self, node: str) -> None:
-        """Empty every disk of a stopped node. Its traces go, too: those of a new cluster do not continue them."""
+    async def lose_disk(self, node: str) -> None:
+        """Replace a disk of a stopped node, or all its disks, by empty ones."""
         await self.cluster.lose_disk(node)
-        for file in list(self._run_paths.traces.glob(f"{node}.*.ndjson")):
-            file.unlink()
+
+    async def lose_site(self) -> None:
+        """Kill all nodes, and replace their machines by new ones with empty disks. A new trace begins."""
+        for node in self.running():
+            await self.cluster.kill(node)
+        for node in self.cluster.nodes:
+            await self._empty_disks(node)
+        self.traces.begin()
 
     async def archived(self) -> dict[str, OriginEntry]:
         """What the origin holds, by key."""
@@ -118,25 +150,30 @@ class Deployment(ABC):
         """Kill a node. In the simulator, it also loses the writes that it has not synced."""
         await self.cluster.kill(node)
 
-    async def back_up(self) -> None:
-        """Copy the disks, traces and configurations of all nodes, which are stopped."""
-        for node in self.cluster.nodes:
+    async def back_up(self, *nodes: str) -> None:
+        """Copy the disks and configurations of these nodes, by default of all."""
+        for node in nodes or self.cluster.nodes:
             await self._copy_disks(node)
-        self._backed_up = dict(self.sections)
-        self._messages_backed_up = len(self.targets.messages)
-        self._trace_sizes = {file: file.stat().st_size for file in self._run_paths.traces.glob("*.ndjson")}
+        traces = None if nodes or self.running() else self.traces.current()
+        self._backup = _Backup(dict(self.sections), len(self.targets.messages), self.recoveries, traces)
 
     async def restore(self) -> None:
-        """Take all disks and master keys back to that time. So, too, the traces, which thus remain one behaviour."""
-        del self.targets.messages[self._messages_backed_up :]  # their sequencers will be used again
-        for node in self.cluster.nodes:
-            self.configure(node, {"encryption": {"keys": self._backed_up[node]["encryption"]["keys"]}})
+        """Take the disks and master keys of all nodes, which are stopped, back to their last copies.
+
+        The trace ends. A new one continues that of the backup, unless nodes ran while it was taken, or another site has
+        used the origin since.
+        """
+        backup = self._backup
+        del self.targets.messages[backup.messages :]  # their sequencers will be used again
+        self.traces.end()
+        if backup.traces and backup.recoveries == self.recoveries:
+            self.traces.begin(backup.traces)
+        for node, sections in backup.sections.items():
+            self.configure(node, {"encryption": {"keys": sections.get("encryption", {}).get("keys", [])}})
             await self._restore_disks(node)
-        for file in list(self._run_paths.traces.glob("*.ndjson")):
-            if file in self._trace_sizes:
-                os.truncate(file, self._trace_sizes[file])
-            else:
-                file.unlink()
+
+    async def _empty_disks(self, node: str) -> None:
+        await self.cluster.lose_disk(node)
 
     async def _copy_disks(self, node: str) -> None:
         await self.cluster.copy_disk(node)
@@ -148,7 +185,7 @@ class Deployment(ABC):
         """Flip bits in some parts and shards of a node, if the backend can. Returns how many."""
         return 0
 
-    def short_of_copies(self, state: State) -> set[str] | None:
+    def short_of_copies(self, members: Sequence[str], factor: int) -> set[str] | None:
         """The paths of the objects that lack an intact copy or shard on running members; None if that is unknown."""
         return None
 

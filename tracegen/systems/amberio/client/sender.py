@@ -1,0 +1,156 @@
+"""Signs and sends requests to one node. Nothing is repeated here; see `retrying.py`."""
+
+import hmac
+import time
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import closing
+from dataclasses import dataclass
+from email.utils import formatdate
+from hashlib import sha256
+from typing import Final
+from urllib.parse import urlencode
+
+from tracegen.clients import signatures
+from tracegen.clients.signatures import AccessKey
+from tracegen.core.cluster import Cluster, Response
+from tracegen.core.errors import Lost, NotSent
+from tracegen.systems.amberio.model.steps import ROOT
+from tracegen.systems.amberio.scripting import TIMEOUT_S, BrokenPromise
+
+PAGES_MAX: Final = 500
+NO_RESPONSE: Final = Response(0, {}, b"")
+"""Stands for a connection that was refused, or that broke."""
+
+Send = Callable[[str, str, Mapping[str, str], bytes], Awaitable[Response]]
+
+
+def key_of(account: str) -> AccessKey:
+    """Return the key that an account has in the nodes' keys file."""
+    return AccessKey(account, f"secret-of-{account}")
+
+
+ROOT_KEY: Final = key_of(ROOT)
+
+
+def plain_headers(key: AccessKey) -> dict[str, str]:
+    """Return headers that carry the secret itself, which nodes accept with the setting `s3.simple_keys`."""
+    names = ("x-access-key", "x-secret-key", "x-amz-security-token")
+    return {name: value for name, value in zip(names, key, strict=True) if value}
+
+
+class Unavailable(BrokenPromise):
+    """An attempt has no definite result, and may be repeated. If `is_unknown` is true, it may have taken effect."""
+
+    def __init__(self, text: str, response: Response = NO_RESPONSE, *, is_unknown: bool = False) -> None:
+        super().__init__(text)
+        self.response = response
+        self.is_unknown = is_unknown
+
+
+@dataclass
+class Sender:
+    """Sends requests to one node, each on a connection of its own. Without a `key`, they are anonymous.
+
+    `via` selects the authentication: bearer, sigv4, presigned, sigv2, presigned-v2, or a name in `signatures.CHUNKED`.
+    Any other value sends the secret itself. `now_s` returns the time for signatures, in seconds since 1970.
+    """
+
+    cluster: Cluster
+    node: str
+    key: AccessKey | None = None
+    via: str = "bearer"
+    timeout_s: float = TIMEOUT_S
+    now_s: Callable[[], float] = time.time
+
+    async def send(
+        self, method: str, target: str, headers: Mapping[str, str], body: bytes = b"", service: str = "s3"
+    ) -> Response:
+        """Sign a request as `via` says, and send it. Names of headers are in lower case. Raises Unavailable."""
+        headers = {"host": "localhost", **headers}
+        if self.key and self.via in ("sigv4", "presigned"):
+            target, headers = self._signed(self.key, method, target, headers, body, service)
+        elif self.key and self.via in ("sigv2", "presigned-v2"):
+            target, headers = self._signed_v2(self.key, method, target, headers)
+        elif self.key and self.via in signatures.CHUNKED:
+            headers, body = self._chunked(self.key, target, headers, body)
+        else:
+            headers |= self.plain_credentials()
+        return await self.send_unsigned(method, target, headers, body)
+
+    def plain_credentials(self) -> dict[str, str]:
+        """Headers with the secret itself. Only the keys in the keys file have bearer tokens."""
+        if self.key and self.via == "bearer" and self.key == key_of(self.key.id):
+            return {"authorization": f"Bearer the-bearer-token-of-{self.key.id}"}
+        return plain_headers(self.key) if self.key else {}
+
+    async def send_unsigned(self, method: str, target: str, headers: Mapping[str, str], body: bytes = b"") -> Response:
+        """Send a request as it is. Raises Unavailable."""
+        content = body if body or method in ("PUT", "POST") else None
+        try:
+            with closing(self.cluster.connection(self.node)) as connection:
+                response = await connection.request(method, target, [*headers.items()], content, self.timeout_s)
+        except (Lost, NotSent) as error:
+            raise Unavailable(str(error), is_unknown=isinstance(error, Lost)) from None
+        if response.status in (503, 507):
+            is_unknown = response.headers.get(b"x-amberio-outcome") == b"unknown"
+            raise Unavailable(f"{response.status} {response.body[:400]!r}", response, is_unknown=is_unknown)
+        return response
+
+    def _signed(
+        self, key: AccessKey, method: str, target: str, headers: Mapping[str, str], body: bytes, service: str
+    ) -> tuple[str, dict[str, str]]:
+        payload, in_query = signatures.CHUNKED.get(self.via) or sha256(body).hexdigest(), self.via == "presigned"
+        return signatures.sign_request(
+            key, method, target, headers, self.now_s(), payload=payload, service=service, in_query=in_query
+        )
+
+    def _signed_v2(
+        self, key: AccessKey, method: str, target: str, headers: dict[str, str]
+    ) -> tuple[str, dict[str, str]]:
+        if key.session_token:
+            headers["x-amz-security-token"] = key.session_token
+        now_s = int(self.now_s())
+        date = formatdate(now_s, usegmt=True) if self.via == "sigv2" else str(now_s + signatures.PRESIGNED_S)
+        signature = signatures.version_2(key.secret, signatures.text_of_version_2(method, target, headers, date))
+        if self.via == "sigv2":
+            return target, headers | {"date": date, "authorization": f"AWS {key.id}:{signature}"}
+        query = urlencode({"AWSAccessKeyId": key.id, "Expires": date, "Signature": signature})
+        return target + ("&" if "?" in target else "?") + query, headers
+
+    def _chunked(
+        self, key: AccessKey, target: str, headers: dict[str, str], body: bytes
+    ) -> tuple[dict[str, str], bytes]:
+        checksum, trailer = next((name for name in headers if name.startswith("x-amz-checksum-")), ""), ""
+        if checksum and self.via != "signed-chunks":
+            headers["x-amz-trailer"], trailer = checksum, f"{checksum}:{headers.pop(checksum)}"
+        elif self.via == "signed-trailer":
+            self.via = "signed-chunks"
+        headers["content-encoding"] = f"aws-chunked,{headers.get('content-encoding', '')}".strip(",")
+        headers["x-amz-decoded-content-length"] = str(len(body))
+        _, headers = self._signed(key, "PUT", target, headers, b"", "s3")
+        return headers, signatures.chunks(key.secret, headers, body, trailer)
+
+
+async def send_once(
+    cluster: Cluster,
+    node: str,
+    method: str,
+    target: str,
+    body: bytes | None,
+    headers: Mapping[str, str],
+    timeout_s: float,
+) -> Response | None:
+    """Send a request as it is, and return the response whatever its status, or None if there is no response."""
+    try:
+        return await Sender(cluster, node, timeout_s=timeout_s).send_unsigned(method, target, headers, body or b"")
+    except Unavailable as error:
+        return None if error.response is NO_RESPONSE else error.response
+
+
+async def send_proved(send: Send, secret: str, method: str, target: str, body: bytes) -> Response:
+    """Ask the internal API for a challenge, and send the request with a proof over it."""
+    challenge = (await send(method, target, {}, b"")).headers.get(b"x-amberio-challenge", b"").decode()
+    digest = sha256(body).hexdigest()
+    proof = hmac.digest(secret.encode(), f"{method}\n{target}\n{challenge}\n{digest}".encode(), "sha256").hex()
+    headers = {"x-amberio-challenge": challenge, "x-amberio-content-sha256": digest, "x-amberio-proof": proof}
+    return await send(method, target, headers, body)

@@ -1,0 +1,24 @@
+"""Checks all parts of a run's traces (`traces.py`)."""
+
+from checker.verdict import Verdict
+from tracegen.core.run_paths import RunPaths
+from tracegen.runner.checking import verify
+from tracegen.systems.amberio.checking import check_run
+from tracegen.systems.amberio.deployment.traces import earlier_parts
+from tracegen.systems.amberio.reached import Reached
+
+
+def check_parts(run_paths: RunPaths) -> tuple[Verdict, frozenset[Reached]]:
+    """Return the verdict on a simulated run with its earlier parts, and what all their traces reached."""
+    verdict, reached = check_run(run_paths)
+    for earlier, its_reached in map(check_run, earlier_parts(run_paths)):
+        verdict, reached = verdict.extended(*earlier.checks), reached | its_reached
+    return verdict, reached
+
+
+async def verify_parts(run_paths: RunPaths) -> Verdict:
+    """Run `checker verify` on a run and on each of its earlier parts, and return the combined verdict."""
+    verdict = await verify(run_paths)
+    for part in earlier_parts(run_paths):
+        verdict = verdict.extended(*(await verify(part)).checks)
+    return verdict

@@ -1,0 +1,90 @@
+"""Divides the traces of a run into parts, each of which must be a behaviour of the spec.
+
+A behaviour begins with empty disks. An action for which the spec has no step, such as the loss of a register's only
+copy, *ends* the current part: the events so far are kept and checked, and later ones are not. A new part *begins* when
+all disks are again in a state that a trace explains, because they are empty or come from a backup of a stopped cluster.
+
+The last part stays in the run's directory. The others become runs of their own, in `earlier/1`, `earlier/2` and so on.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+import msgspec
+
+from tracegen.core.run_paths import RunPaths
+from tracegen.systems.amberio import MANIFEST_NAME, MEMBERSHIP_MANIFEST_NAME
+
+
+class TracePart(NamedTuple):
+    """The contents of trace files by name, and the nodes that founded their cluster."""
+
+    files: Mapping[str, bytes]
+    founders: Sequence[str]
+
+
+class Traces:
+    """The traces of one run. `flush` writes the nodes' buffered events to their files."""
+
+    def __init__(self, run_paths: RunPaths, founders: Sequence[str], flush: Callable[[], None]) -> None:
+        self.founders = founders
+        self._run_paths = run_paths
+        self._flush = flush
+        self._is_ended = False
+        self._parts: list[TracePart] = []
+
+    def current(self) -> TracePart | None:
+        """Return the current part as it is now, or None if it has ended."""
+        return None if self._is_ended else self._read()
+
+    def end(self) -> None:
+        """End the current part, if there is one. A part without an event on any register is dropped."""
+        part, self._is_ended = self.current(), True
+        if part and any(b'"path":' in content for content in part.files.values()):
+            self._parts.append(part)
+
+    def begin(self, start: TracePart | None = None) -> None:
+        """End the current part, and begin one that is empty or continues `start`. All nodes must be stopped."""
+        self.end()
+        _replace_files(self._run_paths, start.files if start else {})
+        self._is_ended = False
+
+    def finish(self, history_checked_by: str) -> dict[str, Any]:
+        """Write all parts, once the nodes have stopped. Return the fields of run.json that describe the last one."""
+        self.end()
+        *earlier, last = self._parts or [self._read()]
+        common = {"history_checked_by": history_checked_by}
+        for number, part in enumerate(earlier, start=1):
+            paths = RunPaths(self._run_paths.root / "earlier" / str(number))
+            paths.traces.mkdir(parents=True)
+            paths.run.write_bytes(msgspec.json.encode(common | _write(paths, part)))
+        return common | _write(self._run_paths, last)
+
+    def _read(self) -> TracePart:
+        self._flush()
+        return TracePart(
+            {file.name: file.read_bytes() for file in self._run_paths.traces.glob("*.ndjson")}, self.founders
+        )
+
+
+def earlier_parts(run_paths: RunPaths) -> list[RunPaths]:
+    """Return the directories of all parts of a finished run except the last."""
+    return [RunPaths(each) for each in sorted(run_paths.root.glob("earlier/*"))]
+
+
+def _write(run_paths: RunPaths, part: TracePart) -> dict[str, Any]:
+    """Without epochs, the spec takes each node with a trace for a member. So the traces of spares are left out."""
+    if any(b'"event":"Enter"' in content for content in part.files.values()):
+        _replace_files(run_paths, part.files)
+        return {"manifest": MEMBERSHIP_MANIFEST_NAME}
+    _replace_files(run_paths, {name: each for name, each in part.files.items() if name.split(".")[0] in part.founders})
+    return {"manifest": MANIFEST_NAME, "nodes": part.founders}
+
+
+def _replace_files(run_paths: RunPaths, files: Mapping[str, bytes]) -> None:
+    """Files that stay are overwritten in place, so that they keep the owner that a container's node needs."""
+    for file in list(run_paths.traces.glob("*.ndjson")):
+        if file.name not in files:
+            file.unlink()
+    for name, content in files.items():
+        (run_paths.traces / name).write_bytes(content)

@@ -1,0 +1,1 @@
+"""The workloads of a scenario with `[shared_origin]`."""
