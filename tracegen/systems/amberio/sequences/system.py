@@ -162,7 +162,7 @@ def simulated_deployment(setup: Setup, sim: Simulation, run_paths: RunPaths) -> 
     cloud = None
     if {"origins", "exclusive_origins"} & {*setup.features}:  # first, as the last cluster times the loop's work
         machine = simulated_deployment(Setup(setup.seed), sim, RunPaths(run_paths.root / "cloud"))
-        machine.configure(simulated_cloud.NODE, simulated_cloud.SECTIONS)
+        machine.configure(simulated_cloud.NODE, merged(simulated_cloud.SECTIONS, {"trace": {"enabled": False}}))
         cloud = simulated_cloud.SimCloud(machine.cluster, "native_versions" in setup.features)
     sections = merged({"trace": {"enabled": setup.is_traced}}, setup.sections)
     deployment = SimDeployment(sim, run_paths, setup.shape, setup.origin, sections=sections)
