@@ -8,7 +8,7 @@ retried here; the protocol above knows what a retry means.
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Final
+from typing import Final, cast
 
 import msgspec
 import structlog
@@ -227,12 +227,15 @@ class Peers:
         channel = self._control[node]
         return channel.newest_version if channel.is_connected else None
 
-    async def prepare_version(self, node: str, version: int, timeout_s: float) -> None:
-        """Have a node prepare a cluster version, and enter that of this node; raises PeerError, DiskFull."""
+    async def prepare_version(self, node: str, version: int, timeout_s: float) -> str | None:
+        """Have a node prepare a cluster version, and enter that of this node.
+
+        Return the id of its trace event, or None if it writes none. Raises PeerError, DiskFull.
+        """
         channel = self._control[node]
         if channel.newest_version < version:
             raise PeerError(f"{node} has gone back to an earlier release")
-        await channel.converse(FrameKind.PREPARE_VERSION, wire.encode(version), timeout_s)
+        return await channel.call(FrameKind.PREPARE_VERSION, version, cast(type[str | None], str | None), timeout_s)
 
     def link_to(self, node: str) -> object:
         """An object that stays the same until the control link to a node ends; None if there is no link."""

@@ -87,6 +87,7 @@ class PeerServer:
         self._liveness = endpoint.liveness
         self._pulse = endpoint.pulse
         self._version = endpoint.version
+        self._node_id = endpoint.identity.node_id
         self._peers = peers
         self._registers = registers
         self._parts = parts
@@ -204,9 +205,10 @@ class PeerServer:
             FrameKind.PART_FOLLOWS, request_id, wire.encode(header), wire.pieces(pages, self._advanced.piece_bytes)
         )
 
-    async def _prepare_version(self, version: int) -> None:
+    async def _prepare_version(self, version: int) -> str | None:
         await self._version.prepare(version)
         await self._version.enter(self._version.heard)
+        return self._version.confirm(self._node_id, version) or None
 
     async def _digests(self, _: None) -> dict[int, int]:
         return dict(self._registers.digests())

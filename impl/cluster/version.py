@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 from impl.base.errors import NotFinalized
+from impl.protocol import site_events as events
 from impl.protocol.upgrade import OLDEST, Feature, first_with
 
 
@@ -19,6 +20,8 @@ class VersionStore(Protocol):
     def version(self) -> int: ...
     @property
     def prepared_version(self) -> int: ...
+    @property
+    def disk_version(self) -> int: ...
     async def raise_version(self, *, prepared: int, entered: int) -> None: ...
 
 
@@ -27,6 +30,10 @@ class Unrecorded:
 
     def __init__(self, version: int = OLDEST) -> None:
         self.version = self.prepared_version = version
+
+    @property
+    def disk_version(self) -> int:
+        return self.prepared_version
 
     async def raise_version(self, *, prepared: int, entered: int) -> None:
         self.version, self.prepared_version = max(self.version, entered), max(self.prepared_version, prepared)
@@ -38,7 +45,8 @@ class ClusterVersion:
     `heard` is the latest that any node is known to have entered. Coroutines raise DiskFull and DiskFailed.
     """
 
-    def __init__(self, store: VersionStore) -> None:
+    def __init__(self, store: VersionStore, emit: Callable[[events.SiteEvent], str] = lambda event: "") -> None:
+        self._emit = emit
         self._store = store
         self.current = self.heard = store.version
         self.has_news = asyncio.Event()
@@ -67,16 +75,21 @@ class ClusterVersion:
         self._followers.append(follower)
 
     async def prepare(self, version: int) -> None:
-        """Give the disks the format of a version (spec: Prepare)."""
+        """Give the disks the format of a version (spec: PrepareVersion)."""
         if version > self.prepared:
             await self._store.raise_version(prepared=version, entered=self.current)
             self.has_news.set()
 
+    def confirm(self, node_id: str, version: int) -> str:
+        """Trace this node's answer to a request to prepare. Return the event's id, or "" if tracing is off."""
+        return self._emit(events.ConfirmVersion(version, node_id, self._store.disk_version))
+
     async def enter(self, version: int) -> None:
-        """Use a version that all nodes have prepared, or that any has entered (spec: Enter, Learn)."""
+        """Use a version that all nodes have prepared, or that any has entered (spec: EnterVersion, LearnVersion)."""
         if version > self.current:
             await self._store.raise_version(prepared=version, entered=version)
         if version > self.current:  # another call may have come first
+            self._emit(events.UseVersion(version, self._store.disk_version))
             self.current, self.heard = version, max(self.heard, version)
             for follower in self._followers:
                 follower(version)
@@ -84,11 +97,13 @@ class ClusterVersion:
     def hear(self, version: int) -> None:
         """Note that another node has entered a version. This one follows in the background (impl/node/upgrades.py)."""
         if version > self.heard:
+            self._emit(events.LearnVersion(version))
             self.heard = version
             self.has_news.set()
 
     async def admit(self, version: int) -> None:
         """Return when this node may read the frames of one that has entered this version."""
         if version > self.prepared:
+            self._emit(events.LearnVersion(version))
             await self.enter(version)
         self.hear(version)

@@ -72,7 +72,7 @@ class FrameKind(IntEnum):
     PROBE = 6  # the node to ping for the sender -> whether it responds
     EPOCH = 7  # Membership
     VERSION = 28  # the cluster version of the frames that follow (version.py)
-    PREPARE_VERSION = 29  # a cluster version -> None, once the receiver's disks have its format
+    PREPARE_VERSION = 29  # a cluster version -> the receiver's trace event or None, once its disks have its format
     CALL = 8  # see impl/node/membership/calls.py -> bytes
     # bodies
     PUT_PART = 9  # PartHeader, then the part's bytes -> for a shard, the holder's trace event

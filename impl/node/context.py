@@ -76,7 +76,7 @@ class NodeContext:
         self.rounds = rounds
         self.record = record
         self.epochs = record.epochs
-        self.version = ClusterVersion(store.records)
+        self.version = ClusterVersion(store.records, tracer.emit)
         self.release = release()
         self.tracer = tracer
         self.locks = locks

@@ -15,6 +15,7 @@ from impl.base.errors import AmberioError, UpgradeIncomplete
 from impl.cluster.wire import NodeFacts
 from impl.node.context import NodeContext
 from impl.node.membership.register import MembershipRegister
+from impl.protocol import site_events as events
 from impl.protocol.upgrade import NEWEST, obstacles
 
 RESUME_S: Final = 3.0
@@ -60,7 +61,10 @@ class Upgrades(Job):
         if before < NEWEST:
             others = await self._capable_nodes()
             if not is_dry_run:
+                members = tuple(sorted({self._context.topology.node_id, *others}))
+                self._trace_finalize(members)
                 await self._prepare(others)
+                self._context.tracer.emit(events.EnterVersion(NEWEST, members))
                 await self._version.enter(NEWEST)
                 await self._ask_all(others)  # so that they have entered it when this returns; the rest follow later
         return Finalized(before, NEWEST)
@@ -76,6 +80,11 @@ class Upgrades(Job):
         others = set((await self._register.read()).serving) - {context.topology.node_id}
         self._check(others)
         return others
+
+    def _trace_finalize(self, members: tuple[str, ...]) -> None:
+        own, peers = self._context.topology.node_id, self._context.peers
+        capable = tuple(node for node in members if node == own or (peers.newest_version(node) or 0) >= NEWEST)
+        self._context.tracer.emit(events.FinalizeUpgrade(NEWEST, members, capable))
 
     def _check(self, nodes: Collection[str]) -> None:
         if found := obstacles(NEWEST, {node: self._context.peers.newest_version(node) for node in nodes}):
@@ -94,9 +103,10 @@ class Upgrades(Job):
 
         async def ask(node: str) -> str:
             try:
-                await self._context.peers.prepare_version(node, NEWEST, self._context.timing.request_s)
+                cause = await self._context.peers.prepare_version(node, NEWEST, self._context.timing.request_s)
             except AmberioError as error:
                 return str(error)
+            self._context.tracer.emit(events.PrepareVersion(NEWEST, node, cause=(cause,) if cause else ()))
             return ""
 
         return list(filter(None, await asyncio.gather(*map(ask, sorted(nodes)))))

@@ -16,6 +16,7 @@ from msgspec import Meta
 
 from impl.base.model import Ballot
 from impl.protocol.origin_events import OriginEvent
+from impl.protocol.site_events import SiteEvent
 from impl.protocol.stripe_events import StripeEvent
 
 SCHEMA: Final = 1
@@ -582,5 +583,6 @@ TraceEvent = (
     | List
     | StripeEvent
     | OriginEvent
+    | SiteEvent
 )
 """Every kind of event, for one path, several, or all; in the order of `spec/README.md`."""

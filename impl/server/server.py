@@ -291,7 +291,7 @@ class Server(Collector):
     def _build_checkpoints(self, keys: ClusterKeys) -> Checkpoints:
         origins, context = self.origins, self.origins.context
         unguarded = RoutedView(context, origins.registers, log_with(self.log_tier, origins.node, _only_reads))
-        publisher = Publisher(unguarded, origins.resolver, keys, context.clock, context.random)
+        publisher = Publisher(unguarded, origins.resolver, keys, context.clock, context.random, context.tracer)
         sources = SectionSources(origins, unguarded, Extents(unguarded, publisher, context.settings.site.epoch))
         sections = [section for each in self._environment.components for section in each.checkpoint_sections(sources)]
         return Checkpoints(sources, sections, publisher, self.log_tier, keys, self._configuration)

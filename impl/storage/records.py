@@ -175,6 +175,11 @@ class NodeRecords:
         """The transaction that gives a disk the node's cluster version, and its format."""
         return _versioned(self.prepared_version, self.version)
 
+    @property
+    def disk_version(self) -> int:
+        """The latest cluster version whose format a disk in service has committed."""
+        return max((disk.state.version for disk in self._disks.serving), default=self.prepared_version)
+
     async def raise_version(self, *, prepared: int, entered: int) -> None:
         """Give all disks the format of one cluster version, and record that the node has entered it, or an earlier."""
 

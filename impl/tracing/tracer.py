@@ -9,7 +9,8 @@ A kill can lose only lines that were not flushed. The durable events among them 
 incarnation completes the file with them (`complete`). So a trace matches the disk exactly.
 
 With a `share` below 1, only the paths that a hash selects are traced, on all nodes the same, and the events of
-all paths. Lists, stripes, lookups and pages are not. A trace with `bytes_max` rotates (`impl/tracing/segments.py`).
+all paths. Other events, such as those of lists, stripes and fences, are not written.
+A trace with `bytes_max` rotates (`impl/tracing/segments.py`).
 
 With tracing off there is no file, ids are "", and everything here returns immediately.
 """

@@ -1,120 +1,108 @@
 ----------------------------- MODULE Checkpoint -----------------------------
-(*************************************************************************************************)
-(* One section of the checkpoint at an origin: a table in a write-back bucket                    *)
-(* (impl/services/recovery).                                                                     *)
-(*                                                                                               *)
-(* The site may be lost in any state, so the invariants say that the origin alone is always      *)
-(* enough. Any node saves, with no lock and no clock, and one that pauses before Publish or      *)
-(* Delete stands for a late request.                                                             *)
-(*                                                                                               *)
-(* Commit v makes the table name the file v. Its saved form is one chunk, whose content is the   *)
-(* same for every second commit: settings do change back.                                        *)
-(*************************************************************************************************)
-EXTENDS Naturals
+(***************************************************************************)
+(* How nodes save the checkpoint at an origin (impl/services/recovery).    *)
+(* Any node saves, with no lock and no clock.                              *)
+(*                                                                         *)
+(* The manifest has a sequence number and sections. A section is a record  *)
+(* [name, number, content], and names chunks. A chunk is a pair of the     *)
+(* number of the section for which it was written, and a name.             *)
+(*                                                                         *)
+(* This module has the rules that nodes follow, and the origin's responses *)
+(* are arguments of its actions. CheckpointMC adds the origin and a table  *)
+(* with its files, and checks that the origin alone is always enough.      *)
+(* checkpoint.toml replays traces.                                         *)
+(***************************************************************************)
+EXTENDS Naturals, TLC
 
-CONSTANTS Node, Commits, Manifests
+VARIABLES saver,     \* by node and name of a section: the save in progress
+          known,     \* by node: the highest sequence number that it has read or published
+          removals,  \* the deletions that wait for a save, as records [node, id, stage]
+          reports,   \* what all nodes have seen of published sections; only the invariants read this
+          isRewound  \* whether somebody has put an earlier manifest back at the origin
 
-VARIABLES table,     \* the last commit
-          files,     \* the files in the cluster
-          shipped,   \* the files at the origin
-          manifest,  \* at the origin: the section's number, commit and chunk
-          chunks,    \* at the origin
-          recorded,  \* the commit of a manifest that the cluster has noted
-          saver,     \* by node: its step, the manifest that it builds on, and the commit that it has read
-          garbage    \* the chunks that a collector is about to delete
-vars == <<table, files, shipped, manifest, chunks, recorded, saver, garbage>>
+vars == <<saver, known, removals, reports, isRewound>>
 
-Chunk(number, commit) == [number |-> number, content |-> commit % 2]
-First == [number |-> 0, commit |-> 0, chunk |-> Chunk(0, 0)]
-Idle == [step |-> "idle", base |-> First, commit |-> 0]
+Idle == [step |-> "idle"]
+SaverOf(n, name) == IF <<n, name>> \in DOMAIN saver THEN saver[n, name] ELSE Idle
+KnownTo(n) == IF n \in DOMAIN known THEN known[n] ELSE 0
+Learn(n, sequence) == known' = IF sequence > KnownTo(n) THEN (n :> sequence) @@ known ELSE known
 
-\* A chunk is shared only with the predecessor, and otherwise named after the new section.
-Successor(s) ==
-    [number |-> s.base.number + 1,
-     commit |-> s.commit,
-     chunk |-> IF s.base.chunk.content = s.commit % 2 THEN s.base.chunk ELSE Chunk(s.base.number + 1, s.commit)]
+(* Reports on old sections are dropped, so that the cost of a replay is linear. *)
+SectionsKept == 16
+Report(section, named, garbage) == [section |-> section, named |-> named, garbage |-> garbage]
+IsLongBefore(s, t) == s.name = t.name /\ s.number + SectionsKept < t.number
+Add(new) == reports' = new \cup {r \in reports : \A q \in new : ~IsLongBefore(r.section, q.section)}
 
-Init ==
-    /\ table = 0 /\ files = {0} /\ shipped = {0}
-    /\ manifest = First /\ chunks = {First.chunk} /\ recorded = 0
-    /\ saver = [n \in Node |-> Idle] /\ garbage = {}
+Init == saver = [k \in {} |-> Idle] /\ known = [n \in {} |-> 0] /\ removals = {} /\ reports = {} /\ isRewound = FALSE
 
-Commit ==
-    /\ table < Commits
-    /\ table' = table + 1 /\ files' = files \cup {table + 1}
-    /\ UNCHANGED <<shipped, manifest, chunks, recorded, saver, garbage>>
+ReadManifest(n, sequence, sections, rewound) ==
+    /\ Learn(n, sequence)
+    /\ Add({Report(s, {}, {}) : s \in sections})
+    /\ isRewound' = (isRewound \/ rewound)
+    /\ UNCHANGED <<saver, removals>>
 
-\* A client deletes a file that the table no longer names. If it was not shipped, it never will be.
-Expire(f) ==
-    /\ f < table
-    /\ files' = files \ {f}
-    /\ UNCHANGED <<table, shipped, manifest, chunks, recorded, saver, garbage>>
+(* The base is chosen before the registers are read. After a crash or a failure, a save begins here again. *)
+TakeSection(n, base, named) ==
+    /\ saver' = (<<n, base.name>> :> [step |-> "upload", base |-> base, named |-> named]) @@ saver
+    /\ UNCHANGED <<known, removals, reports, isRewound>>
 
-Ship(f) ==
-    /\ shipped' = shipped \cup {f}
-    /\ UNCHANGED <<table, files, manifest, chunks, recorded, saver, garbage>>
+(* A chunk is shared only with the predecessor, and otherwise named after the new section. *)
+UploadSection(n, new, named, uploaded) ==
+    /\ SaverOf(n, new.name).step = "upload"
+    /\ new.number = saver[n, new.name].base.number + 1
+    /\ \A c \in uploaded : c[1] = new.number
+    /\ named \subseteq saver[n, new.name].named \cup uploaded
+    /\ saver' = [saver EXCEPT ![n, new.name] = [step |-> "publish", base |-> @.base, new |-> new, named |-> named]]
+    /\ UNCHANGED <<known, removals, reports, isRewound>>
 
-\* The deletion is shipped. The server does not read tables, so it waits for a save that began after the deletion.
-Remove(f) ==
-    /\ recorded > f
-    /\ shipped' = shipped \ {f}
-    /\ UNCHANGED <<table, files, manifest, chunks, recorded, saver, garbage>>
+(* Each change is a pair of a section in the manifest that If-Match has replaced, and its successor. *)
+PublishManifest(n, sequence, changes) ==
+    /\ \A c \in changes : SaverOf(n, c[2].name).step = "publish"
+    /\ \A c \in changes : c[1] = saver[n, c[2].name].base
+    /\ \A c \in changes : c[2] = saver[n, c[2].name].new
+    /\ saver' = [k \in DOMAIN saver \ {<<n, c[2].name>> : c \in changes} |-> saver[k]]
+    /\ Learn(n, sequence)
+    /\ Add({Report(c[2], saver[n, c[2].name].named, {}) : c \in changes})
+    /\ UNCHANGED <<removals, isRewound>>
 
-Become(n, s) == saver' = [saver EXCEPT ![n] = s]
+(* From here on, a change that waits for the checkpoint is answered. *)
+NoteManifest(n, sequence) == sequence <= KnownTo(n) /\ UNCHANGED vars
 
-\* Also after a crash or a failure, at any step.
-Read(n) ==
-    /\ manifest.number < Manifests
-    /\ Become(n, [Idle EXCEPT !.step = "take", !.base = manifest])
-    /\ UNCHANGED <<table, files, shipped, manifest, chunks, recorded, garbage>>
+(* A chunk with a higher number may belong to a manifest that is on its way. *)
+CollectChunks(section, named, garbage) ==
+    /\ garbage \cap named = {}
+    /\ \A c \in garbage : c[1] <= section.number
+    /\ Add({Report(section, named, garbage)})
+    /\ UNCHANGED <<saver, known, removals, isRewound>>
 
-Take(n) ==
-    /\ saver[n].step = "take"
-    /\ Become(n, [saver[n] EXCEPT !.step = "upload", !.commit = table])
-    /\ UNCHANGED <<table, files, shipped, manifest, chunks, recorded, garbage>>
+-----------------------------------------------------------------------------
+(* The server does not read tables, so the shipment of a deletion waits for a save that began after the deletion. *)
+Removal(n, id, stage) == [node |-> n, id |-> id, stage |-> stage]
+SetRemovals(new) == removals' = new /\ UNCHANGED <<saver, known, reports, isRewound>>
+Advanced(n, from, to) == {IF r = Removal(n, r.id, from) THEN Removal(n, r.id, to) ELSE r : r \in removals}
 
-Upload(n) ==
-    /\ saver[n].step = "upload"
-    /\ saver[n].commit \notin files \ shipped  \* the backlog is drained
-    /\ saver[n].commit \in files \cup shipped  \* and no deletion has overtaken a shipment
-    /\ chunks' = chunks \cup ({Successor(saver[n]).chunk} \ {saver[n].base.chunk})
-    /\ Become(n, [saver[n] EXCEPT !.step = "publish"])
-    /\ UNCHANGED <<table, files, shipped, manifest, recorded, garbage>>
-
-Publish(n) ==
-    /\ saver[n].step = "publish"
-    /\ manifest = saver[n].base  \* If-Match
-    /\ manifest' = Successor(saver[n])
-    /\ Become(n, [saver[n] EXCEPT !.step = "note"])
-    /\ UNCHANGED <<table, files, shipped, chunks, recorded, garbage>>
-
-\* From here on, a change that waits for the checkpoint is answered.
-Note(n) ==
-    /\ saver[n].step = "note"
-    /\ recorded' = IF saver[n].commit > recorded THEN saver[n].commit ELSE recorded
-    /\ Become(n, Idle)
-    /\ UNCHANGED <<table, files, shipped, manifest, chunks, garbage>>
-
-Collect ==
-    /\ garbage' = garbage \cup {c \in chunks \ {manifest.chunk} : c.number <= manifest.number}
-    /\ UNCHANGED <<table, files, shipped, manifest, chunks, recorded, saver>>
-
-Delete(c) ==
-    /\ chunks' = chunks \ {c} /\ garbage' = garbage \ {c}
-    /\ UNCHANGED <<table, files, shipped, manifest, recorded, saver>>
+DeferRemoval(n, id) == SetRemovals(removals \cup {Removal(n, id, "deferred")})
+BeginSave(n) == SetRemovals(Advanced(n, "deferred", "saving"))
+EndSave(n) == SetRemovals(Advanced(n, "saving", "saved"))
+ShipRemoval(n, id) == Removal(n, id, "saved") \in removals /\ SetRemovals({r \in removals : r.id # id})
 
 Next ==
-    \/ Commit \/ Collect
-    \/ \E f \in files : Expire(f) \/ Ship(f)
-    \/ \E f \in shipped \ files : Remove(f)
-    \/ \E n \in Node : Read(n) \/ Take(n) \/ Upload(n) \/ Publish(n) \/ Note(n)
-    \/ \E c \in garbage : Delete(c)
+    \/ \E n, sequence, sections, rewound : ReadManifest(n, sequence, sections, rewound)
+    \/ \E n, base, named : TakeSection(n, base, named)
+    \/ \E n, new, named, uploaded : UploadSection(n, new, named, uploaded)
+    \/ \E n, sequence, changes : PublishManifest(n, sequence, changes)
+    \/ \E n, sequence : NoteManifest(n, sequence)
+    \/ \E section, named, garbage : CollectChunks(section, named, garbage)
+    \/ \E n, id : DeferRemoval(n, id) \/ ShipRemoval(n, id)
+    \/ \E n : BeginSave(n) \/ EndSave(n)
 
 Spec == Init /\ [][Next]_vars
 
-NoChunkIsMissing == manifest.chunk \in chunks
-NoFileIsMissing == manifest.commit \in shipped
-RecordedIsSaved == recorded <= manifest.commit
-
-THEOREM TheOriginAloneIsEnough == Spec => [](NoChunkIsMissing /\ NoFileIsMissing /\ RecordedIsSaved)
+-----------------------------------------------------------------------------
+(* All nodes see one history of each section, and none collects a chunk that this history still needs. The numbers of
+   the sections give the order, so this holds in whichever order the events of different nodes are replayed. *)
+NodesAgree ==
+    ~isRewound => \A r, q \in reports : r.section.name = q.section.name =>
+        /\ r.section.number = q.section.number => r.section = q.section
+        /\ r.section.number <= q.section.number => r.garbage \cap q.named = {}
 =============================================================================

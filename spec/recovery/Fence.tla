@@ -1,4 +1,4 @@
-------------------------------- MODULE Fence -------------------------------
+-------------------------------- MODULE Fence -------------------------------
 (***************************************************************************)
 (* How a recovery takes an exclusive origin from a site that may be dead,  *)
 (* paused or still running (impl/origin/bucket/fence.py), and then opens   *)
@@ -9,140 +9,118 @@
 (* object. A recovery replaces it conditionally, waits until the leases    *)
 (* from before have expired, and only then reads what the origin has.      *)
 (*                                                                         *)
-(* No lease can stop a request that was sent. It may arrive after the      *)
-(* recovery, but is then never acknowledged. Tiering.tla shows that its    *)
-(* condition keeps it from replacing newer bytes.                          *)
+(* A write-back is admitted without a lease. Instead, a process inspects   *)
+(* the fence before it admits its first write, and remembers a refusal on  *)
+(* its disk. If the origin is unreachable and no refusal is remembered,    *)
+(* the process admits writes although the fence is unchecked.              *)
 (*                                                                         *)
-(* Time is modelled by order alone: a wait outlasts each lease whose       *)
-(* request began before it. Each site makes one write, named as the site.  *)
+(* This module has the rules that nodes follow, and the origin's responses *)
+(* are arguments of its actions. FenceMC adds the origin and time, and     *)
+(* checks the promises. fence.toml replays traces.                         *)
+(*                                                                         *)
+(* A site is a record [id, lineage, epoch], a process is [id, disk,        *)
+(* may_claim], and a fence is [owner, state, lease_ms].                    *)
 (***************************************************************************)
-EXTENDS Naturals
+EXTENDS Naturals, TLC
 
-CONSTANTS Site,
-          First,    \* the site that is lost
-          Epoch(_)  \* from a site's configuration; recoveries that begin together have the same
+VARIABLES local,      \* the memory of each process, unless it is still New
+          remembered, \* the disks that record a refusal
+          holders,    \* the sites that have ever been granted a lease
+          progress    \* pairs of a recovery and a stage that one of its nodes has reached
 
-VARIABLES fence,    \* at the origin
-          found,    \* the fence as a recovery has read it
-          phase,    \* of each site
-          lease,    \* of each site
-          awaited,  \* the sites whose leases a recovery's wait has yet to outlast
-          write,    \* the progress of each site's write
-          restored, \* the writes that a recovery has found at the origin
-          rule      \* a register of each site with an access rule from the checkpoint
+vars == <<local, remembered, holders, progress>>
 
-vars == <<fence, found, phase, lease, awaited, write, restored, rule>>
+NoSite == [id |-> "", lineage |-> "", epoch |-> 0]
+Missing == [owner |-> NoSite, state |-> "missing", lease_ms |-> 0]
+New == [site |-> NoSite,
+        found |-> Missing,        \* the result of the last ReadFence
+        hasWaited |-> FALSE,      \* whether found.lease_ms have passed since its response
+        lease_ms |-> 0,           \* the length of the current lease, or 0 if there is none
+        verdict |-> "unchecked"]  \* or "unreachable", "allowed" or "refused"
 
-HeldBy(s) == [owner |-> s, state |-> "held"]
-TakenBy(s) == [owner |-> s, state |-> "taking"]
-HasRead(s) == phase[s] \in {"restoring", "open"}
+Of(p) == IF p \in DOMAIN local THEN local[p] ELSE New
+Become(p, new) == local' = (p :> new) @@ local
+HasLease(p) == Of(p).lease_ms > 0
 
-Init ==
-    /\ fence = HeldBy(First)
-    /\ found = [s \in Site |-> fence]
-    /\ phase = [s \in Site |-> IF s = First THEN "open" ELSE "new"]
-    /\ lease = [s \in Site |-> "none"]
-    /\ awaited = [s \in Site |-> {}]
-    /\ write = [s \in Site |-> "none"]
-    /\ restored = [s \in Site |-> {}]
-    /\ rule = [s \in Site |-> IF s = First THEN "present" ELSE "unwritten"]
+Replaces(s, t) == s.lineage = t.lineage /\ s.epoch > t.epoch
+IsHeldBy(f, s) == f.owner = s /\ f.state = "held"
 
-(* The origin answers a read of the fence. The lease counts from before the request. *)
-Grant(s) ==
-    /\ lease[s] = "none"
-    /\ fence = HeldBy(s)
-    /\ lease' = [lease EXCEPT ![s] = "granted"]
-    /\ UNCHANGED <<fence, found, phase, awaited, write, restored, rule>>
+(* The site s has the fence f, or can get it. *)
+Allows(f, p, s) ==
+    CASE f.state = "missing" -> TRUE
+      [] f.state = "released" -> p.may_claim /\ ~Replaces(f.owner, s)
+      [] OTHER -> f.owner = s \/ Replaces(s, f.owner)
 
-Hold(s) ==
-    /\ lease[s] \in {"granted", "late"}
-    /\ lease' = [lease EXCEPT ![s] = IF @ = "late" THEN "none" ELSE "held"]
-    /\ UNCHANGED <<fence, found, phase, awaited, write, restored, rule>>
+Init == local = [p \in {} |-> New] /\ remembered = {} /\ holders = {} /\ progress = {}
 
-Expire(s) ==
-    /\ lease[s] \in {"granted", "held"}
-    /\ lease' = [lease EXCEPT ![s] = IF @ = "granted" THEN "late" ELSE "none"]
-    /\ awaited' = [t \in Site |-> awaited[t] \ {s}]
-    /\ UNCHANGED <<fence, found, phase, write, restored, rule>>
+(* The origin answers a renewal with f. A lease counts from before the request. *)
+ReadFence(p, s, f) ==
+    /\ Become(p, [Of(p) EXCEPT
+           !.site = s, !.found = f, !.hasWaited = FALSE,
+           !.lease_ms = IF IsHeldBy(f, s) THEN f.lease_ms ELSE @,
+           !.verdict = IF IsHeldBy(f, s) THEN "allowed" ELSE IF Allows(f, p, s) THEN @ ELSE "refused"])
+    /\ holders' = IF IsHeldBy(f, s) THEN holders \cup {s} ELSE holders
+    /\ remembered' = IF IsHeldBy(f, s) THEN remembered \ {p.disk} ELSE remembered
+    /\ UNCHANGED progress
 
-Advance(s, from, to) ==
-    /\ write[s] = from
-    /\ write' = [write EXCEPT ![s] = to]
-    /\ UNCHANGED <<fence, found, phase, lease, awaited, restored, rule>>
+(* The two steps of time: a lease ends, and a recovery's wait ends. *)
+Expire(p) == Become(p, [Of(p) EXCEPT !.lease_ms = 0]) /\ UNCHANGED <<remembered, holders, progress>>
+Wait(p) == Become(p, [Of(p) EXCEPT !.hasWaited = TRUE]) /\ UNCHANGED <<remembered, holders, progress>>
 
-Send(s) == phase[s] = "open" /\ lease[s] = "held" /\ Advance(s, "none", "sent")
-Arrive(s) == Advance(s, "sent", "stored")
-Acknowledge(s) == lease[s] = "held" /\ Advance(s, "stored", "acknowledged")
+(* A fence that is being taken keeps the length of the former owner's leases. *)
+MayWrite(p, old, new) ==
+    IF old.state \in {"missing", "released"} THEN new.state = "held"
+    ELSE IF old.owner # new.owner THEN new.state = "taking" /\ new.lease_ms = old.lease_ms
+    ELSE IF old.state = "taking" THEN new.state = "held" /\ Of(p).hasWaited
+    ELSE new.state = "released"
 
-(* A recovery begins, or begins again after a crash, which ends its wait. *)
-Inspect(s) ==
-    /\ ~HasRead(s)
-    /\ found' = [found EXCEPT ![s] = fence]
-    /\ phase' = [phase EXCEPT ![s] = "new"]
-    /\ awaited' = [awaited EXCEPT ![s] = {}]
-    /\ UNCHANGED <<fence, lease, write, restored, rule>>
+(* The request has the condition that the fence is still as it was found. *)
+WriteFence(p, new) ==
+    /\ new.owner = Of(p).site
+    /\ Allows(Of(p).found, p, new.owner)
+    /\ MayWrite(p, Of(p).found, new)
+    /\ UNCHANGED vars
 
-Replace(s, new) ==
-    /\ fence = found[s]
-    /\ fence' = new
-    /\ UNCHANGED <<found, phase, lease, awaited, write, restored, rule>>
+SendWrite(p) == HasLease(p) /\ UNCHANGED vars
+AcknowledgeWrite(p) == HasLease(p) /\ UNCHANGED vars
 
-Take(s) == Epoch(found[s].owner) < Epoch(s) /\ Replace(s, TakenBy(s))
+-----------------------------------------------------------------------------
+InspectFence(p, s, f) ==
+    /\ Become(p, [Of(p) EXCEPT !.verdict = IF Allows(f, p, s) THEN "allowed" ELSE "refused"])
+    /\ remembered' = IF Allows(f, p, s) THEN remembered \ {p.disk} ELSE remembered
+    /\ UNCHANGED <<holders, progress>>
 
-Wait(s) ==
-    /\ phase[s] = "new"
-    /\ found[s] = TakenBy(s)
-    /\ phase' = [phase EXCEPT ![s] = "waiting"]
-    /\ awaited' = [awaited EXCEPT ![s] = {t \in Site : lease[t] \in {"granted", "held"}}]
-    /\ UNCHANGED <<fence, found, lease, write, restored, rule>>
+MissFence(p) ==
+    /\ Become(p, [Of(p) EXCEPT !.verdict = IF @ = "unchecked" /\ p.disk \notin remembered THEN "unreachable" ELSE @])
+    /\ UNCHANGED <<remembered, holders, progress>>
 
-Finish(s) == phase[s] = "waiting" /\ awaited[s] = {} /\ Replace(s, HeldBy(s))
+(* A later read may have withdrawn the refusal while it was being written. *)
+RememberRefusal(p) ==
+    /\ remembered' = IF Of(p).verdict = "refused" THEN remembered \cup {p.disk} ELSE remembered
+    /\ UNCHANGED <<local, holders, progress>>
 
-Read(s) ==
-    /\ ~HasRead(s) /\ lease[s] = "held"
-    /\ restored' = [restored EXCEPT ![s] = {t \in Site : write[t] \in {"stored", "acknowledged"}}]
-    /\ phase' = [phase EXCEPT ![s] = "restoring"]
-    /\ found' = [found EXCEPT ![s] = HeldBy(s)]
-    /\ UNCHANGED <<fence, lease, awaited, write, rule>>
+AdmitWrite(p) == Of(p).verdict \in {"allowed", "unreachable"} /\ UNCHANGED vars
 
-SetRule(s, new) ==
-    /\ rule' = [rule EXCEPT ![s] = new]
-    /\ UNCHANGED <<fence, found, phase, lease, awaited, write, restored>>
+-----------------------------------------------------------------------------
+(* The stages of the recovery r. Any of its nodes may take each step, and may repeat it. *)
+HasReached(r, stage) == <<r, stage>> \in progress
+Reach(r, stage) == progress' = progress \cup {<<r, stage>>} /\ UNCHANGED <<local, remembered, holders>>
 
-(* Any node restores, and a slow one may still do so after another has opened the site. *)
-Restore(s) == HasRead(s) /\ rule[s] = "unwritten" /\ SetRule(s, "present")
-Revoke(s) == phase[s] = "open" /\ s # First /\ SetRule(s, "revoked")
-
-Open(s) ==
-    /\ phase[s] = "restoring" /\ rule[s] = "present"
-    /\ phase' = [phase EXCEPT ![s] = "open"]
-    /\ UNCHANGED <<fence, found, lease, awaited, write, restored, rule>>
+ReadCheckpoint(p, r) == HasLease(p) /\ Reach(r, "read")
+RestoreSite(r) == HasReached(r, "read") /\ Reach(r, "restored")
+OpenSite(r) == HasReached(r, "restored") /\ Reach(r, "open")
+ServeSite(r) == HasReached(r, "open") /\ UNCHANGED vars
 
 Next ==
-    \E s \in Site :
-        \/ Grant(s) \/ Hold(s) \/ Expire(s)
-        \/ Send(s) \/ Arrive(s) \/ Acknowledge(s) \/ Revoke(s)
-        \/ Inspect(s) \/ Take(s) \/ Wait(s) \/ Finish(s) \/ Read(s) \/ Restore(s) \/ Open(s)
+    \/ \E p, s, f : ReadFence(p, s, f) \/ InspectFence(p, s, f)
+    \/ \E p, f : WriteFence(p, f)
+    \/ \E p : Expire(p) \/ Wait(p) \/ SendWrite(p) \/ AcknowledgeWrite(p)
+    \/ \E p : MissFence(p) \/ RememberRefusal(p) \/ AdmitWrite(p)
+    \/ \E p, r : ReadCheckpoint(p, r)
+    \/ \E r : RestoreSite(r) \/ OpenSite(r) \/ ServeSite(r)
 
 Spec == Init /\ [][Next]_vars
 
------------------------------------------------------------------------------
-(* At most one site may send writes. *)
-OneWriter == \A s, t \in Site : lease[s] = "held" /\ lease[t] = "held" => s = t
-
-(* A recovery finds every write that an earlier site has acknowledged, or ever will. *)
-NoAcknowledgedWriteIsLost ==
-    \A s, t \in Site : HasRead(s) /\ Epoch(t) < Epoch(s) /\ write[t] = "acknowledged" => t \in restored[s]
-
-(* Only one site opens with each epoch, so no version id is given twice. *)
-EpochsAreUnique == \A s, t \in Site : HasRead(s) /\ HasRead(t) /\ Epoch(s) = Epoch(t) => s = t
-
-(* No site serves without its access rules. *)
-ClosedUntilRestored == \A s \in Site : phase[s] = "open" => rule[s] # "unwritten"
-
-(* A repeated restore undoes nothing that clients have done since. *)
-RevokedStaysRevoked == [][\A s \in Site : rule[s] = "revoked" => rule'[s] = "revoked"]_vars
-
-THEOREM OneSiteWritesToAnOrigin == Spec => [](OneWriter /\ NoAcknowledgedWriteIsLost /\ EpochsAreUnique)
-THEOREM ASiteOpensWithItsRules == Spec => []ClosedUntilRestored /\ RevokedStaysRevoked
+(* Only one site gets the origin with each epoch, so no version id is given twice. *)
+EpochsAreUnique == \A s, t \in holders : s.lineage = t.lineage /\ s.epoch = t.epoch => s = t
 =============================================================================

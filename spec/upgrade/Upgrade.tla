@@ -12,7 +12,7 @@
 (* the check. The version only rises, so it needs no consensus.            *)
 (*                                                                         *)
 (* The code is in impl/protocol/upgrade.py, impl/cluster/version.py and    *)
-(* impl/node/upgrades.py.                                                  *)
+(* impl/node/upgrades.py. manifest.toml replays their events.              *)
 (***************************************************************************)
 EXTENDS Naturals, FiniteSets
 
@@ -84,43 +84,44 @@ Start(n, answering) ==
 (* Finalizing. Any node that has prepared asks the others to, so the crash *)
 (* of the one that the operator asked does not stop it.                    *)
 (***************************************************************************)
-Finalize(n) ==
-    /\ AllUpgraded
+FinalizeUpgrade(n, members) ==
+    /\ \A m \in members : m \in running /\ release[m] = 2
     /\ isRequested' = TRUE
     /\ prepared' = [prepared EXCEPT ![n] = 2]
     /\ confirmed' = [confirmed EXCEPT ![n] = @ \cup {n}]
     /\ UNCHANGED <<release, running, version, lost, misread>>
 
-Prepare(n, m) ==
+PrepareVersion(n, m) ==
     /\ n \in running /\ prepared[n] = 2
     /\ m \in running /\ release[m] = 2
     /\ prepared' = [prepared EXCEPT ![m] = 2]
     /\ confirmed' = [confirmed EXCEPT ![n] = @ \cup {m}]
     /\ UNCHANGED <<release, running, version, isRequested, lost, misread>>
 
-Enter(n) ==
-    /\ confirmed[n] = Node
+EnterVersion(n, members) ==
+    /\ members \subseteq confirmed[n]
     /\ version' = [version EXCEPT ![n] = 2]
     /\ UNCHANGED <<release, running, prepared, confirmed, isRequested, lost, misread>>
 
 (***************************************************************************)
-(* Node n gets a frame from m, and follows its version. The first guard is *)
+(* Node n gets a frame of version v, and follows that.  The first guard is *)
 (* the handshake. It keeps out a node that was given the earlier release   *)
 (* together with an empty disk.                                            *)
 (***************************************************************************)
-Learn(n, m) ==
-    /\ release[n] >= version[m]
-    /\ {n, m} \subseteq running
-    /\ misread' = IF version[m] > release[n] THEN misread \cup {n} ELSE misread
-    /\ version' = [version EXCEPT ![n] = Max({@, version[m]})]
-    /\ prepared' = [prepared EXCEPT ![n] = Max({@, version[m]})]
+LearnVersion(n, v) ==
+    /\ release[n] >= v
+    /\ n \in running
+    /\ misread' = IF v > release[n] THEN misread \cup {n} ELSE misread
+    /\ version' = [version EXCEPT ![n] = Max({@, v})]
+    /\ prepared' = [prepared EXCEPT ![n] = Max({@, v})]
     /\ UNCHANGED <<release, running, confirmed, isRequested, lost>>
 
-Progress == \E n \in Node : Enter(n) \/ \E m \in Node : Prepare(n, m) \/ Learn(n, m)
+Progress ==
+    \E n \in Node : EnterVersion(n, Node) \/ \E m \in running : PrepareVersion(n, m) \/ LearnVersion(n, version[m])
 
 Next ==
     \/ Progress
-    \/ \E n \in Node : Stop(n) \/ LoseDisk(n) \/ Finalize(n)
+    \/ \E n \in Node : Stop(n) \/ LoseDisk(n) \/ FinalizeUpgrade(n, Node)
     \/ \E n \in Node : (\E newest \in {1, 2} : Install(n, newest)) \/ (\E some \in SUBSET Node : Start(n, some))
 
 Spec == Init /\ [][Next]_vars /\ WF_vars(Progress)

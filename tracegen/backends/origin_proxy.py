@@ -81,7 +81,7 @@ class OriginProxy:
 
     `origin` is the real address. Requests signed more than `request_lifetime_s` ago are refused, as S3 does after 15
     minutes. `late` counts the requests that are held back now. `on_response` is called with the node, the key, the
-    request's headers and the head of the response, whenever the origin itself has answered.
+    request's headers and the response, whenever the origin itself has answered.
     """
 
     def __init__(
@@ -240,7 +240,7 @@ class OriginProxy:
         status, *lines = head.split(b"\r\n")
         if code := re.match(rb"\S+ (\d+)", status):
             headers = {name.lower(): value.strip() for name, _, value in (line.partition(b":") for line in lines)}
-            self.on_response(self.node, request.key, request.forwarded().headers, Response(int(code[1]), headers, b""))
+            self.on_response(self.node, request.key, request.forwarded().headers, Response(int(code[1]), headers, body))
         kept = [line for line in lines if line.partition(b":")[0].lower() != b"connection"]
         return b"\r\n".join([status, *kept]) + b"\r\n\r\n" + body
 

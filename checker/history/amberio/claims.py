@@ -4,8 +4,12 @@ There is one rule for probes, lookups, fetches of pages and the misses and write
 have given this response, about this key, to this node, in this exchange. A node sends the id of the exchange with each
 request (impl/origin/client/exchange.py), so no clocks are compared. A response supports only one claim of each kind,
 so a node cannot pass off an old response as a new one.
+
+Events on fences and on the checkpoint's manifest also name the condition of each write, and the content of a fence.
+Sites agree only through these two objects, so this comparison is what joins the replays of different sites.
 """
 
+import math
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
@@ -24,6 +28,7 @@ RESPONSES: Final = "origin-responses.ndjson"
 CACHE_TRACE: Final = "cache.ndjson"
 NOT_COMPARED: Final = "what nodes claim about their origin was not compared with a log of the origin"
 _KINDS: Final = ("Probe", "Ask", "Fetch", "Evict")
+_SITE_KINDS: Final = ("ReadFence", "InspectFence", "WriteFence", "ReadManifest", "PublishManifest")
 _NOT_IN_LOG: Final = {
     "Ask": "responses came from a list or through another node",
     "Fetch": "fetches of pages have no request of their own, or are of recorded versions",
@@ -32,13 +37,18 @@ _NOT_IN_LOG: Final = {
 
 
 class LoggedResponse(msgspec.Struct, frozen=True):
-    """A line of RESPONSES. `etag` is None if the key has no object. `generation` is from the object's label, or 0."""
+    """A line of RESPONSES. `etag` is None if the key has no object. `generation` is from the object's label, or 0.
+
+    `condition` is the request's If-Match or If-None-Match. `fence` is the body of the response, if that is a fence.
+    """
 
     node: str
     exchange: str
     key: str
     etag: str | None
     generation: int = 0
+    condition: str | None = None
+    fence: str = ""
 
 
 class Claim(NamedTuple):
@@ -81,29 +91,67 @@ class _Event(msgspec.Struct):
     response: dict[str, str] = {}
 
 
+class _Exchange(msgspec.Struct, frozen=True):
+    id: str
+    key: str
+    etag: str | None
+    condition: str | None
+
+
+class _SiteEvent(msgspec.Struct):
+    event: str
+    node: str
+    at_origin: _Exchange | None
+    found: dict[str, object] | None = None
+
+
 def check(run: TracedRun) -> Check:
     """Compare the claims of a run. The result's notes say what could not be compared. Raises CannotCheck."""
     log = run.directory / RESPONSES
     if not log.is_file():
         return Check(RUN, notes=not_compared(run))
-    try:
-        responses = msgspec.json.Decoder(LoggedResponse).decode_lines(log.read_bytes())
-    except (OSError, msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise CannotCheck(f"{log}: {error}") from error
+    responses, of_site = _read_log(log), check_site(run.directory / "traces", log)
     found = [(event.event, _claim_of(event)) for event in _events(run.directory)]
     claims = [claim for kind, claim in found if claim and kind != "Fetch"]
     claims += dict.fromkeys(claim for kind, claim in found if claim and kind == "Fetch")  # Each page has an event.
     others = Counter(kind for kind, claim in found if claim is None)
     return Check(
         RUN,
-        [Anomaly("false-claim", text) for text in islice(false_claims(claims, responses), LINES_MAX)],
-        notes=[f"not compared with the origin's log: {count:,} {_NOT_IN_LOG[kind]}" for kind, count in others.items()],
+        [Anomaly("false-claim", text) for text in islice(false_claims(claims, responses), LINES_MAX)]
+        + of_site.anomalies,
+        notes=[f"not compared with the origin's log: {count:,} {_NOT_IN_LOG[kind]}" for kind, count in others.items()]
+        + of_site.notes,
+    )
+
+
+def check_site(traces: Path, log: Path) -> Check:
+    """Compare the events on fences and manifests in a folder of traces with a log of responses. Raises CannotCheck.
+
+    The log may also have the responses to other sites. A key that it never mentions belongs to an origin without a log.
+    """
+    claims = [(event, event.at_origin) for event in run_events(traces, _SITE_KINDS, _SiteEvent) if event.at_origin]
+    fences = defaultdict[_Exchange, list[str]](list)
+    for each in _read_log(log) if claims and log.is_file() else ():
+        fences[_Exchange(each.exchange, each.key, each.etag, each.condition)].append(each.fence)
+    keys = {exchange.key for exchange in fences}
+    compared = [(event, claim) for event, claim in claims if claim.key in keys]
+    false = (
+        f"{claim.key}: {event.event} of {event.node} claims {event.found or 'the object'} with the ETag {claim.etag} "
+        f"and the condition {claim.condition} in the exchange {claim.id}, but the origin gave no such response"
+        for event, claim in compared
+        if not any(event.found is None or _is_fence(body, event.found) for body in fences[claim])
+    )
+    others = len(claims) - len(compared)
+    return Check(
+        RUN,
+        [Anomaly("false-claim", text) for text in islice(false, LINES_MAX)],
+        notes=[f"not compared with the origin's log: {others:,} requests for fences and manifests"] if others else [],
     )
 
 
 def not_compared(run: TracedRun) -> list[str]:
     """Return the note for a run whose claims are not checked, or no note if it has no claims."""
-    return [NOT_COMPARED] if run.traces.of_kinds(_KINDS) else []
+    return [NOT_COMPARED] if run.traces.of_kinds(_KINDS + _SITE_KINDS) else []
 
 
 def false_claims(claims: Iterable[Claim], responses: Sequence[LoggedResponse]) -> Iterator[str]:
@@ -125,6 +173,28 @@ def false_claims(claims: Iterable[Claim], responses: Sequence[LoggedResponse]) -
                 f"{claim.key}: {claim.kind} of {claim.node} claims {_described(claim)} in the exchange "
                 f"{claim.exchange}, but the origin {answered}"
             )
+
+
+def _read_log(log: Path) -> list[LoggedResponse]:
+    try:
+        return msgspec.json.Decoder(LoggedResponse).decode_lines(log.read_bytes())
+    except (OSError, msgspec.MsgspecError, UnicodeDecodeError) as error:
+        raise CannotCheck(f"{log}: {error}") from error
+
+
+def _is_fence(body: str, found: dict[str, object]) -> bool:
+    """Return whether an event describes the fence with this body, which is empty if the fence is missing."""
+    if not body:
+        return found.get("state") == "missing"
+    try:
+        fence = msgspec.json.decode(body)
+        return found == {
+            "owner": fence["owner"],
+            "state": fence["state"],
+            "lease_ms": math.ceil(fence["lease_s"] * 1000),
+        }
+    except (msgspec.DecodeError, KeyError, TypeError):
+        return False
 
 
 def _events(run: Path) -> Iterator[_Event]:

@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from checker.history import TracedRun
@@ -43,3 +44,22 @@ def test_a_run_with_claims_but_without_a_log_gets_a_note(tmp_path: Path) -> None
     assert not claims.check(run).notes
     run.traces.kind.append(run.traces.kinds.index("Probe"))
     assert claims.check(run).notes == [claims.NOT_COMPARED]
+
+
+@pytest.mark.parametrize(
+    "lie", [{}, {"id": "y"}, {"etag": "e2"}, {"condition": "e0"}, {"owner": "b"}, {"state": "taking"}, {"lease_ms": 9}]
+)
+def test_a_claim_about_a_fence_must_match_the_log_in_every_field(lie: dict[str, object], tmp_path: Path) -> None:
+    def claimed(**fields: object) -> dict[str, object]:
+        return {name: lie.get(name, value) for name, value in fields.items()}
+
+    response = LoggedResponse("n1", "x", "fence", "e1", fence='{"owner": "a", "state": "held", "lease_s": 1.5}')
+    event = {
+        "event": "ReadFence",
+        "node": "n1",
+        "found": claimed(owner="a", state="held", lease_ms=1500),
+        "at_origin": claimed(id="x", key="fence", etag="e1", condition=None),
+    }
+    (tmp_path / "log").write_bytes(msgspec.json.encode(response))
+    (tmp_path / "n1.1.ndjson").write_bytes(msgspec.json.encode(event) + b"\n")
+    assert len(claims.check_site(tmp_path, tmp_path / "log").anomalies) == len(lie)

@@ -30,11 +30,15 @@ from impl.base.errors import (
     OriginUnavailable,
     OriginUnusable,
 )
+from impl.origin.bucket.fence_trace import FenceTrace
 from impl.origin.bucket.interface import OriginBucket
 from impl.origin.bucket.retries import InDoubt
+from impl.origin.client.exchange import in_exchange
 from impl.origin.client.link import SILENT_AFTER_S
 from impl.origin.definition import SITE_START
+from impl.protocol import site_events as events
 from impl.storage.records import NodeRecords
+from impl.tracing.tracer import NoTrace, Tracer
 
 FENCE_KEY: Final = SITE_START + "fence"
 FENCE_BYTES_MAX: Final = 4096
@@ -103,7 +107,7 @@ async def find_owner(origin_bucket: OriginBucket, prefix: str) -> tuple[str, Sit
 
 
 def next_record(found: FenceRecord | None, held: FenceRecord, may_claim: bool) -> FenceRecord | None:
-    """What a site writes on its way to `held`; None if the origin is not for it (spec: Take, Finish)."""
+    """What a site writes on its way to `held`; None if the origin is not for it (spec: MayWrite)."""
     if found is None:
         return held
     if found.state == "released":
@@ -122,6 +126,8 @@ class Inspection(NamedTuple):
     """Returns how long the origin may take to respond before it counts as unreachable."""
     may_begin: Callable[[], bool]
     """Returns False while a recovered site must leave its origins alone. It serves no clients then."""
+    disk: str
+    """Identifies the node and its disk generation in traces."""
 
 
 class OriginFence:
@@ -141,8 +147,16 @@ class OriginFence:
         is_recovered: bool = False,
         may_claim: bool = False,
         inspection: Inspection | None = None,
+        tracer: Tracer,
+        traced_as: str = "",
     ) -> None:
-        """`may_claim` a released origin: not for a node that may only have missed the detachment."""
+        """`may_claim` a released origin: not for a node that may only have missed the detachment.
+
+        `traced_as` names the behaviour to which the events belong. The default is the fence's key.
+        """
+        key, disk = prefix + FENCE_KEY, f"{inspection.disk} {inspection.key}" if inspection else ""
+        process = events.Process(tracer.new_id(), disk, may_claim)
+        self.trace = FenceTrace(tracer if identify else NoTrace(), clock, key, traced_as or key, process)
         self.origin_bucket = origin_bucket
         self._prefix = prefix
         self._identify = identify
@@ -161,6 +175,11 @@ class OriginFence:
         """Whether this node has yet to read the fence since its start."""
         self.read_failure = ""
         """Why the fence is unchecked although the origin is reachable, or "". No write is acknowledged meanwhile."""
+
+    @property
+    def may_inspect(self) -> bool:
+        """Whether this node inspects the fence. That of a recovered site does not until its registers are restored."""
+        return self._inspection is not None and self._inspection.may_begin()
 
     def inspect(self) -> asyncio.Task[None] | None:
         """Read the fence in the background if it is unchecked or has refused, and return the task."""
@@ -217,7 +236,9 @@ class OriginFence:
     async def guard(self, is_write: bool) -> None:
         """For `OriginBucket.guarded`. A recovered site does not read, either, while the former one may still write."""
         if is_write:
+            needed_s = self.trace.now_s()
             await self.hold()
+            self.trace.use_lease(events.SendWrite, needed_s)
         elif self.is_recovered and self._until_s == -math.inf:
             with suppress(Fenced):
                 await self.hold()
@@ -225,8 +246,10 @@ class OriginFence:
     async def release(self) -> None:
         """Let any cluster attach the origin, if it is this site's. Raises OriginError."""
         if self._identify is not None:
-            found, etag = await read_fence(self.origin_bucket, self._prefix)
+            exchange, asked_s = self.trace.new_exchange(), self.trace.now_s()
+            found, etag = await self._read(exchange)
             if found is not None and found.state == "held" and found.owner == await self._identify():
+                self.trace.read(exchange, asked_s, await self._identify(), found, etag)
                 await self._write(replace(found, state="released"), etag)
 
     def close(self) -> None:
@@ -242,7 +265,9 @@ class OriginFence:
         """Read the fence, and either begin a lease or take one step towards it."""
         site = await identify()
         began_s, began_ms = self._clock.monotonic_s(), self._clock.now_ms()
-        found, etag = await read_fence(self.origin_bucket, self._prefix)
+        exchange, asked_s = self.trace.new_exchange(), self.trace.now_s()
+        found, etag = await self._read(exchange)
+        self.trace.read(exchange, asked_s, site, found, etag)
         is_ours = found is not None and (found.owner, found.state) == (site, "held")
         if not is_ours and (new := next_record(found, FenceRecord(site, "held", self._lease_s), self._may_claim)):
             if found is not None and found.state == "taking" and new.state == "held":
@@ -258,17 +283,19 @@ class OriginFence:
         if await inspection.records.counter(inspection.key) and self.is_unchecked:
             self._set_refusal(REMEMBERED)
         began_s, until_s = self._clock.monotonic_s(), self._until_s
+        exchange, site = self.trace.new_exchange(), None
         try:
             async with asyncio.timeout(inspection.timeout_s()):
-                found, _ = await read_fence(self.origin_bucket, self._prefix)
+                found, etag = await self._read(exchange)
         except (OriginError, TimeoutError) as error:
             self._note_failure(error, self._clock.monotonic_s() - began_s)
             return
         try:
-            refusal = "" if found is None else self._refusal_by(found, await identify())
+            refusal = "" if found is None else self._refusal_by(found, site := await identify())
         except Fenced as error:
             refusal = str(error)
         if self._until_s == until_s:  # otherwise a renewal has read the fence meanwhile
+            self.trace.inspect(exchange, site, found, etag)
             if self.refusal and not refusal:
                 self._until_s = min(until_s, began_s)  # only a renewal may turn a refusal into a lease
             await self._note(refusal)
@@ -282,6 +309,7 @@ class OriginFence:
             self.read_failure, self._is_unreachable = f"the fence cannot be read: {error}", False
         else:
             self.read_failure = ""
+            self.trace.step(events.MissFence)
             # After a quick failure, the first write can afford another attempt.
             self._is_unreachable |= waited_s > SILENT_AFTER_S
 
@@ -305,12 +333,23 @@ class OriginFence:
             if await inspection.records.counter(inspection.key) != is_refused:
                 await inspection.records.set_counter(inspection.key, int(is_refused))
             self._is_recorded = is_refused
+            if is_refused:
+                self.trace.step(events.RememberRefusal)
         except AmberioError as error:  # the next read tries again
             log.warning("the state of the fence is not recorded on disk", reason=str(error))
 
+    async def _read(self, exchange: str) -> tuple[FenceRecord, str] | tuple[None, None]:
+        with in_exchange(exchange):
+            return await read_fence(self.origin_bucket, self._prefix)
+
     async def _write(self, record: FenceRecord, etag: str | None) -> None:
-        body = msgspec.json.encode(record)
-        await self.origin_bucket.put(self._prefix + FENCE_KEY, body, if_match=etag, if_absent=etag is None)
+        key, body = self._prefix + FENCE_KEY, msgspec.json.encode(record)
+        exchange, sent_s, written = self.trace.new_exchange(), self.trace.now_s(), None
+        try:
+            with in_exchange(exchange):
+                written = await self.origin_bucket.put(key, body, if_match=etag, if_absent=etag is None)
+        finally:
+            self.trace.write(exchange, sent_s, record, etag, written)
 
     def _reason(self, found: FenceRecord, site: SiteIdentity) -> str:
         if found.owner.lineage == site.lineage and found.owner != site and not site.replaces(found.owner):

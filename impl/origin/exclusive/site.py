@@ -11,11 +11,13 @@ from impl.base.model import CONTROL_START, Attributes, Head, is_version
 from impl.node.context import NodeContext
 from impl.node.interface import ObjectNode
 from impl.origin.bucket.fence import Inspection, OriginFence, SiteIdentity
+from impl.origin.bucket.fence_trace import RECOVERY
 from impl.origin.bucket.interface import OriginBucket
 from impl.origin.bucket.records import record_of
 from impl.origin.bucket.signatures import Signable, has_rights, is_signed, signature_of, without_rights
 from impl.origin.definition import Origin
 from impl.protocol.operations import Condition
+from impl.protocol.site_events import OpenSite
 
 SITE_PATH: Final = CONTROL_START + "site"
 LABEL_KEY_PATH: Final = CONTROL_START + "label-key"
@@ -62,6 +64,7 @@ class SiteRegister:
             is_recovered=self._epoch > 0,
             may_claim=may_claim,
             inspection=inspection,
+            tracer=self._context.tracer,
         )
 
     def inspection(self, current: Callable[[], Origin]) -> Inspection:
@@ -71,6 +74,7 @@ class SiteRegister:
             f"fenced {current().id}",
             lambda: current().connect_timeout_s + current().read_timeout_s,
             lambda: not self._epoch or self.may_take.is_set(),
+            f"{self._context.topology.node_id} {self._context.store.records.disk_generation}",
         )
 
     async def identity(self) -> SiteIdentity:
@@ -104,7 +108,8 @@ class SiteRegister:
         return chosen
 
     async def open(self) -> None:
-        """Record that the recovery is complete (spec: Open)."""
+        """Record that the recovery is complete (spec: OpenSite)."""
+        self._context.tracer.emit(OpenSite(RECOVERY, self._epoch))
         await self._write(SiteRecord(await self.identity()), Condition())
 
     async def create_label_key(self) -> bytes:

@@ -41,6 +41,7 @@ from impl.origin.client.link import OriginLink
 from impl.origin.client.probe import PROBE_KEY
 from impl.origin.definition import RESERVED, Origin, is_reserved
 from impl.protocol.lineage import PUT, is_md5
+from impl.protocol.site_events import AdmitWrite
 from impl.storage.records import NodeRecords
 
 DISCOVERED_START: Final = SYSTEM_START + "discovered/"
@@ -94,11 +95,14 @@ class OriginTier:
 
     async def refuse_if_fenced(self, *, renews: bool = False) -> None:
         """Call this before a write. See `OriginFence.await_inspection` and `OriginFence.check`."""
+        may_inspect = self.fence.may_inspect
         await self.fence.await_inspection()
         await self.fence.check(renews=renews and not self.monitor.has_failed)
+        if may_inspect:
+            self.fence.trace.step(AdmitWrite)
 
     async def hold_fence(self) -> None:
-        """Call this before a client learns that the origin has its write (spec: Acknowledge). Raises OriginError."""
+        """Call this before a client learns that the origin has its write. Raises OriginError."""
         await self.fence.hold()
 
     def mode_of(self, path: str) -> Mode:

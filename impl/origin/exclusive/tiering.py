@@ -78,6 +78,7 @@ from impl.origin.pages.calls import OriginLag
 from impl.origin.pages.pages import Pages
 from impl.protocol.change import named_version
 from impl.protocol.operations import Write
+from impl.protocol.site_events import AcknowledgeWrite
 from impl.protocol.versions import has_history, is_flushed
 
 NAMED_MAX: Final = 10
@@ -298,7 +299,9 @@ class Tiering(Job):
 
     async def _hold_fence(self, path: str) -> None:
         if (tier := (await self.resolver.route(path)).target) is not None:
+            needed_s = tier.fence.trace.now_s()
             await tier.hold_fence()
+            tier.fence.trace.use_lease(AcknowledgeWrite, needed_s)
 
     async def _until_done(self, path: str, shipping: asyncio.Task[object]) -> None:
         """Raises TimeoutError, or what the shipment does. A client that disconnects or times out does not cancel it."""

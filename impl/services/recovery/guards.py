@@ -17,7 +17,7 @@ class CheckpointGuards(Protocol):
         """Wait until the write that has left this head may be acknowledged."""
 
     async def before_removal(self, path: str, head: Head) -> None:
-        """Wait until this deletion may be shipped (spec: Remove of Checkpoint.tla)."""
+        """Wait until this deletion may be shipped (spec: ShipRemoval of Checkpoint.tla)."""
 
     async def before_logged_removal(self, path: str) -> None:
         """Wait until a deletion of this path may go into the log."""

@@ -19,15 +19,19 @@ from impl.base.model import BUCKETS_START
 from impl.config.storage import DEFAULT_KEY
 from impl.keys.cluster_keys import CANARY, ClusterKeys
 from impl.origin.bucket.retries import InDoubt
+from impl.origin.client.exchange import in_exchange
 from impl.origin.definition import SITE_START
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.tier import OriginTier
 from impl.origin.interface import RoutedNode
+from impl.protocol.site_events import Exchange
 from impl.services.recovery import layout
 from impl.services.recovery.checkpoint import manifest_in
 from impl.services.recovery.layout import CHUNKS, MANIFEST, SETTINGS, Header, Home, Manifest, Section
 from impl.services.recovery.record import CheckpointRecord, Published, change_record, read_record
 from impl.services.recovery.store import SectionReader, SectionWriter, SiteStore
+from impl.services.recovery.trace import CheckpointTrace
+from impl.tracing.tracer import Tracer
 
 ATTEMPTS_MAX: Final = 16
 FOREIGN_AGAIN_S: Final = 60.0
@@ -57,7 +61,10 @@ class _Base:
 class Publisher:
     """One node's access to the checkpoint. All methods raise AmberioError."""
 
-    def __init__(self, node: RoutedNode, resolver: Resolver, keys: ClusterKeys, clock: Clock, random: Random) -> None:
+    def __init__(
+        self, node: RoutedNode, resolver: Resolver, keys: ClusterKeys, clock: Clock, random: Random, tracer: Tracer
+    ) -> None:
+        self._trace = CheckpointTrace(tracer)
         self._node = node
         self._resolver = resolver
         self._keys = keys
@@ -136,7 +143,7 @@ class Publisher:
                 raise CheckpointDamaged(f"{MANIFEST} is older than the last one that was saved")
 
     async def collect_garbage(self) -> None:
-        """Delete the chunks that no manifest will name again (spec: Collect)."""
+        """Delete the chunks that no manifest will name again (spec: CollectChunks)."""
         record, tier = await self.locate()
         if tier is None or not record.published.digests:
             return
@@ -150,6 +157,7 @@ class Publisher:
             for key in (key for key in keys if key.startswith(reader.prefix) and key not in needed):
                 if not layout.may_be_published_later(key.removeprefix(reader.prefix), reader.section):
                     garbage.append(key)
+            self._trace.collect(manifest, reader, garbage)
         await store_of(tier).delete(garbage)
 
     async def point(self, other: OriginTier) -> None:
@@ -208,13 +216,14 @@ class Publisher:
             )
 
     async def _base(self, record: CheckpointRecord, tier: OriginTier, *, may_be_cached: bool) -> _Base:
-        """The manifest at the origin; an empty one if that is missing or beyond repair (spec: Read)."""
+        """The manifest at the origin; an empty one if that is missing or beyond repair (spec: ReadManifest)."""
         known = self._known if may_be_cached and (record.published.digests or record.inherited) else None
         if known and known.manifest.home == record.home and known.manifest.sequence >= record.published.sequence:
             return known
         if self._clock.monotonic_s() < self._foreign_until_s.get(tier.id, 0):
             raise _foreign(tier)
-        stored, etag = await store_of(tier).manifest()
+        with in_exchange(exchange := self._trace.new_exchange()):
+            stored, etag = await store_of(tier).manifest()
         header = layout.header_in(stored)
         if etag is not None and not (_is_ours(header, record) if header else record.published.sequence):
             self._foreign_until_s[tier.id] = self._clock.monotonic_s() + FOREIGN_AGAIN_S
@@ -229,6 +238,8 @@ class Publisher:
             manifest = Manifest(site=record.site, epoch=record.epoch, home=_home_at(tier), salt=salt)
         sequence = max(manifest.sequence, record.published.sequence)
         self._known = _Base(replace(manifest, epoch=record.epoch, home=_home_at(tier), sequence=sequence), etag)
+        at_origin = Exchange(exchange, tier.prefix + MANIFEST, etag, None) if header or etag is None else None
+        self._trace.read(self._known.manifest, at_origin, is_rewound=0 < manifest.sequence < sequence)
         return self._known
 
     async def _opened(self, header: Header, record: CheckpointRecord) -> Manifest | None:
@@ -272,11 +283,13 @@ class Publisher:
         return self._writers[name]
 
     async def _publish(self, record: CheckpointRecord, tier: OriginTier, base: _Base, name: str, cut: Cut) -> bool:
-        """False if another node has replaced the section first (spec: Take, Upload, Publish)."""
+        """False if another node has replaced the section first (spec: TakeSection, UploadSection)."""
         await self._keys.sealing_key(DEFAULT_KEY)  # so that the saved canary has it
         await self._resolver.site.create_label_key()  # so that it is saved before any label needs it
         writer = await self._writer(tier, base.manifest, name)
+        self._trace.take(base.manifest, writer.base)
         section = await cut.take(await read_record(self._node), writer)
+        self._trace.upload(base.manifest, writer, section)
 
         def edit(found: Manifest) -> Manifest | None:
             if (found.salt, found.section(name)) != (writer.base.salt, writer.base.section):
@@ -305,17 +318,21 @@ class Publisher:
                 manifest = replace(edited, sequence=edited.sequence + 1, written_ms=self._clock.now_ms())
                 stored = layout.seal_manifest(manifest, await self._keys.sealing_key(DEFAULT_KEY))
                 try:
-                    self._known = _Base(manifest, await store_of(tier).replace_manifest(stored, base.etag))
+                    with in_exchange(exchange := self._trace.new_exchange()):
+                        self._known = _Base(manifest, await store_of(tier).replace_manifest(stored, base.etag))
                 except (OriginChanged, InDoubt):
                     base = await self._base(record, tier, may_be_cached=False)
                     continue
+                at_origin = Exchange(exchange, tier.prefix + MANIFEST, self._known.etag, base.etag or "*")
+                self._trace.publish(base.manifest, manifest, at_origin)
                 self.manifests += 1
                 await self._note(tier, manifest)
                 return manifest
         raise Overloaded("other nodes keep replacing the checkpoint; try again")
 
     async def _note(self, tier: OriginTier, manifest: Manifest) -> None:
-        """Record a manifest that the origin has had (spec: Note)."""
+        """Record a manifest that the origin has had (spec: NoteManifest)."""
+        self._trace.note(manifest)
         settings = (await self._reader(tier, manifest, SETTINGS)).registers
         published = Published(
             manifest.sequence,

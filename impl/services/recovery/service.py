@@ -44,6 +44,7 @@ from impl.base.model import (
 )
 from impl.keys.cluster_keys import CANARY, ClusterKeys
 from impl.origin.definition import KEYS_START
+from impl.protocol import site_events as events
 from impl.services.buckets.guard import is_marked
 from impl.services.buckets.transfers import TransferStatus
 from impl.services.external_log import ExternalLog
@@ -115,6 +116,7 @@ class Checkpoints(Job):
         settings = access.context.settings.recovery
         self.is_enabled = access.context.settings.is_recoverable
         self._access = access
+        self._tracer = access.context.tracer
         self._log_tier = log_tier
         self._node = node
         self._clock = clock = access.context.clock
@@ -130,7 +132,8 @@ class Checkpoints(Job):
         self._is_running = False
         self._savers: dict[str, _Saver] = {}
         self._generations: dict[str, int] = {}
-        self._removals: dict[tuple[str, int], Outcome] = {}
+        self._removals: dict[tuple[str, int], tuple[Outcome, str]] = {}
+        """For each deletion that waits: its save, and its id in the trace."""
         self._shipped: object = None
         self._was_active = False
         self._collected_sequence = 0
@@ -208,21 +211,23 @@ class Checkpoints(Job):
             await self._after_change(path)
 
     async def before_removal(self, path: str, head: Head) -> None:
-        """Called before a deletion is shipped (spec: Remove). Raises Overloaded until it may be, and NoQuorum."""
+        """Called before a deletion is shipped (spec: ShipRemoval). Raises Overloaded until it may be, and NoQuorum."""
         bucket = object_of(path).partition("/")[0]
         if not await is_warehouse(self._node, bucket):
             return
         section, removal = TABLES_START + bucket, (path, head.generation)
-        outcome = self._removals.pop(removal, None)
+        outcome, trace_id = self._removals.pop(removal, None) or (None, self._tracer.new_id())
         if outcome is None or (outcome.done() and outcome.result()):
+            self._tracer.emit(events.DeferRemoval(section, trace_id))
             outcome = self._begin(section)
         # not for long: this holds up the shipments that the checkpoint may wait for
         await asyncio.wait([outcome], timeout=self._left_s(section, is_through=self._is_through(object_of(path))))
         if not outcome.done() or not isinstance(outcome.result(), ForeignCheckpoint | None):
             if len(self._removals) >= self._node.advanced.shipment_timers_max:
                 self._removals.popitem()
-            self._removals[removal] = outcome
+            self._removals[removal] = outcome, trace_id
             raise Overloaded(f"the deletion waits until the {section} are saved, which may still name the object")
+        self._trace_removal(section, trace_id, outcome)
 
     async def before_logged_removal(self, path: str) -> None:
         """The same before a deletion goes into the log. Raises Overloaded, NoQuorum."""
@@ -230,9 +235,11 @@ class Checkpoints(Job):
         if not bucket or not await is_warehouse(self._node, bucket):
             return
         outcome = self._begin(section := TABLES_START + bucket)
+        self._tracer.emit(events.DeferRemoval(section, trace_id := self._tracer.new_id()))
         await asyncio.wait([outcome], timeout=THROUGH_S)
         if not outcome.done() or not isinstance(outcome.result(), ForeignCheckpoint | None):
             raise Overloaded(f"the {section} are not saved yet, and may name the object; nothing was deleted")
+        self._trace_removal(section, trace_id, outcome)
 
     async def release_name(self, bucket: str) -> None:
         """Return once the default origin has all deletions below an empty name. Raises AmberioError."""
@@ -273,6 +280,11 @@ class Checkpoints(Job):
                 await self.save(VOLUMES)
         await self.publisher.vacate(route.former, url_of(home) if home and route.transfer == "move" else "")
 
+    def _trace_removal(self, section: str, trace_id: str, outcome: Outcome) -> None:
+        """Record that a deletion proceeds, unless the checkpoint is another site's and so names none of our objects."""
+        if trace_id and not (outcome.done() and isinstance(outcome.result(), ForeignCheckpoint)):
+            self._tracer.emit(events.ShipRemoval(section, trace_id))
+
     def _begin(self, section: str) -> Outcome:
         saver, loop = self._savers.setdefault(section, _Saver(partial(self._save, section))), asyncio.get_running_loop()
         saver.next = saver.next or loop.create_future()
@@ -283,7 +295,11 @@ class Checkpoints(Job):
     async def _save(self, section: str) -> None:
         if section != SETTINGS and SETTINGS not in (await self.publisher.locate())[0].published.digests:
             await self.save(SETTINGS)
+        if has_tables := section.startswith(TABLES_START):
+            self._tracer.emit(events.BeginSave(section))
         await self.publisher.save(section, self.cut(section))
+        if has_tables:
+            self._tracer.emit(events.EndSave(section))
 
     def _left_s(self, section: str, *, is_through: bool) -> float:
         """All who wait share one deadline, so that a save which is stuck delays only the first of a queue."""

@@ -137,11 +137,12 @@ class SectionWriter:
         self._page_rows = page_rows
         self._registers = dict(base.registers)
         self._chunks = {chunk.key: chunk for chunk in base.chunks().values()}
-        self._uploaded: dict[str, int] = {}
+        self.uploaded: dict[str, int] = {}
+        """The size of each new chunk that the origin is known to have had, by key."""
 
     async def resume(self) -> None:
         """Find what another process has uploaded for this section."""
-        self._uploaded = await self.base.store.sizes(f"{self.base.prefix}{self._number}-")
+        self.uploaded |= await self.base.store.sizes(f"{self.base.prefix}{self._number}-")
 
     async def add(self, path: str, revision: str, read: Callable[[], Awaitable[SavedRegister]]) -> SavedRegister:
         """The entry for a register. It is read, and its body uploaded, unless this revision of it is saved."""
@@ -170,7 +171,8 @@ class SectionWriter:
         if (key := layout.chunk_key(self.base.salt, content)) not in self._chunks:
             store, sealed = self.base.store, layout.seal_chunk(key, content)
             chunk = Chunk(self._number, key, len(sealed))
-            if self._uploaded.get(name := self.base.prefix + layout.name_of(chunk)) != len(sealed):
+            if self.uploaded.get(name := self.base.prefix + layout.name_of(chunk)) != len(sealed):
                 await store.origin_bucket.put(store.prefix + name, sealed)
+                self.uploaded[name] = len(sealed)
             self._chunks[key] = chunk
         return self._chunks[key]

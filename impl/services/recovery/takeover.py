@@ -17,11 +17,13 @@ from impl.base.model import WholeBody
 from impl.keys.cluster_keys import ClusterKeys
 from impl.origin.access import OriginAccess
 from impl.origin.bucket.fence import WAIT_LEASES, OriginFence, SiteIdentity, read_fence
+from impl.origin.bucket.fence_trace import RECOVERY
 from impl.origin.definition import Location, Origin
 from impl.origin.exclusive.site import SITE_PATH
 from impl.origin.exclusive.tier import DISCOVERED_START
 from impl.origin.interface import RoutedNode
 from impl.origin.options import with_url
+from impl.protocol import site_events as events
 from impl.protocol.operations import Condition
 from impl.services.external_log import ExternalLog
 from impl.services.recovery.checkpoint import Checkpoint, read_checkpoint
@@ -94,6 +96,7 @@ class Takeover(JobGroup):
                     self.step, self.failure = "it has failed; see the log", error
                     self.ended.set()
                     raise
+            self._context.tracer.emit(events.ServeSite(RECOVERY, self._epoch))
             await records.set_counter(OPENED, self._epoch)
         self._open()
 
@@ -106,10 +109,12 @@ class Takeover(JobGroup):
             self.step = "verifying the saved state"
             identity = await self._begin(source)
             self.step = "fencing the lost site"
-            await self._take(source, identity)
+            fence = await self._take(source, identity)
             self.step = "restoring accounts, buckets, tables and volumes"
+            fence.trace.read_checkpoint(self._epoch)
             checkpoint = await self._pinned(source)
         await restore(self._node, checkpoint, self._epoch)
+        self._context.tracer.emit(events.RestoreSite(RECOVERY, self._epoch))
         self.step = "fencing the other origins"
         self._site.may_take.set()
         for bucket in checkpoint.origins():
@@ -161,18 +166,28 @@ class Takeover(JobGroup):
             raise Unrecoverable(f"site.epoch is {self._epoch}, but the disks are of epoch {epoch}; use empty ones")
         return record.identity
 
-    async def _take(self, source: SiteStore, identity: SiteIdentity) -> None:
-        """This fence decides between two recoveries, so no other is touched before."""
+    async def _take(self, source: SiteStore, identity: SiteIdentity) -> OriginFence:
+        """Take and return the source's fence. It decides between two recoveries, so no other is touched before."""
 
         async def identify() -> SiteIdentity:
             return identity
 
         clock, lease_s = self._context.clock, self._context.settings.recovery.lease_s
-        with closing(OriginFence(source.origin_bucket, source.prefix, identify, clock, lease_s=lease_s)) as fence:
+        fence = OriginFence(
+            source.origin_bucket,
+            source.prefix,
+            identify,
+            clock,
+            lease_s=lease_s,
+            tracer=self._context.tracer,
+            traced_as=RECOVERY,
+        )
+        with closing(fence):
             await fence.hold()
+        return fence
 
     async def _pinned(self, source: SiteStore) -> Checkpoint:
-        """The checkpoint as it was after the fence was taken (spec: Read)."""
+        """The checkpoint as it was after the fence was taken (spec: ReadCheckpoint)."""
         found = None
         while (head := await self._node.head(PINNED)) is None:
             found = await read_checkpoint(source.origin_bucket, source.prefix, self._keys.keys)

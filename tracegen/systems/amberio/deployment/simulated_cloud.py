@@ -40,6 +40,7 @@ class SimCloud:
     def connect(self, edge: SimCluster, rng: random.Random) -> None:
         """Be the origin of this cluster, over routes that faults hit only if it `has_origin_faults`."""
         routes = edge.sim_bucket if edge.has_origin_faults else SimBucket(edge.loop, rng, edge.nodes)
+        routes.responses = edge.sim_bucket.responses
         for node in edge.nodes:
             transport = edge.transports[node] = _Routes(routes, node, rng, SimTransport(edge.sim_bucket, node, rng))
             transport.serve = partial(self._serve, edge)

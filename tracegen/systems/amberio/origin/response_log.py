@@ -12,6 +12,7 @@ from tracegen.core.cluster import Response
 from tracegen.systems.amberio.origin.metadata import GENERATION
 
 EXCHANGE: Final = "x-amberio-exchange"
+FENCE_KEY: Final = ".amberio/site/fence"
 
 
 class ResponseLog:
@@ -27,7 +28,9 @@ class ResponseLog:
         if key and EXCHANGE in request_headers and (is_present or is_missing):
             label = response.headers.get(f"x-amz-meta-{GENERATION}".encode(), b"")
             exchange, generation = unquote(request_headers[EXCHANGE]), int(label) if label.isdigit() else 0
-            line = LoggedResponse(node, exchange, key, etag if is_present else None, generation)
+            condition = request_headers.get("if-match", "").strip('"') or request_headers.get("if-none-match")
+            fence = response.body.decode("latin-1") if is_present and key.endswith(FENCE_KEY) else ""
+            line = LoggedResponse(node, exchange, key, etag if is_present else None, generation, condition, fence)
             self._lines += msgspec.json.encode(line) + b"\n"
 
     def write(self, run: Path) -> None:

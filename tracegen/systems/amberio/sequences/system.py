@@ -154,6 +154,7 @@ class SequenceSystem(Amberio):
         with simulation(setup.seed, DURATION_S_MAX) as sim:
             deployment = simulated_deployment(setup, sim, run_paths)
             errors = sim.errors_of(main())
+        deployment.cluster.sim_bucket.responses.write(run_paths.root)
         return made[0], problems or errors
 
 

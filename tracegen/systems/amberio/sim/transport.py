@@ -98,7 +98,9 @@ class SimTransport:
             raise TransportError(repr(error), was_sent=True) from None
         if reply == BucketFailure():
             raise TransportError("the connection broke", was_sent=True)
-        reply = await asyncio.shield(reply) if isinstance(reply, asyncio.Future) else reply
+        if isinstance(reply, asyncio.Future):
+            reply = cast(Response, await asyncio.shield(reply))
+            self._bucket.responses.record(self._node, key, request.headers, reply)
         whole = _refusal(reply) if isinstance(reply, BucketFailure) else cast(Response, reply)
         content = b"" if request.method == "HEAD" else whole.body
         if content and isinstance(whole, EndlessResponse):

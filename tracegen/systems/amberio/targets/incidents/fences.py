@@ -96,7 +96,11 @@ async def _claim_origin(site: IncidentSite) -> None:
 
 
 async def _recover(site: IncidentSite, name: str, delay_s: float) -> set[str]:
-    """The keys that a recovery finds; none if it loses. Its writes are delayed, and it may be killed once."""
+    """The keys that a recovery finds; none if it loses. Its writes are delayed, and it may be killed once.
+
+    The recovery has no node of its own. It writes to the trace of n1, so that all sites are in one behaviour.
+    """
+    tracer = site.deployment.inside("n1").running.context.tracer
     clock, origin = SimClock(site.cluster.loop), site.origin
     origin_bucket = open_bucket(origin, name, clock, site.rng)
     origin_bucket = origin_bucket.guarded(lambda is_write: asyncio.sleep(delay_s * is_write))
@@ -107,9 +111,10 @@ async def _recover(site: IncidentSite, name: str, delay_s: float) -> set[str]:
         return SiteIdentity(name, record.owner.lineage, 1)
 
     for timeout_s in (site.rng.choice((LEASE_S / 4, 4 * LATE_S)) + 4 * delay_s, 4 * LATE_S):
-        fence = OriginFence(origin_bucket, KEY_PREFIX, identify, clock, lease_s=LEASE_S)
+        fence = OriginFence(origin_bucket, KEY_PREFIX, identify, clock, lease_s=LEASE_S, tracer=tracer)
         with suppress(TimeoutError, Fenced):
             await asyncio.wait_for(fence.hold(), timeout_s)
+            fence.trace.read_checkpoint(1)
             return set(origin.objects())
         fence.close()
     return set()

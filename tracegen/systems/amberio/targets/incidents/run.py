@@ -75,6 +75,7 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
         deployment = SimDeployment(sim, run_paths, incident.shape, incident.origin, advanced=advanced)
         problems = sim.errors_of(_follow(incident, IncidentSite(deployment, str(case.scenario), seed)))
         deployment.traces.end()
+        deployment.cluster.sim_bucket.responses.write(run_paths.root)
     about = {"id": case.name, "scenario": case.scenario, "seed": seed, "backend": "sim", "problems": problems}
     run_paths.run.write_bytes(msgspec.json.encode(about | deployment.traces.finish("the incident's script")))
     verdict, reached = check_parts(run_paths)

@@ -1,0 +1,85 @@
+"""Writes the publisher's events for spec/recovery/Checkpoint.tla. spec/recovery/checkpoint.toml maps them to it."""
+
+import hashlib
+from collections.abc import Iterable
+
+import msgspec
+
+from impl.protocol import site_events as events
+from impl.services.recovery.layout import Chunk, Manifest, Section, name_of
+from impl.services.recovery.store import SectionReader, SectionWriter
+from impl.tracing.tracer import Tracer
+
+
+class CheckpointTrace:
+    """The trace of one node's publisher. It has the names of chunks, but never their encryption keys."""
+
+    def __init__(self, tracer: Tracer) -> None:
+        self._tracer = tracer
+
+    def new_exchange(self) -> str:
+        """Return the id for a request to the origin, or "" if tracing is off."""
+        return self._tracer.new_id()
+
+    def read(self, manifest: Manifest, at_origin: events.Exchange | None, *, is_rewound: bool) -> None:
+        """Record the manifest on which this node builds after a read."""
+        if self._tracer.is_complete:
+            sections = tuple(_version(name, section) for name, section in manifest.sections.items())
+            self._tracer.emit(
+                events.ReadManifest(_series(manifest), manifest.sequence, sections, is_rewound, at_origin)
+            )
+
+    def take(self, manifest: Manifest, base: SectionReader) -> None:
+        """Record that the registers are about to be read for the successor of a section."""
+        if self._tracer.is_complete:
+            chunks = _chunks(base.chunks().values())
+            self._tracer.emit(events.TakeSection(_series(manifest), _version(base.name, base.section), chunks))
+
+    def upload(self, manifest: Manifest, writer: SectionWriter, section: Section) -> None:
+        """Record the section that a writer has finished."""
+        if self._tracer.is_complete:
+            registers = (*section.registers, *(each for page in section.pages for each in writer.pages[page]))
+            named = _chunks((*section.pages, *(each.body for each in registers if isinstance(each.body, Chunk))))
+            uploaded = _numbered(key.removeprefix(writer.base.prefix) for key in writer.uploaded)
+            version = _version(writer.base.name, section)
+            self._tracer.emit(events.UploadSection(_series(manifest), version, named, uploaded))
+
+    def publish(self, old: Manifest, new: Manifest, at_origin: events.Exchange) -> None:
+        """Record that the origin has replaced one manifest with another."""
+        if self._tracer.is_complete:
+            changes = tuple(
+                (_version(name, old.section(name)), _version(name, new.section(name)))
+                for name in old.sections | new.sections
+                if old.section(name) != new.section(name)
+            )
+            self._tracer.emit(events.PublishManifest(_series(new), new.sequence, changes, at_origin))
+
+    def note(self, manifest: Manifest) -> None:
+        """Record that the cluster is about to rely on a manifest."""
+        if self._tracer.is_complete:
+            self._tracer.emit(events.NoteManifest(_series(manifest), manifest.sequence))
+
+    def collect(self, manifest: Manifest, reader: SectionReader, garbage: Iterable[str]) -> None:
+        """Record which chunks of the reader's section are among the keys that are about to be deleted."""
+        if self._tracer.is_complete:
+            own = _numbered(key.removeprefix(reader.prefix) for key in garbage if key.startswith(reader.prefix))
+            version, named = _version(reader.name, reader.section), _chunks(reader.chunks().values())
+            self._tracer.emit(events.CollectChunks(_series(manifest), version, named, own))
+
+
+def _series(manifest: Manifest) -> str:
+    return f"{manifest.series} at {manifest.home.origin_id}"
+
+
+def _version(name: str, section: Section) -> events.SectionVersion:
+    return events.SectionVersion(name, section.number, hashlib.sha256(msgspec.msgpack.encode(section)).hexdigest()[:16])
+
+
+def _chunks(chunks: Iterable[Chunk]) -> events.Chunks:
+    return _numbered(map(name_of, chunks))
+
+
+def _numbered(names: Iterable[str]) -> events.Chunks:
+    """Split the results of `name_of`. Other names are left out, because they are not those of chunks."""
+    parts = (name.partition("-") for name in names)
+    return tuple(sorted({(int(number), digest[:12]) for number, _, digest in parts if number.isdecimal()}))
