@@ -113,8 +113,9 @@ async def operators_race(site: IncidentSite) -> None:
             await site.membership.follow(f"weight {node} {weight}")
 
     await site.membership.follow("pause")
-    for node in ("n2", "n3"):  # the others know that a change is chosen before n1, which made it
-        site.cluster.wire(node, "n1").delay(0.03, 0.02, "")
+    for node, other in (("n2", "n3"), ("n3", "n2")):
+        site.cluster.wire(node, "n1").delay(0.1, 0.02, "")  # the others see a change of n1 before it announces that
+        site.cluster.wire(node, other).delay(0.02, 0.01, "")  # so it can be chosen between their two reads
     await asyncio.gather(*map(raise_weight, site.cluster.nodes))
     await asyncio.sleep(A_WHILE_S)
     now = site.deployment.runtime("n1").node.membership()
