@@ -18,4 +18,6 @@ MCNext ==
 MCSpec == Init /\ [][MCNext]_vars
 
 THEOREM NoResponseMixesTwoVersions == MCSpec => []OneVersion
+
+THEOREM TheModelTakesOnlyStepsOfPages == MCSpec => Spec
 =============================================================================
