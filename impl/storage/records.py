@@ -3,9 +3,9 @@
 - The *disk generation* is 1 at first, and rises each time an empty disk replaces a lost one
   (impl/node/startup/bootstrap.py determines it); 0 means uninitialised. On an empty disk an acceptor has forgotten what
   it promised and accepted. So the lost slots are recorded as *behind*, and cast no votes until they have caught up.
-- The *incarnation* is one more than the highest that any disk has recorded. Each disk's events are those of the last
-  start that it recorded. So after a crash before all disks had recorded a start, the events on the others belong to a
-  trace that is already complete.
+- The *incarnation* is one more than the highest that any disk has recorded, or that has a trace. Each disk's events are
+  those of the last start that it recorded. So after a crash before all disks had recorded a start, the events on the
+  others belong to a trace that is already complete.
 - The *cluster version* (impl/protocol/upgrade.py) is the highest on any disk, and a start gives it to all.
 - *Ballot rounds* are reserved in blocks, above those on any disk. One durable record suffices, as a start reads all
   disks, and `disk_labels.py` detects an empty one, which may have had the only record. A start without one of the disks
@@ -135,17 +135,21 @@ class NodeRecords:
             if 0 < (incarnation := disk.state.number(INCARNATION)) < self.last_incarnation:
                 yield disk.number, incarnation, disk.engine.events()
 
-    def begin(self, version: int = OLDEST) -> None:
+    def begin(self, version: int = OLDEST, traced: Collection[int] = ()) -> None:
         """Record this start and, in the same transaction, delete the events of the last, whose trace is complete.
 
-        `version` is the cluster version, as far as the start has found it out.
+        `version` is the cluster version, as far as the start has found it out. `traced` are the incarnations of which
+        the node has traces, and this start follows those of its disk generation. They may be the only record of earlier
+        starts: a spare that loses its disk repeats the first disk generation, because no other node has known it.
         """
+        taken = (each for each in traced if each // INCARNATIONS == self.incarnation // INCARNATIONS)
+        incarnation = max(self.incarnation, 1 + max(taken, default=0))
         self.version, self.prepared_version = max(self.version, version), max(self.prepared_version, version)
         versioned = self.version_batch()
-        numbers = {**versioned.numbers, INCARNATION: self.incarnation}
+        numbers = {**versioned.numbers, INCARNATION: incarnation}
         for disk in self._disks.serving:
             disk.write_before_start(Batch(prune=ALL_EVENTS, numbers=numbers, version=versioned.version))
-        self._begun = self.incarnation
+        self._begun = incarnation
 
     def first_batch(self, disk_generation: int, behind: frozenset[int]) -> Batch:
         """The first transaction of a disk that joins while the node serves, with the slots in `behind` as lost."""

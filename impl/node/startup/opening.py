@@ -34,6 +34,7 @@ from impl.storage.multidisk.directories import DataDirectory, Directories
 from impl.storage.multidisk.discovery import FoundDisks, find_disks
 from impl.storage.reserve import FreeSpace
 from impl.storage.store import Store
+from impl.tracing.segments import segments_of
 from impl.tracing.tracer import FileTrace, NoTrace, Tracer, complete
 
 QUICK_COMPARE_S: Final = 0.1
@@ -375,7 +376,7 @@ def _open_trace(start: _Startup, store: Store) -> Tracer:
     )
     if added:
         log.info("completed the trace of the last incarnation", events=added)
-    store.records.begin(max(start.versions))
+    store.records.begin(max(start.versions), {segment.incarnation for segment in segments_of(directory, node_id)})
     tracer = FileTrace(
         directory,
         node_id,

@@ -439,7 +439,7 @@ async def was_there_before(context: NodeContext, origin: Origin) -> bool:
     store, topology = context.store, context.topology
     was_there = bool(await store.records.counter(_record_key(origin)))
     is_added = context.settings.node(topology.node_id).is_added
-    is_joining = not topology.is_serving or (is_added and store.records.incarnation == 1)
+    is_joining = not topology.is_serving or (is_added and not store.records.last_incarnation)
     if not was_there and (store.disks.behind or is_joining):
         await store.records.set_counter(_record_key(origin), 1)
         was_there = True

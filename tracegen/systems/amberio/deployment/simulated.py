@@ -198,10 +198,6 @@ class SimDeployment(Deployment):
     async def lose_disk(self, node: str) -> None:
         self._before_losing_registers()
         await super().lose_disk(node)
-        if self.cluster.latest_membership().member(node) is None:
-            # No other node has a record of a spare, so it counts its incarnations from 1 again, like a new machine.
-            for file in list(self._run_paths.traces.glob(f"{node}.*.ndjson")):
-                file.unlink()
 
     # -- what only the simulator can do
 
