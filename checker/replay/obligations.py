@@ -158,26 +158,44 @@ def _refined(refinement: Refinement, source: Source, config: str) -> str:
     """Return what a refinement claims, as the verdict words it."""
     replaced = _replaced_in(refinement.specification, source, config)
     variant = "".join(f" with {name} {value}" for name, value in replaced.items())
-    return f"Init and Next of {refinement.specification}{variant} (by the model {Path(refinement.model).stem})"
+    by_model = f" (by the model {Path(refinement.model).stem})" if refinement.model else ""
+    return f"Init and Next of {refinement.specification}{variant}{by_model}"
 
 
-def _gap(manifest: Manifest, refinement: Refinement, source: Source, config: str) -> str:
-    """Return why a refinement is not established, or "" if it is. The model is read, but not run."""
+def _gap_of_model(manifest: Manifest, refinement: Refinement, source: Source, config: str) -> str:
+    """Return why the model of a refinement does not fit it, or "" if it does. The model is read, but not run."""
     path = manifest.path.parent / refinement.model
     model = path.read_text(encoding="utf-8") if path.is_file() else ""
     if refinement.specification not in tlc_config.names(model, "PROPERTY"):
         return f"there is no such model with PROPERTY {refinement.specification}"
     if not _replaced_in(refinement.specification, source, config).items() <= tlc_config.assignments(model).items():
         return "the model does not replace the same definitions"
+    return ""
+
+
+def _free_operators(source: Source, formulas: Sequence[str]) -> set[str]:
+    """Return the operators that imply each of these formulas, whatever their arguments."""
+    named = (source.definitions.get(one_line(formula)) for formula in formulas)
+    allowed = [free_actions(definition.body) if definition else set() for definition in named]
+    return set.intersection(*allowed) if allowed else set()
+
+
+def _gap(manifest: Manifest, refinement: Refinement, source: Source, config: str) -> str:
+    """Return why a refinement is not established, or "" if it is."""
+    if refinement.model and (gap := _gap_of_model(manifest, refinement, source, config)):
+        return gap
     whole = temporal.split(source, refinement.specification)
     own = temporal.split(source, "".join(tlc_config.names(config, "SPECIFICATION")))
     if whole is None or whole.other or own is None or own.next is None:
         return "both it and the trace module's SPECIFICATION must have the form Init /\\ [][Next]_vars"
     replaced = replaced_definitions(source, config)
-    if not any(map(Goal(source, [refinement.init], replaced=replaced, false=[_IS_RESUMED]).follows_from, own.init)):
-        return f"{manifest.trace_module} may begin without {refinement.init}"
-    if not Goal(source, refinement.actions, whole.subscript, replaced).follows_from(own.next):
-        return f"{manifest.trace_module} may change {whole.subscript} by a step that is not in refines.actions"
+    inits = {refinement.init} if refinement.model else _free_operators(source, whole.init)
+    actions = refinement.actions or _free_operators(source, [whole.next or ""])
+    if not any(map(Goal(source, inits, replaced=replaced, false=[_IS_RESUMED]).follows_from, own.init)):
+        return f"{manifest.trace_module} may begin without {refinement.init or 'Init'}"
+    if not Goal(source, actions, whole.subscript, replaced).follows_from(own.next):
+        allowed = "refines.actions" if refinement.model else "Next with any arguments"
+        return f"{manifest.trace_module} may change {whole.subscript} by a step that is not in {allowed}"
     return ""
 
 

@@ -12,6 +12,7 @@ import re
 import tomllib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from pathlib import Path
 from typing import Any, Final, Literal, get_args, get_origin
 
@@ -194,12 +195,18 @@ class Refinement(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     `model` is the path of a configuration, relative to the manifest. That model applies the operator `init` and each of
     `actions` to all arguments, and has `specification` as a PROPERTY. The checker makes sure that the trace module
     begins with `init`, and changes the variables of `specification` only by `actions`.
+
+    Without a `model`, the operators are those that Init and Next allow with any arguments, so they are not listed.
     """
 
     specification: str
-    init: str
-    actions: tuple[str, ...]
-    model: str
+    init: str = ""
+    actions: tuple[str, ...] = ()
+    model: str = ""
+
+    def __post_init__(self) -> None:
+        if not bool(self.init) == bool(self.actions) == bool(self.model):
+            raise ValueError("give all of init, actions and model, or none of them")
 
 
 @dataclass(frozen=True, slots=True)
@@ -357,16 +364,26 @@ def recognise(specs: Path, first_event: Mapping[str, object], has_any: Callable[
     start = default.start
     if not (start and start.agreed and first_event.get("event") == start.event and start.agreed[0] in first_event):
         return None
-    for path, tree in trees.items():
-        is_extension = (path.parent / str(tree.get("extends", ""))).resolve() == default.path
-        if is_extension and has_any(read(path).kinds.keys() & default.ignored):
+    for path in trees:
+        if extends(path, default.path) and has_any(read(path).kinds.keys() & default.ignored):
             return path
     return default.path
 
 
-def _tree(path: Path) -> dict[str, object]:
+def extends(path: Path, base: Path) -> bool:
+    """Return whether the manifest in `path` extends the one in `base`. Raises CannotCheck if it cannot be read."""
+    return (path.parent / str(_tree(path).get("extends", ""))).resolve() == base.resolve()
+
+
+@lru_cache(maxsize=64)
+def _parsed(text: str) -> Mapping[str, object]:
+    """Parse TOML once for each text, because `recognise` reads every installed manifest for each run."""
+    return tomllib.loads(text)
+
+
+def _tree(path: Path) -> Mapping[str, object]:
     try:
-        return tomllib.loads(path.read_text(encoding="utf-8"))
+        return _parsed(path.read_text(encoding="utf-8"))
     except OSError as error:
         raise CannotCheck(f"{path}: cannot be read ({error.strerror}); name a manifest with --manifest") from error
     except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:

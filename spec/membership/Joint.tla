@@ -4,7 +4,7 @@
 (* says of the slot: its replicas are `source`, and during a move also     *)
 (* `target`. Otherwise the two are the same.                               *)
 (*                                                                         *)
-(* Membership proves the protocol with these quorums, and MembershipTrace  *)
+(* Membership proves the protocol with these quorums, and MovingRegister   *)
 (* holds real nodes to them.  The code is ReplicaSet of                    *)
 (* impl/base/model.py.                                                     *)
 (***************************************************************************)

@@ -5,6 +5,7 @@ test_specs.py runs the models. These tests check the links between the manifests
 
 import shutil
 import tomllib
+from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 from typing import Final
@@ -27,8 +28,6 @@ MANIFESTS: Final = [
 GATE_MODELS: Final = [
     model for suite in read_suites(SPECS).values() for model in suite.models if model not in suite.long_models
 ]
-NO_REFINEMENT: Final = "membership/manifest.toml"
-"""No model checks the steps of MembershipTrace, so its verdict must not claim a behaviour (docs/verify/evidence.md)."""
 
 
 @cache
@@ -58,19 +57,26 @@ def test_an_accepted_trace_is_a_behaviour_of_the_specification(name: str) -> Non
     manifest = manifests.read(SPECS / name)
     driver = driver_of(manifest)
     if driver.variables:
-        assert driver.checks.covers_specification == (name != NO_REFINEMENT), driver.checks.not_checked
+        assert driver.checks.covers_specification, driver.checks.not_checked
     else:
         used = driver.source.used_by(kind.replay for kind in manifest.kinds.values())
         of_spec = {each for each in used if driver.source.definitions[each].module != manifest.trace_module}
         assert of_spec and of_spec <= modelled(driver.source)
 
 
-@pytest.mark.parametrize("name", [name for name in MANIFESTS if manifests.read(SPECS / name).spec])
-def test_each_action_of_the_specification_is_part_of_a_gate_model(name: str) -> None:
-    manifest = manifests.read(SPECS / name)
-    assert manifest.spec is not None
-    source = driver_of(manifest).source
-    step = (temporal.specification(source, manifest.spec.specification).next or "").strip()
+def specifications_without_a_model_of_steps() -> Iterator[tuple[str, str]]:
+    """Yield each manifest with each specification whose Next it evaluates, or derives from the text alone."""
+    for name in MANIFESTS:
+        manifest = manifests.read(SPECS / name)
+        if manifest.spec:
+            yield name, manifest.spec.specification
+        yield from ((name, each.specification) for each in manifest.refines if not each.model)
+
+
+@pytest.mark.parametrize(("name", "specification"), list(specifications_without_a_model_of_steps()))
+def test_each_action_of_the_specification_is_part_of_a_gate_model(name: str, specification: str) -> None:
+    source = driver_of(manifests.read(SPECS / name)).source
+    step = (temporal.specification(source, specification).next or "").strip()
     actions = {each for each in source.used_by([step]) - {step} if source.is_action(each)}
     assert actions - modelled(source) == set()
 
@@ -87,7 +93,7 @@ def test_a_definition_is_replaced_only_as_in_a_gate_model_with_invariants(name: 
 def test_the_model_of_a_refinement_is_in_the_gate_and_applies_each_action_to_all_arguments(name: str) -> None:
     manifest = manifests.read(SPECS / name)
     replayed = driver_of(manifest).source.definitions
-    for refinement in manifest.refines:
+    for refinement in (each for each in manifest.refines if each.model):
         [model] = [each for each in GATE_MODELS if each.config.samefile(manifest.path.parent / refinement.model)]
         source = source_of(model)
         for formula, operators in (("AnyInit", {refinement.init}), ("AnyStep", set(refinement.actions))):
@@ -104,6 +110,8 @@ def test_the_model_of_a_refinement_is_in_the_gate_and_applies_each_action_to_all
         ("register/manifest.toml", '"Shipped", "Confirm",', '"Confirm",', "may change tieringVars"),
         ("register/manifest.toml", "RegisterMC.steps-replayed", "RegisterMC.imported", "no such model"),
         ("register/PathTrace.cfg", "RecentMax = 16", "RecentMax = 16 ReadQuorum = 1", "the same definitions"),
+        ("membership/MembershipTrace.tla", "/\\ Drop(Drop_node(e))", "/\\ head' = <<>>", "may change movingVars"),
+        ("membership/MovingRegister.tla", "first, b : Mov", "first, b \\in {} : Mov", "may begin without Init"),
         ("volume/VolumeSteps.tla", "\\E r : BeginRead(r)", "BeginRead(1)", "check_next is false"),
     ],
 )
