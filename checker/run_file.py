@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Self
+from typing import Final, Self
 
 import msgspec
 
@@ -11,6 +11,8 @@ from checker.resources import spec_file, specs
 from checker.trace import manifest as manifests
 from checker.trace.load import Traces, files_in, first_line, select_events
 from checker.untrusted import require_regular_files
+
+EARLIER: Final = "earlier"
 
 
 class RunFile(msgspec.Struct, frozen=True):
@@ -72,7 +74,7 @@ def manifest_of(run_dir: Path, given: Path | None = None, more_dirs: Sequence[Pa
         is_installed = not given.exists() and given.is_relative_to("spec") and spec_file(given).is_file()
         return spec_file(given) if is_installed else given
     recorded = RunFile.read(run_dir).manifest
-    if not recorded and (installed := _recognised(run_dir, more_dirs)):
+    if not recorded and (installed := recognised_manifest(run_dir, more_dirs)):
         return installed
     named = Path(recorded or manifests.find())
     for known in manifests.in_folder(specs()) if recorded else ():
@@ -88,6 +90,14 @@ def manifest_of(run_dir: Path, given: Path | None = None, more_dirs: Sequence[Pa
     )
 
 
+def earlier_parts(run_dir: Path) -> list[Path]:
+    """Return the earlier parts of a run, in order. They are run directories themselves: earlier/1, earlier/2 and so on.
+
+    A run has several parts if its system returned to an initial state, for example because all disks were emptied.
+    """
+    return sorted(filter(Path.is_dir, run_dir.glob(f"{EARLIER}/*")), key=lambda part: (len(part.name), part.name))
+
+
 def unstopped(run: RunFile, traces: Traces) -> Iterator[str]:
     """Nodes that ended cleanly, but whose last trace does not show it."""
     last = {file.node: file for file in traces.files}  # files are sorted by incarnation, so the last one wins
@@ -98,7 +108,8 @@ def unstopped(run: RunFile, traces: Traces) -> Iterator[str]:
             yield f"{node} ended cleanly, but {last[node].path} has no end: it is incomplete"
 
 
-def _recognised(run_dir: Path, more_dirs: Sequence[Path]) -> Path | None:
+def recognised_manifest(run_dir: Path, more_dirs: Sequence[Path]) -> Path | None:
+    """Return the installed manifest that fits the nodes' traces, or None if there is none. Raises CannotCheck."""
     require_regular_files(run_dir)
     try:
         paths = [file.path for file in files_in((run_dir, *more_dirs))]

@@ -21,14 +21,14 @@ from checker.replay import unconstrained
 from checker.replay.coverage import never_taken
 from checker.replay.explain import EXPLAINED_MAX, RefusedKey, explain
 from checker.replay.replay import Replay, Replayed
-from checker.run_file import RunFile, manifest_of, unstopped
+from checker.run_file import RunFile, earlier_parts, manifest_of, recognised_manifest, unstopped
 from checker.scope import Scope
 from checker.session import Session
 from checker.tla import tlc
 from checker.trace import manifest as manifests
 from checker.trace.behaviours import behaviours_of, only_since, read_traces
 from checker.trace.checkpoint import Checkpoint
-from checker.trace.load import Traces, trace_files
+from checker.trace.load import Traces, is_trace_folder
 from checker.trace.manifest import Manifest
 from checker.trace.piece import Piece
 from checker.untrusted import require_regular_files
@@ -73,8 +73,18 @@ class Options:
 def verify(run_dir: Path, options: Options, notify: Callable[[str], None] = lambda stage: None) -> Verdict:
     """Return the verdict on a run. Never raises: the message of an error goes into the verdict's `reasons`.
 
-    `notify` is called with the name of each stage as it begins.
+    The verdict includes the checks of the run's earlier parts. `notify` is called with the name of each stage as it
+    begins.
     """
+    verdict = _verify_part(run_dir, options, notify)
+    for part in () if options.resume or options.checkpoint else earlier_parts(run_dir):
+        earlier = _verify_part(part, options, notify)
+        note = f"the part {part.relative_to(run_dir)} is included in this verdict; by itself it is {earlier.status}"
+        verdict = verdict.extended(*earlier.checks, notes=[note])
+    return verdict
+
+
+def _verify_part(run_dir: Path, options: Options, notify: Callable[[str], None]) -> Verdict:
     verification = _Verification(run_dir, options, notify)
     try:
         for directory in (run_dir, *options.more_dirs):
@@ -123,11 +133,7 @@ class _Verification:
         options = self._options
         if options.more_dirs and not all(map(_has_only_traces, (self._run_dir, *options.more_dirs))):
             raise CannotCheck("several directories must be the trace folders of one cluster; check runs one at a time")
-        manifest_file = manifest_of(self._run_dir, options.manifest, options.more_dirs)
-        if options.session:
-            manifest = options.session.manifest(manifest_file)
-        else:
-            manifest = manifests.read(manifest_file, options.libraries, options.tlc_jar)
+        manifest = self._manifest(manifest_of(self._run_dir, options.manifest, options.more_dirs))
         if options.more_dirs and (manifest.log or options.resume or options.checkpoint):
             raise CannotCheck("logs, and the pieces of a run, must be in one directory; give only that")
         self._details.spec = manifest.name
@@ -167,6 +173,11 @@ class _Verification:
             yield
         finally:
             self._stages[name] = round(self._stages.get(name, 0.0) + time.monotonic() - began_s, 3)
+
+    def _manifest(self, file: Path) -> Manifest:
+        if session := self._options.session:
+            return session.manifest(file)
+        return manifests.read(file, self._options.libraries, self._options.tlc_jar)
 
     def _read_run_file(self, manifest: Manifest) -> None:
         run = self._run_file = RunFile.read(self._run_dir)
@@ -233,9 +244,16 @@ class _Verification:
     def _replay_others(self, manifest: Manifest, traces: Traces, tool: tlc.Replayer, jvms: int) -> None:
         """Replay each manifest of `also` for which the run has events."""
         for other in manifest.also:
-            reads_node_traces = manifest.log and not other.log and trace_files(self._run_dir / "traces")
-            if reads_node_traces or traces.of_kinds({canary.event for canary in other.canaries}):
+            if manifest.log and not other.log:
+                if is_trace_folder(self._run_dir / "traces"):
+                    self._replay_also(self._for_node_traces(other), tool, jvms)
+            elif traces.of_kinds({canary.event for canary in other.canaries}):
                 self._replay_also(other, tool, jvms)
+
+    def _for_node_traces(self, named: Manifest) -> Manifest:
+        """Return an installed extension of a manifest if the nodes' traces have its events, or else that manifest."""
+        file = recognised_manifest(self._run_dir, ())
+        return self._manifest(file) if file and manifests.extends(file, named.path) else named
 
     def _replay_also(self, manifest: Manifest, tool: tlc.Replayer, jvms: int) -> None:
         """Replay the same run against another spec."""

@@ -14,10 +14,11 @@ from typing import Final
 from msgspec.structs import replace
 
 from checker.errors import CannotCheck
+from checker.history.amberio import claims
 from checker.replay.explain import NOT_A_STEP
 from checker.replay.replay import NO_CANARY
 from checker.resources import spec_file
-from checker.run_file import RunFile
+from checker.run_file import RunFile, earlier_parts
 from checker.session import Session
 from checker.verdict import HISTORY, TRACE, Anomaly, Check, Verdict, run_check
 from checker.verify import NOTHING_TO_CHECK, Options, verify
@@ -34,21 +35,26 @@ MALFORMED: Final = "malformed-trace"
 def check_run(run_paths: RunPaths) -> tuple[Verdict, frozenset[Reached]]:
     """Return the verdict on a completed run, whether it is adequate or not, and what its traces reached.
 
-    TLC replays the manifest that run.json names, and those under its `also`. If that manifest reads a log of its own,
-    the nodes' traces are replayed as well. A run without run.json and a history needs only its folder of traces.
+    Both include the run's earlier parts. A run without run.json and a history needs only its folder of traces.
     Raises HarnessError if this machine has no TLC.
     """
-    root, has_traces = run_paths.root, any(run_paths.traces.glob("*.ndjson"))
-    run = RunFile.read(root)
+    root = run_paths.root
+    traced = [part for part in (*earlier_parts(root), root) if any(RunPaths(part).traces.glob("*.ndjson"))]
     try:
-        reached = reached_by_run(root) if has_traces else frozenset()
+        reached = frozenset[Reached]().union(*map(reached_by_run, traced))
     except CannotCheck as error:  # the server wrote these traces, so that counts against it
         malformed = Check(TRACE, [Anomaly(MALFORMED, _relative(str(error), root))])
-        return Verdict(checks=[malformed, run_check(run.problems)]), frozenset()
-    verdict = _verdict(root)
-    if has_traces and verdict.replay.spec and run.manifest and _session().manifest(spec_file(run.manifest)).log:
-        verdict = verdict.extended(*check_traces(root).checks)
-    return verdict, reached
+        return Verdict(checks=[malformed, run_check(RunFile.read(root).problems)]), frozenset()
+    return _verdict(root).extended(*check_site_claims(root)), reached
+
+
+def check_site_claims(run: Path) -> list[Check]:
+    """Compare the fences and manifests of each part of a run with the one log of the origin, which outlasts the sites.
+
+    Return no checks for a run whose history `checker verify` checks, because that includes this comparison.
+    """
+    parts = (*earlier_parts(run), run) if RunFile.read(run).history_checked_by else ()
+    return [claims.check_site(RunPaths(part).traces, run / claims.RESPONSES) for part in parts]
 
 
 def check_traces(run: Path) -> Verdict:

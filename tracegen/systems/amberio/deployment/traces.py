@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from checker.run_file import EARLIER
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio import MANIFEST_NAME, MEMBERSHIP_MANIFEST_NAME
 
@@ -55,7 +56,7 @@ class Traces:
         *earlier, last = self._parts or [self._read()]
         common = {"history_checked_by": history_checked_by}
         for number, part in enumerate(earlier, start=1):
-            paths = RunPaths(self._run_paths.root / "earlier" / str(number))
+            paths = RunPaths(self._run_paths.root / EARLIER / str(number))
             paths.traces.mkdir(parents=True)
             paths.run.write_bytes(msgspec.json.encode(common | _write(paths, part)))
         return common | _write(self._run_paths, last)
@@ -65,11 +66,6 @@ class Traces:
         return TracePart(
             {file.name: file.read_bytes() for file in self._run_paths.traces.glob("*.ndjson")}, self.founders
         )
-
-
-def earlier_parts(run_paths: RunPaths) -> list[RunPaths]:
-    """Return the directories of all parts of a finished run except the last."""
-    return [RunPaths(each) for each in sorted(run_paths.root.glob("earlier/*"))]
 
 
 def _write(run_paths: RunPaths, part: TracePart) -> dict[str, Any]:

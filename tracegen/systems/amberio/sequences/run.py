@@ -9,8 +9,7 @@ from typing import Final
 
 from tracegen.core.ddmin import ddmin
 from tracegen.core.run_paths import IN_MEMORY, RunPaths
-from tracegen.systems.amberio.checking import own_cpu_s
-from tracegen.systems.amberio.deployment.checking import check_parts
+from tracegen.systems.amberio.checking import check_run, own_cpu_s
 from tracegen.systems.amberio.model.oracle import Observation
 from tracegen.systems.amberio.model.request import is_read
 from tracegen.systems.amberio.model.steps import Step
@@ -58,7 +57,7 @@ def check_sequence(setup: Setup, steps: Sequence[Step] | None = None) -> Sequenc
     """Like `run_sequence`, but the run also fails if the spec does not allow its traces."""
     with tempfile.TemporaryDirectory(dir=IN_MEMORY) as scratch:
         result = run_sequence(setup, steps, run_paths := RunPaths(Path(scratch)))
-        if result.failure or not setup.is_traced or not (anomalies := check_parts(run_paths)[0].anomalies):
+        if result.failure or not setup.is_traced or not (anomalies := check_run(run_paths)[0].anomalies):
             return result
     return replace(result, failure=anomalies[0].explanation, kind=kind_of(anomalies[0].name))
 

@@ -10,6 +10,7 @@ from typing import Final, Self
 import msgspec
 
 from checker.progress import Notify
+from checker.verdict import Verdict
 from tracegen.core.cluster import ExistingObject, PluginCluster
 from tracegen.core.errors import HarnessError
 from tracegen.core.history import RunClock
@@ -20,10 +21,11 @@ from tracegen.core.scenario import DURATION_S_MAX, Scenario
 from tracegen.core.system import Node
 from tracegen.core.workload import RunContext, Suite
 from tracegen.mutants.process import call_with, mutants_here
+from tracegen.runner.checking import verify
 from tracegen.runner.report import RunReport, read_report
 from tracegen.runner.run import execute
+from tracegen.systems.amberio.checking import check_site_claims
 from tracegen.systems.amberio.deployment import simulated_cloud
-from tracegen.systems.amberio.deployment.checking import verify_parts
 from tracegen.systems.amberio.deployment.simulated import SimDeployment
 from tracegen.systems.amberio.model.steps import Step
 from tracegen.systems.amberio.node_config import merged
@@ -119,7 +121,7 @@ class SequenceSystem(Amberio):
                 SequenceWorkload(self._setup, deployment, context, Generator(self._setup, int(self.options["steps"])))
             ]
 
-        return Suite(workloads, [verify_parts])
+        return Suite(workloads, [_verify])
 
     @asynccontextmanager
     async def running_origin(
@@ -189,3 +191,7 @@ def simulate_system(
         if not run_paths.run.exists():
             raise HarnessError("\n".join(problems))
     return read_report(run_paths)
+
+
+async def _verify(run_paths: RunPaths) -> Verdict:
+    return (await verify(run_paths)).extended(*check_site_claims(run_paths.root))

@@ -9,7 +9,7 @@ from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.runner.report import read_faults
 from tracegen.runner.run import run
-from tracegen.systems.amberio.deployment.checking import check_parts
+from tracegen.systems.amberio.checking import check_run
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.run import check_sequence, run_sequence, shrink
 from tracegen.systems.amberio.sequences.system import SequenceSystem
@@ -34,7 +34,7 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
     if not result.setup.is_traced or not run_paths.run.exists():
         run_paths.run.unlink(missing_ok=True)  # there is nothing for TLC
         return replace(RunResult.of([result.failure] if result.failure else [], +result.counts), exercised=exercised)
-    (verdict, reached), faults = check_parts(run_paths), read_faults(run_paths)
+    (verdict, reached), faults = check_run(run_paths), read_faults(run_paths)
     return RunResult(
         verdict=verdict,
         counts={**+result.counts, "events": verdict.events},

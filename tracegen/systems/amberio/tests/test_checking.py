@@ -65,3 +65,13 @@ def test_a_malformed_trace_counts_against_the_server(run: RunPaths, tmp_path: Pa
 def test_a_run_fails_if_tlc_does(run: RunPaths, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tlc.Tool, "replay", lambda *_, **__: tlc.parse("", 137, 0.0))
     assert check_run(run)[0].refused_by == ("harness",)
+
+
+def test_the_traces_beside_a_log_are_replayed_once_by_the_manifest_that_fits_them(
+    run: RunPaths, tmp_path: Path
+) -> None:
+    shutil.copytree(run.traces, (cached := RunPaths(tmp_path)).traces)
+    cached.run.write_text(json.dumps({"manifest": "spec/cache/manifest.toml", "traces_only": True}))
+    (tmp_path / "cache.ndjson").write_text(json.dumps({"event": "Restart", "node": "n1", "key": "a"}) + "\n")
+    verdict, _ = check_run(cached)
+    assert (verdict.replay.spec, verdict.events) == ("cache and register", 1 + check_run(run)[0].events)

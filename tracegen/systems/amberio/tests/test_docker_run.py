@@ -55,7 +55,7 @@ def test_shared_buckets_keep_their_promises_beside_a_foreign_writer_and_under_fa
     run_paths = RunPaths(tmp_path / "run")
     asyncio.run(execute_on("docker", scenarios.find("shared-origin"), 1, run_paths))
     verdict = asyncio.run(verify(run_paths))
-    assert (verdict.status, verdict.replay.spec) == ("accepted", "cache and membership and pages"), (
+    assert (verdict.status, verdict.replay.spec) == ("accepted", "cache and register and pages"), (
         verdict.reasons,
         verdict.anomalies,
     )

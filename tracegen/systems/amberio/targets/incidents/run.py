@@ -10,7 +10,7 @@ import msgspec
 
 from impl.config.limits import ADVANCED_DEFAULTS
 from tracegen.core.run_paths import RunPaths
-from tracegen.systems.amberio.deployment.checking import check_parts
+from tracegen.systems.amberio.checking import check_run
 from tracegen.systems.amberio.deployment.simulated import SimDeployment
 from tracegen.systems.amberio.scripting import BrokenPromise, expect
 from tracegen.systems.amberio.sim.simulation import simulation
@@ -78,7 +78,7 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
         deployment.cluster.sim_bucket.responses.write(run_paths.root)
     about = {"id": case.name, "scenario": case.scenario, "seed": seed, "backend": "sim", "problems": problems}
     run_paths.run.write_bytes(msgspec.json.encode(about | deployment.traces.finish("the incident's script")))
-    verdict, reached = check_parts(run_paths)
+    verdict, reached = check_run(run_paths)
     return RunResult(verdict=verdict, counts={"events": verdict.events}, reached=reached)
 
 
