@@ -71,6 +71,7 @@ class NodeContext:
         """The disks of the configuration that the node does not have yet."""
         self.found_table = found.table
         """The table of disks as the node found it at its start, or None if there was none."""
+        self.found_labels = found.labels
         self.databases = databases
         self.free_space = free_space
         self.rounds = rounds

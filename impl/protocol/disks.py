@@ -89,7 +89,7 @@ class Handover(NamedTuple):
 
 
 def newest(tables: Iterable[DiskTable]) -> DiskTable | None:
-    """The table that counts, among those on the disks that a start has found (spec: Start)."""
+    """The table that counts, among those on the disks that a start has found (spec: OpenDisks)."""
     return max(tables, key=lambda table: table.sequence, default=None)
 
 
@@ -140,7 +140,7 @@ def without_disk(table: DiskTable, number: int) -> DiskTable:
 
 
 def handed_over(table: DiskTable, handover: Handover) -> DiskTable:
-    """The table in which the target has these slots (spec: Flip). Their old rows and their files are yet to follow."""
+    """The table in which the target has these slots (spec: FlipOwner). Their old rows and their files are yet to follow."""
     slots = tuple(handover.target if slot in handover.slots else disk for slot, disk in enumerate(table.slots))
     return replace(table, slots=slots, has_foreign_rows=True, is_settled=False)
 

@@ -15,6 +15,7 @@ import msgspec
 from msgspec import Meta
 
 from impl.base.model import Ballot
+from impl.protocol.disk_events import DiskEvent
 from impl.protocol.origin_events import OriginEvent
 from impl.protocol.site_events import SiteEvent
 from impl.protocol.stripe_events import StripeEvent
@@ -581,6 +582,7 @@ TraceEvent = (
     | Guard
     | Scan
     | List
+    | DiskEvent
     | StripeEvent
     | OriginEvent
     | SiteEvent

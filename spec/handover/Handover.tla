@@ -11,6 +11,7 @@
 (* The disk table says which disk has the slot.  Each disk has a copy, and *)
 (* the copies are written one at a time.  The code is in                   *)
 (* impl/node/disks/handover.py and impl/storage/multidisk/directories.py.  *)
+(* manifest.toml replays its traces.                                       *)
 (*                                                                         *)
 (* What this leaves out: files, which are found on any disk; the copies of *)
 (* a database; and a start with none of the disks of the last run, after   *)
@@ -18,9 +19,10 @@
 (***************************************************************************)
 EXTENDS Naturals
 
-CONSTANTS Disk, First, StepsMax, SequenceMax, CrashesMax
+CONSTANTS Disk, StepsMax, SequenceMax, CrashesMax
 
 VARIABLES
+    disks,      \* the node's disks; no action changes them (a variable, so that one TLC replays many nodes)
     rows,       \* for each disk: how many steps of the slot it has, or Nothing
     label,      \* for each disk: its copy of the table, [sequence, owner, excluded, isFinal]
     serving,    \* the disks in service; none while the node is down
@@ -32,91 +34,92 @@ VARIABLES
     steps,      \* how many steps were acknowledged
     crashes
 
-vars == <<rows, label, serving, last, table, unwritten, target, isPaused, steps, crashes>>
+vars == <<disks, rows, label, serving, last, table, unwritten, target, isPaused, steps, crashes>>
 
-None == "none"
+None == 0  \* disks are numbered from 1
 Nothing == StepsMax + 1
 
 Init ==
-    /\ rows = [d \in Disk |-> IF d = First THEN 0 ELSE Nothing]
-    /\ table = [sequence |-> 0, owner |-> First, excluded |-> {}, isFinal |-> TRUE]
-    /\ label = [d \in Disk |-> table]
-    /\ serving = Disk /\ last = Disk /\ unwritten = {}
+    /\ disks \in SUBSET Disk
+    /\ table \in [sequence : {0}, owner : disks, excluded : {{}}, isFinal : {TRUE}]
+    /\ rows = [d \in disks |-> IF d = table.owner THEN 0 ELSE Nothing]
+    /\ label = [d \in disks |-> table]
+    /\ serving = disks /\ last = disks /\ unwritten = {}
     /\ target = None /\ isPaused = FALSE /\ steps = 0 /\ crashes = 0
 
-IsComplete == table.isFinal /\ table.excluded = Disk \ serving
+IsComplete == table.isFinal /\ table.excluded = disks \ serving
 IsCurrent == serving # {} /\ unwritten = {} /\ IsComplete
 Serves == IsCurrent /\ table.owner \in serving /\ ~isPaused
 
-Step ==
+ServeStep ==
     /\ Serves
     /\ steps < StepsMax
     /\ steps' = steps + 1
     /\ rows' = [rows EXCEPT ![table.owner] = steps + 1]
-    /\ UNCHANGED <<label, serving, last, table, unwritten, target, isPaused, crashes>>
+    /\ UNCHANGED <<disks, label, serving, last, table, unwritten, target, isPaused, crashes>>
 
 -----------------------------------------------------------------------------
 (* The move.  Steps go on after the rows were copied, so the copy may be   *)
 (* old; it is brought up to date once they are held back.                  *)
-Copy(d) ==
+CopyRows(d) ==
     /\ IsCurrent /\ table.owner \in serving
     /\ d \in serving \ {table.owner}
     /\ target \in {None, d}
     /\ target' = d
     /\ rows' = [rows EXCEPT ![d] = rows[table.owner]]
-    /\ UNCHANGED <<label, serving, last, table, unwritten, isPaused, steps, crashes>>
+    /\ UNCHANGED <<disks, label, serving, last, table, unwritten, isPaused, steps, crashes>>
 
-Pause ==
+PauseSteps ==
     /\ target # None /\ ~isPaused
     /\ isPaused' = TRUE
     /\ rows' = [rows EXCEPT ![target] = rows[table.owner]]
-    /\ UNCHANGED <<label, serving, last, table, unwritten, target, steps, crashes>>
+    /\ UNCHANGED <<disks, label, serving, last, table, unwritten, target, steps, crashes>>
 
 (* The source gets the new table first: from then on it never serves its   *)
 (* old rows, even if it is the only disk that is left.                     *)
-Flip ==
+FlipOwner ==
     /\ isPaused /\ target # None
     /\ table.sequence < SequenceMax
     /\ table' = [table EXCEPT !.sequence = @ + 1, !.owner = target]
     /\ label' = [label EXCEPT ![table.owner] = table']
     /\ unwritten' = serving \ {table.owner}
     /\ target' = None /\ isPaused' = FALSE
-    /\ UNCHANGED <<rows, serving, last, steps, crashes>>
+    /\ UNCHANGED <<disks, rows, serving, last, steps, crashes>>
 
 (* A disk that is missing may have a table that gives the slot to another. *)
-Purge(d) ==
-    /\ IsCurrent /\ serving = Disk
+PurgeRows(d) ==
+    /\ IsCurrent /\ serving = disks
     /\ d \notin {table.owner, target}
     /\ rows' = [rows EXCEPT ![d] = Nothing]
-    /\ UNCHANGED <<label, serving, last, table, unwritten, target, isPaused, steps, crashes>>
+    /\ UNCHANGED <<disks, label, serving, last, table, unwritten, target, isPaused, steps, crashes>>
 
 -----------------------------------------------------------------------------
 (* The table.                                                              *)
-Write(d) ==
+WriteTable(d) ==
     /\ d \in unwritten
     /\ label' = [label EXCEPT ![d] = table]
     /\ unwritten' = unwritten \ {d}
     /\ last' = IF unwritten' = {} /\ IsComplete THEN serving ELSE last
-    /\ UNCHANGED <<rows, serving, table, target, isPaused, steps, crashes>>
+    /\ UNCHANGED <<disks, rows, serving, table, target, isPaused, steps, crashes>>
 
 (* A disk that is missing may have a table that is one later.  So a table  *)
 (* that excludes it is written twice, and the second is above that.  Only  *)
-(* the lists of copies need this; for slots, Flip's order is enough.       *)
+(* the lists of copies need this; for slots, FlipOwner's order is enough.  *)
 Rewrite ==
     /\ serving # {} /\ unwritten = {} /\ ~IsComplete
-    /\ table' = [table EXCEPT !.sequence = @ + 1, !.excluded = Disk \ serving,
-                              !.isFinal = (Disk \ serving \subseteq table.excluded)]
+    /\ table' = [table EXCEPT !.sequence = @ + 1, !.excluded = disks \ serving,
+                              !.isFinal = (disks \ serving \subseteq table.excluded)]
     /\ unwritten' = serving
-    /\ UNCHANGED <<rows, label, serving, last, target, isPaused, steps, crashes>>
+    /\ UNCHANGED <<disks, rows, label, serving, last, target, isPaused, steps, crashes>>
 
 Crash ==
     /\ serving # {} /\ crashes < CrashesMax
     /\ crashes' = crashes + 1
     /\ serving' = {} /\ unwritten' = {} /\ target' = None /\ isPaused' = FALSE
-    /\ UNCHANGED <<rows, label, last, table, steps>>
+    /\ UNCHANGED <<disks, rows, label, last, table, steps>>
 
 (* The newest table counts, and the other disks get it.                    *)
-Start(present, newest) ==
+OpenDisks(present, newest) ==
     /\ serving = {}
     /\ present \cap last # {}
     /\ newest \in present
@@ -124,19 +127,19 @@ Start(present, newest) ==
     /\ serving' = present
     /\ table' = label[newest]
     /\ unwritten' = {d \in present \ label[newest].excluded : label[d].sequence < label[newest].sequence}
-    /\ UNCHANGED <<rows, label, last, target, isPaused, steps, crashes>>
+    /\ UNCHANGED <<disks, rows, label, last, target, isPaused, steps, crashes>>
 
 Next ==
-    \/ Step \/ Pause \/ Flip \/ Rewrite \/ Crash
-    \/ \E d \in Disk : Copy(d) \/ Purge(d) \/ Write(d)
-    \/ \E present \in SUBSET Disk, newest \in Disk : Start(present, newest)
+    \/ ServeStep \/ PauseSteps \/ FlipOwner \/ Rewrite \/ Crash
+    \/ \E d \in disks : CopyRows(d) \/ PurgeRows(d) \/ WriteTable(d)
+    \/ serving' \in SUBSET disks /\ \E newest \in disks : OpenDisks(serving', newest)
 
 Spec == Init /\ [][Next]_vars
 
 -----------------------------------------------------------------------------
 NoStaleCopyIsServed == Serves => rows[table.owner] = steps
 
-LatestRowsAreKept == \E d \in Disk : rows[d] = steps
+LatestRowsAreKept == \E d \in disks : rows[d] = steps
 
 THEOREM ASlotIsServedOnlyFromItsLatestRows == Spec => [](NoStaleCopyIsServed /\ LatestRowsAreKept)
 =============================================================================

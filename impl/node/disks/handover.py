@@ -3,7 +3,7 @@
 The rows are copied while the source serves them, and the target hides them. Then the steps of both disks are held back
 for a moment: the rows that have changed meanwhile are copied again, and a new disk table names the target. Only then
 does the target serve the slots, and the source delete its rows. After a crash, the table says whose rows count, and the
-others are deleted. The node as an acceptor never changes, so the trace has no event for any of this.
+others are deleted. The node as an acceptor never changes, so a path's trace shows none of this (see trace.py).
 """
 
 import asyncio
@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from impl.base.errors import AmberioError, DiskFull, NotReady
 from impl.base.model import Register
 from impl.node.context import NodeContext
+from impl.node.disks.trace import HandoverTrace
 from impl.protocol.acceptor import raised_floors
 from impl.protocol.disks import Handover, handed_over
 from impl.storage.disks import DataDisk, listed_in
@@ -42,6 +43,7 @@ class RowMover:
         self._changed: dict[str, None] = {}
         self._corrupt: list[str] = []
         self._flipping: asyncio.Task[None] | None = None
+        self._trace = HandoverTrace(context)
         context.store.registers.follow(self._on_step)
 
     async def move(self, handover: Handover) -> None:
@@ -54,6 +56,7 @@ class RowMover:
             disk.own_slots = self._store.disks.slots_of(disk)
             await disk.query(lambda _: None)  # queries that began before would see all rows
         self._slots, self._changed, self._corrupt = set(handover.slots), {}, []
+        self._trace.copying(handover)
         try:
             await self._copy_all(source, target)
             # a flip that is cancelled might still reach the disks, while the source went on serving
@@ -72,6 +75,7 @@ class RowMover:
             return
         if not self._directories.is_current or any(each.is_failed for each in self._store.disks.all):
             raise NotReady("rows of other disks are kept while one is out of service, which may have a later table")
+        self._trace.purging(disk, own)
         after: str | None = ""
         while after is not None:
             paths, after = await self._paths(disk, after, with_foreign=True)
@@ -99,26 +103,29 @@ class RowMover:
                 await self._copy_changed(source, target)
 
     async def _flip(self, source: DataDisk, target: DataDisk) -> None:
-        directories, registers = self._directories, self._store.registers
-        async with registers.paused((source, target)):
+        async with self._store.registers.paused((source, target)):
             await self._copy_changed(source, target)
-            if not (slots := frozenset(self._slots)):
-                return
-            self._context.tracer.flush()  # the events of the source's last steps, should that be lost
-            await target.commit(partial(_taking_over, source.state, slots))
-            for disk in (source, target):  # a copy of either from before now must count as rolled back
-                await self._store.watermarks.raise_now(disk)
-            edit = partial(handed_over, handover=Handover(source.number, target.number, slots))
-            try:
-                await asyncio.to_thread(directories.change, edit, first=source.number)
-            except AmberioError as error:
-                if not directories.is_current:  # a start might find either table
-                    for disk in (source, target):
-                        disk.fail(f"it is unknown which disk has some slots: {error}")
-                raise
-            finally:
-                if directories.table.slots[min(slots)] == target.number:
-                    await registers.hand_over(source, target, slots)
+            if slots := frozenset(self._slots):
+                async with self._trace.flipping(source, target, slots):
+                    await self._change_owner(source, target, slots)
+
+    async def _change_owner(self, source: DataDisk, target: DataDisk, slots: frozenset[int]) -> None:
+        directories, registers = self._directories, self._store.registers
+        self._context.tracer.flush()  # the events of the source's last steps, should that be lost
+        await target.commit(partial(_taking_over, source.state, slots))
+        for disk in (source, target):  # a copy of either from before now must count as rolled back
+            await self._store.watermarks.raise_now(disk)
+        edit = partial(handed_over, handover=Handover(source.number, target.number, slots))
+        try:
+            await asyncio.to_thread(directories.change, edit, first=source.number)
+        except AmberioError as error:
+            if not directories.is_current:  # a start might find either table
+                for disk in (source, target):
+                    disk.fail(f"it is unknown which disk has some slots: {error}")
+            raise
+        finally:
+            if directories.table.slots[min(slots)] == target.number:
+                await registers.hand_over(source, target, slots)
 
     async def _copy_changed(self, source: DataDisk, target: DataDisk) -> None:
         paths, self._changed = list(self._changed), {}

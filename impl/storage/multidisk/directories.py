@@ -64,11 +64,13 @@ class DataDirectory:
 class Directories:
     """`by_number` has a directory for each disk of `table`. Both are replaced as a whole, never changed.
 
-    `changed` is emitted, in any thread, when a disk has failed or a database has lost a copy.
+    `changed` is emitted, in any thread, when a disk has failed or a database has lost a copy. `written` is emitted
+    with the number of a disk and a table, in the thread that has just made the table durable there.
     """
 
     def __init__(self, table: DiskTable, directories: Iterable[DataDirectory]) -> None:
         self.changed: Signal[[]] = Signal()
+        self.written: Signal[[int, DiskTable]] = Signal()
         self.of_slots: list[Path] = []
         """The directory of each slot's disk; it changes in place."""
         self._writing = threading.Lock()
@@ -219,6 +221,7 @@ class Directories:
             directory.disk.move(directory.path / NEXT_TABLE, directory.path / DISK_TABLE)
             directory.disk.keep_names(directory.path)
             directory.sequence = table.sequence
+            self.written.emit(directory.number, table)
 
         self._on_each(order, first, rename, lambda directory, error: self.fail(directory, str(error)))
 

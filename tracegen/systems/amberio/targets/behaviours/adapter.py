@@ -4,18 +4,22 @@ import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Coroutine
 from contextvars import ContextVar, copy_context
+from pathlib import Path
 from typing import Any, Final
 
 from impl.base.errors import NoQuorum
 from impl.base.model import Attributes, Head, ReplicaSet, Stored
+from impl.cluster.handshake import NodeIdentity
 from impl.config.limits import ADVANCED_DEFAULTS
 from impl.node.coordinator.reader import ChosenHead
 from impl.node.interface import BodySource, Listing, ObjectWriter, Written, inline
+from impl.node.topology import Topology
 from impl.protocol.change import apply
 from impl.protocol.operations import NO_CONDITION, Write
 from impl.protocol.retention import QuorumTime
 from impl.protocol.upgrade import Feature
 from impl.server.tiered_node import TieredView
+from impl.storage.memory import Dictionary, MemoryQuota
 from tracegen.systems.amberio.scripting import BrokenPromise
 from tracegen.systems.amberio.sim.environment import EPOCH_MS, SimRandom
 from tracegen.systems.amberio.sim.simulation import Simulation
@@ -25,6 +29,7 @@ REPLICAS: Final = ReplicaSet(("n1", "n2", "n3"), 2)
 OPERATIONS_MAX: Final = 100
 """A process that needs more for one step of a spec is in a loop."""
 INSTANT_S: Final = 1e-6
+MEMORY_BYTES: Final = 2**30
 _PROCESS: Final[ContextVar["Process | None"]] = ContextVar("process", default=None)
 
 
@@ -183,6 +188,16 @@ class SteppedNode(TieredView):
         if result.head is not None:
             self.heads[path] = result.head
         return self._written(path, change, result, result.outcome, len(REPLICAS.nodes))
+
+
+def topology_of(node: str) -> Topology:
+    """Return a node's view of a cluster with one slot, which is on REPLICAS."""
+    return Topology(NodeIdentity(node, 1, "walk"), REPLICAS.nodes, [REPLICAS])
+
+
+def empty_database() -> Dictionary:
+    """Return the contents of a new database in memory. They outlive each engine that opens them."""
+    return Dictionary(Path("/walk/database"), MemoryQuota(MEMORY_BYTES))
 
 
 async def put(writer: ObjectWriter, path: str, body: bytes = b"x", attributes: Attributes = ()) -> Written:

@@ -51,7 +51,7 @@ class RegisterAdapter(Adapter):
         for disk in self._disks.values():
             sim.at_exit(disk.close)
         self._dead: list[Store] = []
-        self._stores = {node: sim.run(self._open(node)) for node in REPLICAS.nodes}
+        self.stores = {node: sim.run(self._open(node)) for node in REPLICAS.nodes}
         self._replies: dict[str, dict[str, State]] = {node: {} for node in REPLICAS.nodes}
         self._proposed: dict[Ballot, tuple[Head | None, Ballot]] = {}
         self._reports: dict[int, dict[tuple[str, Ballot], State]] = {}
@@ -60,11 +60,12 @@ class RegisterAdapter(Adapter):
         self.sim.run(self._take(action[0], action[1:]))
 
     def state(self) -> object:
-        registers = (self.sim.run(store.registers.read(PATH)) for store in self._stores.values())
+        registers = (self.sim.run(store.registers.read(PATH)) for store in self.stores.values())
         return tuple((_ordinal(each.promised), _ordinal(each.accepted), _flat(each)) for each in registers)
 
     def close(self) -> None:
-        for store in self._stores.values():
+        super().close()
+        for store in self.stores.values():
             self.sim.run(store.close())
 
     async def _open(self, node: str) -> Store:
@@ -122,13 +123,13 @@ class RegisterAdapter(Adapter):
         await self._step(replica, decide, taken=True)
 
     async def _step(self, replica: str, decide: "partial[Step]", taken: bool) -> Committed:
-        committed = await self._stores[replica].registers.apply(PATH, 0, decide)
+        committed = await self.stores[replica].registers.apply(PATH, 0, decide)
         if committed.taken != taken:
             raise BrokenPromise(f"the spec says {'taken' if taken else 'refused'}, the acceptor the opposite")
         return committed
 
     async def _claim(self, node: str, following: Ballot, change: Change) -> None:
-        if not may_claim(node, REPLICAS, await self._stores[node].registers.read(PATH)):
+        if not may_claim(node, REPLICAS, await self.stores[node].registers.read(PATH)):
             raise BrokenPromise("the spec claims, the proposer may not")
         ballot, result = Ballot(0, node), apply(change, None)
         decide = partial(
@@ -165,12 +166,12 @@ class RegisterAdapter(Adapter):
     async def _restart(self, node: str) -> None:
         self._disks[node].cut_power()
         # kept alive: collecting it would close its files, and SQLite deletes the log when the last connection closes
-        self._dead.append(self._stores[node])
-        self._stores[node] = await self._open(node)
+        self._dead.append(self.stores[node])
+        self.stores[node] = await self._open(node)
         self._replies[node] = {}
 
     async def _report(self, replica: str, read: int) -> None:
-        register = await self._stores[replica].registers.read(PATH)
+        register = await self.stores[replica].registers.read(PATH)
         state = State(register.promised, register.accepted, register.head)
         self._reports.setdefault(read, {})[replica, register.accepted] = state
 

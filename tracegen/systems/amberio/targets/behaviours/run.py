@@ -13,12 +13,16 @@ from tracegen.systems.amberio.targets.behaviours import (
     access,
     bucket,
     catalog,
+    copies,
     keyrotation,
     leases,
+    lists,
+    mirror,
     outbox,
     quota,
     records,
     register,
+    sharing,
     versions,
 )
 from tracegen.systems.amberio.targets.behaviours.adapter import Adapter, require_equal
@@ -26,21 +30,33 @@ from tracegen.systems.amberio.targets.behaviours.walks import Behaviour, step_na
 from tracegen.systems.amberio.targets.case import Case, RunResult, TargetScenario
 
 BEHAVIOURS: Final = 100
-BEHAVIOURS_OF: Final = {"register": 300, "tiering": 25, "versions": 25}
+BEHAVIOURS_OF: Final = {
+    "register": 300,
+    "copies": 15,
+    "lists": 24,
+    "mirror": 50,
+    "records": 25,
+    "sharing": 25,
+    "versions": 25,
+}
 """How many each seed generates."""
 ADAPTERS: Final[Mapping[str, type[Adapter]]] = {
     "register": register.RegisterAdapter,
     "access": access.AccessAdapter,
     "bucket": bucket.BucketAdapter,
     "catalog": catalog.CatalogAdapter,
+    "copies": copies.CopiesAdapter,
     "keyrotation": keyrotation.KeyRotationAdapter,
     "leases": leases.LeasesAdapter,
+    "lists": lists.ListsAdapter,
+    "mirror": mirror.MirrorAdapter,
     "outbox": outbox.OutboxAdapter,
     "quota": quota.QuotaAdapter,
-    "tiering": records.RecordsAdapter,
+    "records": records.RecordsAdapter,
+    "sharing": sharing.SharingAdapter,
     "versions": versions.VersionsAdapter,
 }
-SCENARIOS: Final = {spec: TargetScenario(f"the code follows spec/{spec}", range(1, 4)) for spec in ADAPTERS}
+SCENARIOS: Final = {spec: TargetScenario(f"the code follows the spec `{spec}`", range(1, 4)) for spec in ADAPTERS}
 
 
 def simulate(case: Case, run_paths: RunPaths) -> RunResult:
@@ -55,7 +71,7 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
 def mismatches(spec: str, behaviours: Sequence[Behaviour]) -> list[str]:
     """The first difference between code and spec in each behaviour. Raises HarnessError if a step is never taken."""
     if missing := step_names(spec) - {step.action[0] for steps in behaviours for step in steps}:
-        raise HarnessError(f"no behaviour of spec/{spec} takes these steps: {', '.join(sorted(missing))}")
+        raise HarnessError(f"no behaviour of `{spec}` takes these steps: {', '.join(sorted(missing))}")
     return [found for number, steps in enumerate(behaviours, start=1) if (found := _follow(spec, number, steps))]
 
 

@@ -32,8 +32,13 @@ Behaviour = Sequence[WalkStep]
 
 
 def module_of(spec: str) -> Path:
-    """The module with the walks of a spec."""
-    return next((specs() / spec / "models").glob("*Walk.cfg")).with_suffix(".tla")
+    """Return the file with the walks of a spec, whose name is that of its module in lower case."""
+    return next(path for path in specs().glob("*/models/*Walk.tla") if path.stem.lower() == f"{spec}walk")
+
+
+def libraries_of(spec: str) -> list[Path]:
+    """Return the folders with the modules that the walks of a spec extend."""
+    return [module_of(spec).parents[1], specs() / "register", specs() / "register" / "models"]
 
 
 def step_names(spec: str) -> set[str]:
@@ -49,7 +54,7 @@ def walk(spec: str, count: int, seed: int) -> Sequence[Behaviour]:
             locate(),
             module,
             module.with_suffix(".cfg"),
-            libraries=[specs() / spec, specs() / "register", specs() / "register" / "models"],
+            libraries=libraries_of(spec),
             is_short=count <= SHORT_COUNT_MAX,
             walks=Walks(count, LENGTH, seed),
         )
