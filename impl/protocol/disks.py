@@ -140,7 +140,7 @@ def without_disk(table: DiskTable, number: int) -> DiskTable:
 
 
 def handed_over(table: DiskTable, handover: Handover) -> DiskTable:
-    """The table in which the target has these slots (spec: FlipOwner). Their old rows and their files are yet to follow."""
+    """The table in which the target has these slots (spec: FlipOwner). Old rows and files are yet to follow."""
     slots = tuple(handover.target if slot in handover.slots else disk for slot, disk in enumerate(table.slots))
     return replace(table, slots=slots, has_foreign_rows=True, is_settled=False)
 

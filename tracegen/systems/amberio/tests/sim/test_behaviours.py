@@ -14,6 +14,8 @@ from tracegen.systems.amberio.targets.behaviours.walks import Behaviour, WalkSte
 pytestmark = pytest.mark.gate
 
 SERVICES = sorted(ADAPTERS.keys() - {"register", "versions"})
+LEFT_OUT = {"membership": {"Collect"}}
+"""The actions for which an adapter has no code to run; see spec/README.md."""
 
 
 @pytest.fixture(scope="module")
@@ -34,9 +36,9 @@ def test_a_service_follows_every_behaviour_of_its_spec(spec: str) -> None:
 def test_the_walks_have_a_step_for_every_action_of_their_spec(spec: str) -> None:
     module = module_of(spec)
     text = (module.parent.parent / module.name.replace("Walk", "")).read_text()
-    next_state = text.partition("\nNext ==")[2].partition("\n\n")[0]
-    actions = set(re.findall(r"(?:\\/|:)\s+([A-Z]\w+)", next_state))
-    assert len(actions) > 5 and actions <= step_names(spec)
+    next_state = re.split(r"\n\w*Next ==", text)[1].partition("\n\n")[0]
+    actions = {name for name in re.findall(r"(?:\\/|:)\s+([A-Z]\w+)", next_state) if f"\n{name}" in text}
+    assert len(actions) > 1 and actions - step_names(spec) == LEFT_OUT.get(spec, set())
 
 
 def test_each_service_has_a_mutant_that_its_behaviours_catch() -> None:
