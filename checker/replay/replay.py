@@ -255,7 +255,9 @@ class Replay:
         for place, record in printed_ends(outcome):
             key = self._segments[batch.segments[place]].key if place < len(batch.segments) else None
             if key is not None and key not in self.broken_rules:
-                replayed.ends[key] = State(record, batch.symbols[place])
+                end = State(record, batch.symbols[place])
+                if replayed.ends.setdefault(key, end) != end:
+                    raise CannotCheck(f"{self.traces.keys[key]!r} may end in several states, so check the run whole")
         if batch.canary is None:
             replayed.canary = False
             replayed.reasons.append(NO_CANARY)

@@ -5,13 +5,15 @@ older events are dropped, with the entries of the state that only they name (`ch
 so are the keys that were idle longest. A later event that needs what was dropped is not checked (`piece.py`).
 """
 
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, Final, Literal, Self
 
 import msgspec
 
 from checker.errors import CannotCheck
-from checker.trace.states import State
+from checker.tla.tla_value import Shape
+from checker.trace.states import State, with_nodes
 
 BYTES_MAX: Final = 32 * 2**20
 """Of the states and events of all keys."""
@@ -68,6 +70,16 @@ class Checkpoint(msgspec.Struct, kw_only=True):
             if size_bytes > BYTES_MAX:
                 self.forget(key)
         file.write_bytes(msgspec.json.encode(self))
+
+    def admit(self, nodes: Iterable[str], shape: Shape) -> None:
+        """Add the nodes that are new. Ordinals follow the order of names, so this may renumber those in each state."""
+        before, self.nodes = self.nodes, tuple(sorted({*self.nodes, *nodes}))
+        if self.nodes[: len(before)] == before:
+            return
+        ordinals = {old: self.nodes.index(node) + 1 for old, node in enumerate(before, start=1)}
+        for key, followed in self.keys.items():
+            if followed.state is not None:
+                self.keys[key] = msgspec.structs.replace(followed, state=with_nodes(followed.state, shape, ordinals))
 
     def forget(self, key: str) -> None:
         """Stop following a key."""

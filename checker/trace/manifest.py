@@ -172,10 +172,14 @@ class Durable(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class SetBy(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A field is null, 0 or false until its key has had an event of these `kinds`; with `own`, on the same node."""
+    """A field is null, 0 or false until its key has had an event of these `kinds`; with `own`, on the same node.
+
+    The rule does not apply to the kinds of events in `exempt`.
+    """
 
     kinds: tuple[str, ...]
     own: bool = False
+    exempt: tuple[str, ...] = ()
 
 
 class Checkpointing(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -183,10 +187,12 @@ class Checkpointing(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     `prune` are variables that grow with a key's history: functions whose entry is read only by events that have its
     index in a field, as do their causes or another variable. `set_by` shows whether a key has an unknown past.
+    If `reads_ahead` is true, the trace module may need later events to accept one, so it replays no part of a piece.
     """
 
     prune: tuple[str, ...] = ()
     set_by: dict[str, SetBy] = {}
+    reads_ahead: bool = False
 
 
 class Refinement(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -697,11 +703,11 @@ def _log_errors(manifest: Manifest) -> Iterator[str]:
 def _checkpoint_errors(manifest: Manifest) -> Iterator[str]:
     if (rules := manifest.checkpoint) is None:
         return
-    if manifest.spec or manifest.log or manifest.branching or manifest.has_values or not manifest.split_by:
-        yield "checkpoint: needs trace_module and split_by, and neither [log], branching nor a domain of type value"
+    if manifest.spec or manifest.log or manifest.has_values or not manifest.split_by:
+        yield "checkpoint: needs trace_module and split_by, and neither [log] nor a domain of type value"
     yield from (f"checkpoint.prune: {name!r} is not in [state]" for name in rules.prune if name not in manifest.state)
     for field, setters in rules.set_by.items():
-        for kind in set(setters.kinds) - manifest.kinds.keys():
+        for kind in {*setters.kinds, *setters.exempt} - manifest.kinds.keys():
             yield f"checkpoint.set_by.{field}: there is no event {kind!r}"
 
 

@@ -54,8 +54,8 @@ class _Line:
 class Piece(Traces):
     """The `behaviours` to replay, each from its key's state. An event of every key is there once for each key.
 
-    `nodes` are those of the system, if there is no checkpoint yet. Raises CannotCheck if the files are malformed, or do
-    not continue the checkpoint.
+    `nodes` are those of the system; any that the checkpoint lacks have joined since. Raises CannotCheck if the files
+    are malformed, or do not continue the checkpoint.
     """
 
     is_piece = True
@@ -64,7 +64,8 @@ class Piece(Traces):
         if manifest.checkpoint is None:
             raise CannotCheck(f"{manifest.path}: has no [checkpoint], so its runs can only be checked whole")
         files = trace_files(run_dir / "traces")
-        self.checkpoint = before or Checkpoint(nodes=tuple(sorted({*nodes, *(f.node for f in files)})), is_whole=False)
+        self.checkpoint = before or Checkpoint(nodes=(), is_whole=False)
+        self.checkpoint.admit((*nodes, *(file.node for file in files)), shape_of_state(manifest))
         super().__init__(manifest, self.checkpoint.nodes)
         self.behaviours: list[array[int]] = []
         self.skipped = 0
@@ -75,8 +76,6 @@ class Piece(Traces):
         self._from_first_start: set[str] = set()
         chains = {node: deque[_Line]() for node in self.nodes}
         for file in files:
-            if file.node not in chains:
-                raise CannotCheck(f"{file.path}: the checkpoint has no node {file.node}; begin without one")
             chains[file.node].extend(self._read(file))
         if before is None:
             self.checkpoint.is_whole = self._from_first_start == set(self.nodes)
@@ -203,7 +202,7 @@ class Piece(Traces):
             if key in ready:
                 self._add(key, state, earlier, steps)
             elif key in checkpoint.keys:
-                pending = tuple(line.text for line in steps)
+                pending = tuple(map(self._for_one_key, steps))
                 checkpoint.keys[key] = msgspec.structs.replace(checkpoint.keys[key], pending=pending)
             else:
                 self.skipped += len(steps)
@@ -213,6 +212,12 @@ class Piece(Traces):
             return (line.key,)
         fields, record = self.everywhere[line.kind], line.record()
         return in_slots(keys, record.get(fields.slots), record.get(fields.total, 1), fields.hash, fields.hash_tag)
+
+    def _for_one_key(self, line: _Line) -> str:
+        """Return the text of an event without its list of slots, which is too long to keep for each key."""
+        if line.key is not None:
+            return line.text
+        return msgspec.json.encode(line.record() | {self.everywhere[line.kind].slots: None}).decode()
 
     def _has_params(self, lines: Sequence[_Line]) -> bool:
         return not self._manifest.params or any(line.kind in self.with_params for line in lines)
@@ -233,8 +238,9 @@ class Piece(Traces):
             is_known = known.issuperset(line.causes) and (followed.is_whole or self._fits(line, seen))
             if place == KEY_EVENTS_MAX or not is_known:
                 self.checkpoint.forget(key)
-                self.skipped += len(steps) - place
-                return followed.state, earlier, steps[:place]
+                replayable = [] if self._rules.reads_ahead else steps[:place]
+                self.skipped += len(steps) - len(replayable)
+                return followed.state, earlier, replayable
             known.add(line.id)
             seen.update(((line.kind, line.node), (line.kind, None)))
         return followed.state, earlier, steps
@@ -250,7 +256,9 @@ class Piece(Traces):
             if self._manifest.domains[domain].type == "pair" and value[1] not in self.nodes:
                 return False
             setters = self._rules.set_by.get(field)
-            if setters and not any((each, line.node if setters.own else None) in seen for each in setters.kinds):
+            if setters is None or line.kind in setters.exempt:
+                continue
+            if not any((each, line.node if setters.own else None) in seen for each in setters.kinds):
                 return False
         return True
 

@@ -34,6 +34,12 @@ def renumbered(state: State, shape: Shape, tables: Mapping[str, Mapping[object, 
     return _written(_parsed(state), shape, ordinal)
 
 
+def with_nodes(state: State, shape: Shape, ordinals: Mapping[int, int]) -> State:
+    """Return the state with the ordinal of each node replaced by its entry in `ordinals`. Raises CannotCheck."""
+    record = _written(_parsed(state), shape, lambda domain, old: ordinals[old] if domain == "node" else old)
+    return State(record, state.symbols)
+
+
 def pruned(state: State, shape: Shape, variables: Collection[str], named: Mapping[str, Collection[Any]]) -> State:
     """Remove the entries of these variables whose index is neither `named` in its domain, nor in another variable."""
     symbols: Symbols = {domain: {} for domain in state.symbols}
@@ -84,7 +90,8 @@ def _written(value: Value, shape: Shape | None, convert: Callable[[str, int], in
         case Text():
             return f'"{value.text}"' if value.is_string else value.text
         case Set():
-            return "{" + ",".join(_written(each, shape and shape.member, convert) for each in value.members) + "}"
+            inner = Shape(domain="node") if shape and shape.domain == "set" else shape and shape.member
+            return "{" + ",".join(_written(each, inner, convert) for each in value.members) + "}"
     index, member, fields = (shape.index, shape.member, shape.fields or {}) if shape else (None, None, {})
     named = [(key.text, item) for key, item in value.pairs if isinstance(key, Text)]
     if named and (value.is_record or fields):

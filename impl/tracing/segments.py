@@ -75,6 +75,13 @@ def delete_before(directory: Path, node_id: str, incarnation: int, offset: int) 
     _delete_first(directory, segments, begun - 1)
 
 
+def delete_all(directory: Path, node_id: str) -> None:
+    """Delete all segments of a node that writes no trace yet. Raises OSError."""
+    for segment in segments_of(directory, node_id):
+        _record_of(directory / segment.name).unlink(missing_ok=True)
+        segment.file(directory).unlink()
+
+
 def trim(directory: Path, node_id: str, bytes_max: int) -> int:
     """Delete the oldest segments until the others fit, but not the last. Returns how many. Raises OSError."""
     segments = segments_of(directory, node_id)

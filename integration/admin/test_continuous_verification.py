@@ -128,3 +128,48 @@ def test_it_can_be_switched_on_in_a_cluster_with_data_one_node_at_a_time(tmp_pat
             verdict = nodes.verdict()
             assert verdict["status"] == "accepted", verdict
             assert min(verdict["events"], verdict["skipped"]) > 100
+
+
+@pytest.mark.deep
+def test_old_paths_are_still_checked_after_changes_of_disks_members_and_the_verifying_node(tmp_path: Path) -> None:
+    """The new node sorts first, so it takes over the checkpoint, and each other node gets another number in TLC."""
+
+    def assert_all_is_checked(*through: str) -> None:
+        nodes.work("old", 3, through)
+        verdict = nodes.verdict()
+        assert (verdict["status"], verdict["skipped"]) == ("accepted", 0), verdict
+
+    nodes = cluster(tmp_path, share=1)
+    nodes.replication = {"total_slots": 8}
+    with running(nodes):
+        nodes.work("idle", 1)
+        assert_all_is_checked("n1", "n3")
+
+        nodes.kill("n3")
+        shutil.rmtree(nodes.disk("n3"))
+        nodes.start("n3")
+        nodes.wait_for("healthy")
+        assert_all_is_checked("n1", "n3")
+
+        nodes.json("members", "replace", "n1", "n0", "--address", nodes.address("n0"))
+        nodes.start("n0")
+        nodes.wait_until_moved("n2")
+        assert_all_is_checked("n0", "n3")
+
+        nodes.kill("n1")
+        nodes.kill("n0")
+        nodes.json("members", "dead", "n0", at="n2")
+        wait_until(lambda: nodes.verdict()["status"] == "accepted", timeout_s=120)
+        nodes.work("idle", 1, ("n3",))
+        _forge_generation(max(tmp_path.glob("traces/n3.*.ndjson*"), key=lambda file: file.stat().st_mtime_ns))
+        assert [refusal["key"] for refusal in nodes.verdict()["refused"]] == ["idle/0"]
+        assert nodes.total("verification_restarts_total", "n2") == 0
+
+
+def _forge_generation(segment: Path) -> None:
+    """Make a promise claim another generation than the third. Only the events before all changes contradict that."""
+    found = re.search(rb'"Promise".*"idle/0".*"was_generation":(3)', segment.read_bytes())
+    assert found is not None
+    with segment.open("r+b") as opened:
+        opened.seek(found.start(1))
+        opened.write(b"2")

@@ -20,6 +20,7 @@ from checker.trace import checkpoint, piece
 from checker.trace.behaviours import by_key
 from checker.trace.checkpoint import Checkpoint
 from checker.trace.load import Traces, load
+from checker.trace.manifest import Manifest, read
 from checker.trace.order import linear_extension
 from checker.trace.piece import Piece
 from integration.traces.forgeries import CLUSTER, forgeries
@@ -32,6 +33,7 @@ pytestmark = pytest.mark.gate
 
 SCENARIO: Final = str(Path(__file__).parent / "corpus-with-kills.toml")
 SHORT: Final = str(Path(__file__).parent / "short.toml")
+MEMBERSHIP: Final = read(MANIFEST.path.parents[1] / "membership/manifest.toml")
 
 
 @dataclass
@@ -43,8 +45,8 @@ class Checked:
     checkpoint: Checkpoint | None = None
 
 
-def replayed(traces: Traces, own: Sequence["array[int]"], checked: Checked) -> None:
-    with Replay(MANIFEST, traces, tlc.locate(), jvms=1) as replay:
+def replayed(traces: Traces, own: Sequence["array[int]"], checked: Checked, manifest: Manifest = MANIFEST) -> None:
+    with Replay(manifest, traces, tlc.locate(), jvms=1) as replay:
         replay.start(own)
         result = replay.finish()
     assert result.reasons == []
@@ -73,9 +75,12 @@ def pieces_of(run: Path, count: int, seed: int) -> Iterator[Path]:
 
 def in_pieces(pieces: Sequence[Path], nodes: Sequence[str]) -> Checked:
     checked = Checked({})
+    manifest = MANIFEST
     for folder in pieces:
-        traces = Piece(folder, MANIFEST, nodes, checked.checkpoint)
-        replayed(traces, traces.behaviours, checked)
+        if any(b'"event":"Enter"' in file.read_bytes() for file in folder.glob("traces/*")):
+            manifest = MEMBERSHIP
+        traces = Piece(folder, manifest, nodes, checked.checkpoint)
+        replayed(traces, traces.behaviours, checked, manifest)
         assert checked.checkpoint is not None
         checked.checkpoint.write(folder / "checkpoint.json")
         checked.checkpoint = Checkpoint.read(folder / "checkpoint.json")
@@ -128,6 +133,27 @@ def test_a_valid_run_is_not_refused_wherever_checking_begins_and_however_little_
         checked = in_pieces(list(pieces_of(run, 6, first))[first:], load(run, MANIFEST).nodes)
         assert checked.refused == {}
         assert checked.skipped > 0 or first == 0
+
+
+def pieces_by_time(run: Path, count: int) -> list[Path]:
+    """Return run directories with equal spans of a simulated run, in which all clocks agree."""
+    traces = load(run, MANIFEST)
+    times_ms = [event.time_ms for event in traces.events()]
+    first_ms, span_ms = min(times_ms), max(times_ms) - min(times_ms) + 1
+    for index, time_ms in enumerate(times_ms):
+        folder = run.parent / f"piece-{(time_ms - first_ms) * count // span_ms:02}" / "traces"
+        folder.mkdir(parents=True, exist_ok=True)
+        with (folder / traces.file_of(index).path.name).open("ab") as file:
+            file.write(traces.line(index) + b"\n")
+    return sorted(run.parent.glob("piece-*"))
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("scenario", ["members-swapped", "members-after-forgetting"])
+def test_pieces_may_end_before_during_and_after_changes_of_members(tmp_path: Path, scenario: str) -> None:
+    run = run_of_simulator(tmp_path / "run", scenario)
+    checked = in_pieces(pieces_by_time(run, 7), load(run, MANIFEST).nodes)
+    assert (checked.refused, checked.skipped) == ({}, 0)
 
 
 def busy_path(folder: Path, writes: int) -> Path:

@@ -10,10 +10,17 @@
 (*                                                                         *)
 (* Nothing orders a Receive before the epoch that follows from it, so the  *)
 (* whole trace is searched for it.                                         *)
+(*                                                                         *)
+(* A piece of a run resumes a state of this module, or one of PathTrace if *)
+(* the membership changes for the first time.  A piece with an Enter must  *)
+(* have every event that happened before it in real time.                  *)
 (***************************************************************************)
 EXTENDS PathTrace, MovingRegister
 
-VARIABLE isReady   \* Regroup was taken for the next event
+VARIABLES
+    founded,       \* the view before any Enter, which is also that of a node that joins in a later piece
+    arrivals,      \* the [node, move] of each Receive in this trace, and in the pieces before it
+    isReady        \* Regroup was taken for the next event
 
 All(kind) == { e \in { Traces[trace][i] : i \in 1..Len(Traces[trace]) } : Kind(e) = kind }
 
@@ -24,14 +31,16 @@ ViewOf(e) ==
      target |-> Side(Enter_target(e), Enter_target_quorum(e))]
 
 (* No slot moves in epoch 1.  A trace may end before that, as the checker's canary does. *)
+(* Pieces may begin in a later epoch, whose members they do not show.                   *)
 FirstView ==
-    LET entered == { e \in All(K_Enter) : Enter_epoch(e) = 1 }
-        e == CHOOSE e \in entered : TRUE
-        side == Side(Param_replicas(trace), Param_write_quorum(trace))
-    IN  IF entered # {} THEN [ViewOf(e) EXCEPT !.epoch = 0, !.serving = Enter_founders(e)]
-        ELSE [epoch |-> 0, move |-> 0, serving |-> Node, first |-> Param_preferred(trace),
-              source |-> side, target |-> side]
+    LET entered == { e \in All(K_Enter) : IsPiece \/ Enter_epoch(e) = 1 }
+        e == CHOOSE e \in entered : \A other \in entered : Enter_epoch(e) <= Enter_epoch(other)
+        AtStart(serving, first, side) ==
+            [epoch |-> 0, move |-> 0, serving |-> serving, first |-> first, source |-> side, target |-> side]
+    IN  IF entered = {} THEN AtStart(Node, group.preferred, Side(group.replicas, group.writeQuorum))
+        ELSE AtStart(IF Enter_epoch(e) = 1 THEN Enter_founders(e) ELSE {}, Enter_first(e), ViewOf(e).source)
 
+Arrivals == { [node |-> Receive_node(e), move |-> Receive_move(e)] : e \in All(K_Receive) }
 Forgotten == Most({None} \cup { Collect_was_promised(e) : e \in All(K_Collect) })
 
 -----------------------------------------------------------------------------
@@ -91,9 +100,11 @@ Receivers(v) ==
     IF Cardinality(v.source.replicas) = Cardinality(v.target.replicas) THEN Gaining(v)
     ELSE v.target.replicas
 
+(* A piece may lack the last events of a node that has left the cluster since. *)
 HaveReceived(v) ==
     \A n \in Receivers(v) :
-        \E e \in All(K_Receive) : Receive_node(e) = n /\ Receive_move(e) >= v.move
+        \/ \E arrival \in arrivals : arrival.node = n /\ arrival.move >= v.move
+        \/ IsPiece /\ \E e \in All(K_Enter) : Enter_epoch(e) > v.epoch /\ n \notin Enter_serving(e)
 
 Finishes(v, next) == next.epoch > v.epoch /\ next.source.replicas = v.target.replicas
 
@@ -102,10 +113,11 @@ ReplayEnter(e) ==
     /\ Enter(Enter_node(e), ViewOf(e))
     /\ UNCHANGED tieringVars
 
+(* The promise of a report in an earlier piece is not compared. *)
 HasPromiseOf(r, e) ==
-    \E report \in All(K_Report) :
-        /\ Report_node(report) = r /\ Report_read(report) = Copy_read(e)
-        /\ Report_was_promised(report) <= Copy_promised(e)
+    LET reports == { each \in All(K_Report) : Report_node(each) = r /\ Report_read(each) = Copy_read(e) }
+    IN  IF reports = {} THEN IsResumed(trace)
+        ELSE \E report \in reports : Report_was_promised(report) <= Copy_promised(e)
 
 ReplayCopy(e) ==
     LET n == Copy_node(e)
@@ -129,6 +141,9 @@ ReplayReceive(e) ==
     /\ Receive(Receive_node(e), Receive_move(e))
     /\ UNCHANGED tieringVars
 
+(* The node may have lost the slot before the first piece. *)
+IsLeftOver(n) == IsPiece /\ view[n].epoch = 0 /\ n \notin NodesOf(view[n])
+
 ReplayDrop(e) ==
     /\ Drop(Drop_node(e))
     /\ LoseRecord(Drop_node(e))
@@ -142,25 +157,52 @@ OwnStep(e) ==
        \/ Kind(e) = K_Receive /\ ReplayReceive(e)
        \/ Kind(e) = K_Copy /\ ReplayCopy(e)
        \/ Kind(e) = K_Drop /\ ReplayDrop(e)
+       \/ Kind(e) = K_Drop /\ IsLeftOver(Drop_node(e)) /\ UNCHANGED <<movingVars, tieringVars>>
        \/ Kind(e) = K_Gather /\ ReplayGatherInEpoch(e)
     /\ cursor' = cursor + 1
     /\ UNCHANGED <<granted, trace, pending>>
 
 -----------------------------------------------------------------------------
+BeginEpochs ==
+    /\ founded = FirstView
+    /\ arrivals = Arrivals
+    /\ MovingInitFor(Param_replicas(trace), Param_preferred(trace), Param_write_quorum(trace), founded, Forgotten)
+
+(* What a state of PathTrace lacks.  A move must hand over an object that a write quorum holds. *)
+BeforeAnyEpoch(first) ==
+    LET Holding(b) == { n \in Node : accepted[n] = b /\ head[n].versions # <<>> }
+        held == Most({None} \cup { b \in DOMAIN proposed : Cardinality(Holding(b)) >= group.writeQuorum })
+    IN  [founded |-> first, arrivals |-> {}, forgotten |-> None, required |-> 0 :> held, answered |-> 0 :> held,
+         view |-> <<>>, began |-> <<>>, gathered |-> <<>>, copied |-> <<>>,
+         moves |-> <<>>, stable |-> {first.source.replicas}, out |-> {}, received |-> {}]
+
+ResumeEpochs(s) ==
+    /\ founded = s.founded /\ claimant = s.founded.first
+    /\ moves = s.moves /\ stable = s.stable /\ out = s.out /\ received = s.received
+    /\ required = s.required /\ answered = s.answered
+    /\ arrivals = s.arrivals \cup Arrivals
+    /\ forgotten = Max(s.forgotten, Forgotten)
+    /\ view = ForAllNodes(s.view, founded)
+    /\ began = ForAllNodes(s.began, founded)
+    /\ gathered = ForAllNodes(s.gathered, founded)
+    /\ copied = ForAllNodes(s.copied, 0)
+
+EarlierEpochs == IF "founded" \in DOMAIN Resumed(trace) THEN Resumed(trace) ELSE BeforeAnyEpoch(FirstView)
+
 MembershipInit ==
     /\ TraceInit
-    /\ \E first \in {FirstView} :
-           MovingInitFor(Param_replicas(trace), Param_preferred(trace), Param_write_quorum(trace), first, Forgotten)
+    /\ IF IsResumed(trace) THEN (\E s \in {EarlierEpochs} : ResumeEpochs(s)) ELSE BeginEpochs
     /\ isReady = FALSE
 
 MembershipNext ==
     /\ cursor <= Len(Traces[trace])
+    /\ UNCHANGED <<founded, arrivals>>
     /\ isReady' = (~isReady /\ NeedsRegroup(Event))
     /\ IF isReady' THEN Regroup(GroupFor(Event)) /\ UNCHANGED <<tieringVars, granted, trace, cursor, pending>>
        ELSE IF Kind(Event) \in {K_Enter, K_Receive, K_Copy, K_Drop, K_Gather} THEN OwnStep(Event)
        ELSE PathStep(Event)
 
-allVars == <<vars, tieringVars, epochVars, granted, trace, cursor, pending, isReady>>
+allVars == <<vars, tieringVars, epochVars, granted, trace, cursor, pending, founded, arrivals, isReady>>
 MembershipSpec == MembershipInit /\ [][MembershipNext]_allVars
 
 MembershipView == <<trace, cursor, isReady>>

@@ -109,13 +109,24 @@ Begin ==
     /\ InitFor(Param_replicas(trace), Param_preferred(trace), Param_write_quorum(trace))
     /\ TieringInitFor(OnRecord(trace))
 
-(* The state in which the path's behaviour ended in the last piece. *)
+ForAllNodes(f, initial) == [n \in Node |-> IF n \in DOMAIN f THEN f[n] ELSE initial]
+
+(* The state in which the path's behaviour ended in the last piece.  Nodes may have joined since. *)
 Resume(s) ==
-    /\ group = s.group /\ promised = s.promised /\ accepted = s.accepted /\ head = s.head
-    /\ used = s.used /\ proposed = s.proposed /\ reply = s.reply /\ reads = s.reads
-    /\ disk = s.disk /\ pending = s.pending /\ granted = s.granted
-    /\ probed = s.probed /\ shipping = s.shipping /\ knows = s.knows /\ archived = s.archived
-    /\ finalized = s.finalized /\ sent = s.sent /\ admitted = s.admitted /\ recorded = s.recorded
+    /\ group = s.group /\ proposed = s.proposed /\ reads = s.reads
+    /\ pending = s.pending /\ granted = s.granted
+    /\ sent = s.sent /\ admitted = s.admitted /\ recorded = s.recorded
+    /\ promised = ForAllNodes(s.promised, None)
+    /\ accepted = ForAllNodes(s.accepted, None)
+    /\ head = ForAllNodes(s.head, NoHead)
+    /\ used = ForAllNodes(s.used, None)
+    /\ reply = [c \in Node |-> ForAllNodes(ForAllNodes(s.reply, <<>>)[c], NoReply)]
+    /\ disk = ForAllNodes(s.disk, FirstDisk)
+    /\ probed = ForAllNodes(s.probed, NoProbe)
+    /\ shipping = ForAllNodes(s.shipping, 0)
+    /\ knows = ForAllNodes(s.knows, 0)
+    /\ archived = ForAllNodes(s.archived, 0)
+    /\ finalized = ForAllNodes(s.finalized, FALSE)
 
 TraceInit ==
     /\ trace \in 1..Len(Traces)

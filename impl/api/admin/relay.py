@@ -70,6 +70,10 @@ class Relay:
             raise NeverWritten(f"there is no node {params.node[:40]!r}; use one of: {', '.join(statuses)}")
         if statuses[params.node] == "down":
             raise PeerError(f"{params.node} is down, or cut off from {self._node.node_id}")
+        return await self.post(operation, params)
+
+    async def post(self, operation: Callable[[Params], Awaitable[Result]], params: Params) -> Result:
+        """Run an operation on another node that is or was a member, even if it seems down. Raises as `call`."""
         declared = cast(Any, operation).endpoint
         content = await self._send(params.node, msgspec.json.encode(_Call(declared.name, params)))
         try:

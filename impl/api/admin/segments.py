@@ -1,20 +1,34 @@
-"""What the node that verifies continuously asks of all nodes: which segments they have, and to delete checked ones.
+"""What the node that verifies continuously asks of all nodes: their segments and progress, and to delete segments.
 
 Only nodes call these operations, through the relay. They have no route, so that no key can delete a trace.
 """
 
-from collections.abc import Mapping
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from contextlib import suppress
 from pathlib import Path
 
+import structlog
+
 from impl.api.admin.endpoints import endpoint
-from impl.api.admin.relay import OfNode, Relay
-from impl.base.environment import Clock
-from impl.base.errors import InternalError, InvalidArgument, NeverWritten, PeerError
+from impl.api.admin.relay import OfNode, Params, Relay, Result
+from impl.base.environment import Clock, Disk
+from impl.base.errors import AmberioError, InternalError, InvalidArgument, NeverWritten, PeerError
 from impl.config.monitoring import TraceSettings
 from impl.node.interface import Node
-from impl.services.admin.continuous import Kept, Position, Scope
+from impl.services.admin.continuous import ContinuousVerifier, Kept, Position, Scope
 from impl.tracing.segments import Segment, delete_before, segments_of
 from impl.tracing.tracer import Tracer
+
+log = structlog.get_logger(__name__)
+
+
+class OfProgress(OfNode, frozen=True):
+    """An offset in the progress with this serial number, which the node `holder` has."""
+
+    holder: str
+    serial: int
+    offset: int = 0
 
 
 class Release(OfNode, frozen=True):
@@ -25,17 +39,36 @@ class Release(OfNode, frozen=True):
 
 
 class SegmentCalls:
-    """Both ends of the calls. `verified_s` is when this node's trace was last verified, or else when it started."""
+    """Both ends of the calls, as a `TracedCluster`. `read` is that of a `TraceSource`.
 
-    def __init__(self, settings: TraceSettings, tracer: Tracer, node: Node, relay: Relay, clock: Clock) -> None:
+    `verifier` is None unless the cluster verifies itself. `verified_s` is when this node's trace was last verified, or
+    else when it started.
+    """
+
+    def __init__(
+        self,
+        settings: TraceSettings,
+        tracer: Tracer,
+        node: Node,
+        relay: Relay,
+        disk: Disk,
+        clock: Clock,
+        read: Callable[[str, int], Awaitable[bytes]],
+    ) -> None:
         self._settings = settings
         self._tracer = tracer
         self._node = node
         self._relay = relay
         self._clock = clock
         self.verified_s = clock.monotonic_s()
-        relay.offer(self._list)
-        relay.offer(self._release)
+        self._read = read
+        self._removed: Collection[str] = ()  # as of the last call of `kept`
+        self._finished: Collection[str] = ()  # removed before a pass that has succeeded, and no longer asked
+        self.verifier: ContinuousVerifier | None = None
+        if settings.is_continuous:
+            self.verifier = ContinuousVerifier(self, self.directory / f"{node.node_id}.verification", disk, clock)
+        for operation in (self._list, self._release, self._read_progress, self._copy_progress):
+            relay.offer(operation)
 
     @property
     def directory(self) -> Path:
@@ -53,25 +86,80 @@ class SegmentCalls:
             raise NeverWritten(f"the trace files of {self._node.node_id} were deleted")
         return segments
 
-    async def kept(self) -> dict[str, Kept]:
-        """The segments of all nodes. Raises PeerError."""
-        found, failures = await self._relay.call_all(self._list, OfNode)
-        if failures:
-            raise PeerError(f"the traces of all nodes are needed, but {failures[min(failures)]}")
+    def former(self) -> Collection[str]:
+        """See `TracedCluster`."""
+        return self._node.membership().nodes("dead", "removed")
+
+    async def call(self, operation: Callable[[Params], Awaitable[Result]], params: Params) -> Result:
+        """Run an operation on a member or a former one. Raises as `Relay.call`."""
+        return await (self._relay.post if params.node in self.former() else self._relay.call)(operation, params)
+
+    async def kept(self, nodes: Collection[str] | None = None) -> dict[str, Kept]:
+        """See `TracedCluster`. Raises PeerError."""
+        membership, found = self._node.membership(), dict[str, Kept]()
+        self._removed = membership.nodes("removed")
+        needed = nodes or membership.serving
+
+        async def ask(node: str) -> None:
+            try:
+                found[node] = await self.call(self._list, OfNode(node))
+            except AmberioError as error:
+                if node in needed:
+                    raise PeerError(f"the traces of all nodes are needed, but {error}") from None
+
+        optional = () if nodes else (node for node in self.former() if node not in self._finished)
+        await asyncio.gather(*map(ask, (*needed, *optional)))
+        epochs = {own.scope.epoch for own in found.values()}
+        if max(self._node.membership().epoch, *epochs) > membership.epoch:
+            raise PeerError("the membership has just changed; try again")
         return found
 
+    async def read(self, name: str, offset: int) -> bytes:
+        """See `TracedCluster`."""
+        return await self._read(name, offset)
+
+    async def read_progress(self, node: str, serial: int, offset: int) -> bytes:
+        """See `TracedCluster`."""
+        return await self.call(self._read_progress, OfProgress(node, node, serial, offset))
+
     async def release(self, positions: Mapping[str, Position], is_verified: bool) -> None:
-        """Have the nodes delete what precedes their positions. One that fails does so after the next pass."""
-        await self._relay.call_all(
-            self._release, lambda node: Release(node, positions.get(node, Position()), is_verified)
-        )
+        """See `TracedCluster`. A node that fails does its part after the next pass."""
+        own, serial = self._node.node_id, await asyncio.to_thread(self._verifier.serial)
+        self._finished = self._removed
+        for second in sorted(set(self._node.membership().serving) - {own})[:1]:
+            try:
+                await self.call(self._copy_progress, OfProgress(second, own, serial))
+            except AmberioError as error:
+                log.warning("the checkpoint of verification has no second copy", peer=second, reason=str(error))
+        for node, position in positions.items():
+            with suppress(AmberioError):
+                await self.call(self._release, Release(node, position, is_verified))
+
+    @property
+    def _verifier(self) -> ContinuousVerifier:
+        if self.verifier is None:
+            node = self._node.node_id
+            raise InvalidArgument(f"{node} does not verify continuously; set trace.verify_every_s there, too")
+        return self.verifier
 
     @endpoint("GET", "/nodes/{node}/segments", "ListTraceSegments")
     async def _list(self, params: OfNode) -> Kept:
-        if not self._settings.is_continuous:
-            raise InvalidArgument(f"{params.node} does not verify continuously; set trace.verify_every_s there, too")
-        membership = self._node.membership()
-        return Kept(Scope(self._settings.traced_share, membership.epoch, membership.is_stable), self.own())
+        serial, membership = await asyncio.to_thread(self._verifier.serial), self._node.membership()
+        return Kept(Scope(self._settings.traced_share, membership.epoch, membership.is_stable), self.own(), serial)
+
+    @endpoint("GET", "/nodes/{node}/progress", "ReadVerificationProgress")
+    async def _read_progress(self, params: OfProgress) -> bytes:
+        try:
+            return await asyncio.to_thread(self._verifier.read_progress, params.serial, params.offset)
+        except OSError as error:
+            raise InternalError(f"{self.directory}: the checkpoint cannot be read: {error.strerror}") from None
+
+    @endpoint("PUT", "/nodes/{node}/progress", "CopyVerificationProgress")
+    async def _copy_progress(self, params: OfProgress) -> None:
+        try:
+            await self._verifier.adopt(params.holder, params.serial)
+        except OSError as error:
+            raise InternalError(f"{self.directory}: the checkpoint cannot be stored: {error.strerror}") from None
 
     @endpoint("DELETE", "/nodes/{node}/segments", "ReleaseTraceSegments")
     async def _release(self, params: Release) -> None:

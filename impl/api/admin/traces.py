@@ -2,7 +2,7 @@
 
 import asyncio
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated, Final
 
@@ -19,7 +19,6 @@ from impl.base.environment import Clock, Disk
 from impl.base.errors import AmberioError, NeverWritten, PeerError
 from impl.config.monitoring import TraceSettings
 from impl.node.interface import Node
-from impl.services.admin.continuous import ContinuousVerifier, Kept, Position
 from impl.services.admin.snapshot import Sizes, TraceName, read_piece
 from impl.services.admin.verification import REPORT, VerificationResult, verify
 from impl.tracing.segments import segments_of
@@ -66,14 +65,12 @@ class TracesAdmin(Job):
         self._node = node
         self._relay = relay
         self._clock = clock
-        self._segments = SegmentCalls(settings, tracer, node, relay, clock)
+        self._segments = SegmentCalls(settings, tracer, node, relay, disk, clock, self.read)
         self._verification = Verification(is_continuous=settings.is_continuous)
         self._report = ""
         self._task: asyncio.Task[None] | None = None
-        self._continuous: ContinuousVerifier | None = None
+        self._continuous = self._segments.verifier
         if settings.is_continuous:
-            directory = self._segments.directory / f"{node.node_id}.verification"
-            self._continuous = ContinuousVerifier(self, directory, disk, clock)
             wait = every(clock, settings.verify_every_s)
             self.tasks = (BackgroundTask("verification", self._run_pass, wait, waits_first=True),)
 
@@ -129,15 +126,7 @@ class TracesAdmin(Job):
 
     async def read(self, name: str, offset: int) -> bytes:
         """A piece of any node's trace (`TraceSource`)."""
-        return await self._relay.call(self.piece, OfTrace(name.partition(".")[0], name, offset))
-
-    async def kept(self) -> dict[str, Kept]:
-        """See `TracedCluster`."""
-        return await self._segments.kept()
-
-    async def release(self, positions: Mapping[str, Position], is_verified: bool) -> None:
-        """See `TracedCluster`."""
-        await self._segments.release(positions, is_verified)
+        return await self._segments.call(self.piece, OfTrace(name.partition(".")[0], name, offset))
 
     def problems(self) -> Iterator[str]:
         """What continuous verification has refused, and why it fails."""
@@ -161,7 +150,7 @@ class TracesAdmin(Job):
 
     def _other_verifier(self) -> str:
         """The node that verifies continuously, unless it is this one. A pass needs all nodes, so none stands in."""
-        first = min(member.node_id for member in self._node.members()) if self._continuous else self._node.node_id
+        first = min(self._node.membership().serving) if self._continuous else self._node.node_id
         return "" if first == self._node.node_id else first
 
     async def _run_pass(self) -> None:

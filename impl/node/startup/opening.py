@@ -34,7 +34,7 @@ from impl.storage.multidisk.directories import DataDirectory, Directories
 from impl.storage.multidisk.discovery import FoundDisks, find_disks
 from impl.storage.reserve import FreeSpace
 from impl.storage.store import Store
-from impl.tracing.segments import segments_of
+from impl.tracing.segments import delete_all, segments_of
 from impl.tracing.tracer import FileTrace, NoTrace, Tracer, complete
 
 QUICK_COMPARE_S: Final = 0.1
@@ -376,6 +376,8 @@ def _open_trace(start: _Startup, store: Store) -> Tracer:
     )
     if added:
         log.info("completed the trace of the last incarnation", events=added)
+    if settings.trace.is_continuous:
+        _discard_broken_trace(directory, node_id, store)
     store.records.begin(max(start.versions), {segment.incarnation for segment in segments_of(directory, node_id)})
     tracer = FileTrace(
         directory,
@@ -390,6 +392,21 @@ def _open_trace(start: _Startup, store: Store) -> Tracer:
     )
     tracer.start(start.cluster.cluster_id, start.cluster.node_ids)
     return tracer
+
+
+def _discard_broken_trace(directory: Path, node_id: str, store: Store) -> None:
+    """Delete the node's traces if its disks do not continue them, so that verification begins again.
+
+    That is so after a restore of the cluster, and if a disk is back with events that belong before others which may
+    have been verified. Raises ConfigError.
+    """
+    records = store.records
+    is_just_restored = records.is_restored and records.incarnation != records.last_incarnation + 1
+    if is_just_restored or any(events for _, _, events in records.earlier_events()):
+        try:
+            delete_all(directory, node_id)
+        except OSError as error:
+            raise ConfigError(f"{directory}: cannot be written: {error.strerror}; check trace.directory") from None
 
 
 def _make(directory: Path) -> None:

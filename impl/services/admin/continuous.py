@@ -2,7 +2,11 @@
 
 One node runs the passes. It keeps its *progress*: how far each node's trace was checked, and the checker's checkpoint
 of that point. A refusal is stored first, then the progress, and only then is anything deleted. So a pass that is killed
-is simply repeated.
+is simply repeated. A second node keeps a copy of the progress, and each pass begins with the latest that any node has.
+So another node can take over.
+
+A pass needs the traces of all nodes that serve. It also reads those of *former* members, which are dead or removed, if
+they respond. Once the membership has changed, traces are replayed by spec/membership instead of spec/register.
 
 If the traces do not continue the progress, verification *begins again* at their end, without a checkpoint. The checker
 then follows the paths that are created from there on, and skips the others (checker/trace/piece.py).
@@ -12,7 +16,7 @@ import asyncio
 import shutil
 import tempfile
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from itertools import pairwise
 from pathlib import Path
 from typing import Final, Protocol
@@ -22,8 +26,9 @@ import structlog
 
 from impl.base.environment import Clock, Disk
 from impl.base.errors import NotReady
-from impl.services.admin.snapshot import Sizes, TraceSource
+from impl.services.admin.snapshot import PIECE_BYTES, Sizes
 from impl.services.admin.verification import CHECKPOINT, REPORT, RESUME, VerificationResult, verify_piece
+from impl.storage.records import INCARNATIONS
 from impl.tracing.segments import Segment
 
 FAILURES_MAX: Final = 3
@@ -35,7 +40,7 @@ log = structlog.get_logger(__name__)
 
 
 class Scope(msgspec.Struct, frozen=True):
-    """What must be the same on all nodes, and for all events that one checkpoint covers."""
+    """A node's `trace.share` and its epoch of the membership."""
 
     share: float
     epoch: int = 0
@@ -43,10 +48,11 @@ class Scope(msgspec.Struct, frozen=True):
 
 
 class Kept(msgspec.Struct, frozen=True):
-    """The segments that a node has, oldest first."""
+    """The segments that a node has, oldest first, and the `serial` of its progress, or 0."""
 
     scope: Scope
     segments: list[Segment]
+    serial: int = 0
 
 
 class Position(msgspec.Struct, frozen=True):
@@ -57,20 +63,39 @@ class Position(msgspec.Struct, frozen=True):
 
 
 class Progress(msgspec.Struct, frozen=True):
-    """How far each node's trace was checked. `scope` is None if the nodes had no common one."""
+    """How far each node's trace was checked. `scope` is the one in which verification began, or None."""
 
     scope: Scope | None
     positions: dict[str, Position]
     has_checked: bool = False
     """Whether the latest pass that found events could check any of them. A pass that finds none keeps this value."""
+    has_epochs: bool = False
+    """Whether any node has left the epoch of `scope`."""
+    serial: int = 0
+    """Rises whenever the progress is stored, by whichever node."""
 
 
-class TracedCluster(TraceSource, Protocol):
+UNFOLLOWED: Final = Position(incarnation=0)
+"""The position of a node that had left before verification began. No trace continues it."""
+
+
+class TracedCluster(Protocol):
     """The traces of all nodes. Raises AmberioError if one cannot be asked."""
 
-    async def kept(self) -> dict[str, Kept]: ...
+    def former(self) -> Collection[str]:
+        """Return the nodes that are dead or removed."""
+
+    async def kept(self, nodes: Collection[str] | None = None) -> dict[str, Kept]:
+        """Ask these nodes; by default, those that serve and the former members that respond."""
+
+    async def read(self, name: str, offset: int) -> bytes:
+        """See `TraceSource`."""
+
+    async def read_progress(self, node: str, serial: int, offset: int) -> bytes:
+        """Call `ContinuousVerifier.read_progress` on a node."""
+
     async def release(self, positions: Mapping[str, Position], is_verified: bool) -> None:
-        """Have each node delete the segments before its position."""
+        """Have a second node copy the progress, and then each of these delete the segments before its position."""
 
 
 def common_scope(kept: Mapping[str, Kept]) -> Scope | None:
@@ -81,18 +106,29 @@ def common_scope(kept: Mapping[str, Kept]) -> Scope | None:
 
 def why_discontinued(progress: Progress, kept: Mapping[str, Kept]) -> str:
     """Why the nodes' traces do not continue the progress without a gap; "" if they do."""
-    if progress.scope is None or progress.scope != common_scope(kept) or progress.positions.keys() != kept.keys():
-        return "the membership or trace.share has changed"
-    for node, at in progress.positions.items():
+    if progress.scope is None:
+        return "the membership or trace.share was changing when it began"
+    if any(own.scope.share != progress.scope.share for own in kept.values()):
+        return "trace.share has changed"
+    for node in kept:
+        at = progress.positions.get(node, Position())
         later = [segment for segment in kept[node].segments if segment.incarnation >= at.incarnation]
         while later and later[0].incarnation == at.incarnation and later[0].end < at.offset:
             del later[0]
         if not later or later[0].incarnation != at.incarnation or later[0].begin > at.offset:
-            return f"{node} lacks a part of its trace: it has reached trace.bytes_max, or was restored"
-        for before, after in pairwise(later):
-            if (after.incarnation, after.begin) not in ((before.incarnation, before.end), (before.incarnation + 1, 0)):
-                return f"{node} has run without a trace, or its disk is new or restored"
+            return (
+                f"{node} lacks a part of its trace: it has reached trace.bytes_max, or a disk was restored or is back"
+            )
+        if not all(_follows(before, after) for before, after in pairwise(later)):
+            return f"{node} has run without a trace, or has lost a part of it"
     return ""
+
+
+def _follows(before: Segment, after: Segment) -> bool:
+    """Return whether nothing lies between two segments. A new disk begins a new range of incarnations."""
+    if after.incarnation == before.incarnation:
+        return after.begin == before.end
+    return after.begin == 0 and (after.incarnation == before.incarnation + 1 or after.incarnation % INCARNATIONS == 1)
 
 
 class ContinuousVerifier:
@@ -120,21 +156,52 @@ class ContinuousVerifier:
         if self._failure:
             yield f"the traces could not be verified: {self._failure}"
 
+    def serial(self) -> int:
+        """Return the serial number of this node's progress, or 0 if it has none. Blocks."""
+        try:
+            return msgspec.json.decode(self._piece(0).partition(b"\n")[0], type=Progress).serial
+        except (OSError, msgspec.DecodeError):
+            return 0
+
+    def read_progress(self, serial: int, offset: int) -> bytes:
+        """Return bytes of the progress and its checkpoint, or none at their end. Blocks. Raises NotReady, OSError."""
+        piece = self._piece(offset)
+        if self.serial() != serial:
+            raise NotReady("another node has just verified the traces; try again")
+        return piece
+
+    async def adopt(self, node: str, serial: int) -> None:
+        """Replace this node's progress by that of another node, if that is later. Raises AmberioError, OSError."""
+        if serial > await asyncio.to_thread(self.serial):
+            pieces: list[bytes] = []
+            while piece := await self._cluster.read_progress(node, serial, sum(map(len, pieces))):
+                pieces.append(piece)
+            await asyncio.to_thread(self._disk.write_durably, self._file, pieces)
+
     async def run_pass(self, on_stage: Callable[[str], None], bytes_max: int) -> VerificationResult:
         """Check all that is new, if it has at most `bytes_max`. Raises AmberioError, OSError."""
-        kept = await self._cluster.kept()
-        progress, checkpoint = await asyncio.to_thread(self._load, kept)
-        reason = why_discontinued(progress, kept)
-        if reason and not await asyncio.to_thread(self._disk.size_bytes, self._file):
+        kept, former = await self._cluster.kept(), self._cluster.former()
+        latest = max(kept, key=lambda node: kept[node].serial)
+        await self.adopt(latest, kept[latest].serial)
+        serving = {node: own for node, own in kept.items() if node not in former}
+        progress, checkpoint = await asyncio.to_thread(self._load, serving)
+        reason = why_discontinued(progress, serving)
+        if reason and not progress.serial:
             reason = "the cluster is older than its traces, so only paths that are created from now on are checked"
         if reason or self._failures >= FAILURES_MAX:
-            return await self._begin_again(kept, reason or self._failure)
+            return await self._begin_again(serving, reason or self._failure)
+        if progress.scope != common_scope(serving):
+            progress = msgspec.structs.replace(progress, has_epochs=True)
+        scopes = {node: own.scope for node, own in kept.items() if not why_discontinued(progress, {node: own})}
+        return await self._check(_After(self._cluster, progress, scopes), checkpoint, on_stage, bytes_max)
+
+    async def _check(
+        self, source: "_After", checkpoint: bytes, on_stage: Callable[[str], None], bytes_max: int
+    ) -> VerificationResult:
+        spec, former = ("membership", self._cluster.former()) if source.progress.has_epochs else ("register", ())
         run = await asyncio.to_thread(self._prepare, checkpoint)
         try:
-            source = _After(self._cluster, progress)
-            verdict = await verify_piece(source, run, sorted(kept), on_stage, bytes_max)
-            if common_scope(await self._cluster.kept()) != progress.scope:
-                raise NotReady("the membership or trace.share has just changed")
+            verdict = await verify_piece(source, run, spec, {*source.scopes, *former}, on_stage, bytes_max)
             advanced = await asyncio.to_thread(self._store, run, verdict, source)
         finally:
             await asyncio.to_thread(shutil.rmtree, run, ignore_errors=True)
@@ -145,7 +212,7 @@ class ContinuousVerifier:
         self._failures, self._failure = 0, ""
         self.events.update(checked=verdict.events, skipped=verdict.skipped)
         log.info("traces verified", status=verdict.status, checked=verdict.events, skipped=verdict.skipped)
-        await self._cluster.release(advanced.positions, is_verified=True)
+        await self._cluster.release({node: advanced.positions.get(node, Position()) for node in source.scopes}, True)
         if verdict.status == "accepted" and not advanced.has_checked:
             reason = "the latest traces have no event of a path that was created after verification began"
             return msgspec.structs.replace(verdict, status="unchecked", reasons=[reason])
@@ -153,7 +220,8 @@ class ContinuousVerifier:
 
     async def _begin_again(self, kept: Mapping[str, Kept], reason: str) -> VerificationResult:
         ends = {node: Position(own.segments[-1].incarnation, own.segments[-1].end) for node, own in kept.items()}
-        await asyncio.to_thread(self._save, Progress(common_scope(kept), ends), b"")
+        positions = dict.fromkeys(self._cluster.former(), UNFOLLOWED) | ends
+        await asyncio.to_thread(self._save, Progress(common_scope(kept), positions), b"")
         self._failures, self.restarts, self.report = 0, self.restarts + 1, ""
         log.warning("verification begins again, with the paths that are created from now on", reason=reason)
         await self._cluster.release(ends, is_verified=False)
@@ -165,9 +233,14 @@ class ContinuousVerifier:
             progress, _, checkpoint = self._disk.read(self._file).partition(b"\n")
             return msgspec.json.decode(progress, type=Progress), checkpoint
         except (FileNotFoundError, msgspec.DecodeError):
-            return Progress(Scope(kept[min(kept)].scope.share), dict.fromkeys(kept, Position())), b""
+            return Progress(Scope(kept[min(kept)].scope.share), {}), b""
+
+    def _piece(self, offset: int) -> bytes:
+        end = min(offset + PIECE_BYTES, self._disk.size_bytes(self._file) or 0)
+        return self._disk.read(self._file, range(offset, end)) if offset < end else b""
 
     def _save(self, progress: Progress, checkpoint: bytes) -> None:
+        progress = msgspec.structs.replace(progress, serial=self.serial() + 1)
         self._disk.write_durably(self._file, (msgspec.json.encode(progress), b"\n", checkpoint))
 
     def _prepare(self, checkpoint: bytes) -> Path:
@@ -205,14 +278,21 @@ class ContinuousVerifier:
 
 
 class _After:
-    """The traces after a progress, as a `TraceSource` whose files begin there."""
+    """The traces of the nodes in `scopes` after a progress, as a `TraceSource` whose files begin there.
 
-    def __init__(self, source: TraceSource, progress: Progress) -> None:
+    No node may enter an epoch while the traces are measured. So they have all that has led to each epoch in them.
+    """
+
+    def __init__(self, source: TracedCluster, progress: Progress, scopes: Mapping[str, Scope]) -> None:
+        self.scopes = scopes
         self._source = source
         self.progress = progress
 
     async def sizes(self) -> Sizes:
-        sizes = await self._source.sizes()
+        kept = await self._source.kept(self.scopes)
+        if any(own.scope != self.scopes[node] for node, own in kept.items()):
+            raise NotReady("the membership or trace.share has just changed; try again")
+        sizes = {segment.name: segment.end for own in kept.values() for segment in own.segments}
         return {name: size - begin for name, size in sizes.items() if (begin := self._begin(name)) is not None}
 
     async def read(self, name: str, offset: int) -> bytes:
@@ -228,8 +308,8 @@ class _After:
 
     def _begin(self, name: str) -> int | None:
         node, incarnation = _named(name)
-        at = self.progress.positions.get(node)
-        if at is None or incarnation < at.incarnation:
+        at = self.progress.positions.get(node, Position())
+        if incarnation < at.incarnation:
             return None
         return at.offset if incarnation == at.incarnation else 0
 

@@ -83,18 +83,18 @@ async def verify(
 
 
 async def verify_piece(
-    source: TraceSource, run: Path, nodes: Collection[str], on_stage: Callable[[str], None], bytes_max: float
+    source: TraceSource, run: Path, spec: str, nodes: Collection[str], on_stage: Callable[[str], None], bytes_max: float
 ) -> VerificationResult:
     """Check traces that continue the checkpoint RESUME in `run`, if it has one. Leaves CHECKPOINT, if there are any.
 
-    Raises AmberioError if a node cannot be asked, or has just restarted.
+    `spec` is the folder of the manifest in spec/. Raises AmberioError if a node cannot be asked, or has just restarted.
     """
     try:
         if not (files := await _copy(source, run, on_stage, bytes_max)):
             return VerificationResult(status="accepted")
         began_ms = min(file.line_at(0).time_ms for file in files)
         resume = [f"--resume={RESUME}"] if (run / RESUME).exists() else []
-        verdict = await _check(run, "register", nodes, began_ms, f"--checkpoint={CHECKPOINT}", *resume)
+        verdict = await _check(run, spec, nodes, began_ms, f"--checkpoint={CHECKPOINT}", *resume)
         _add_timeline(verdict, files, began_ms)
     except msgspec.DecodeError as error:
         reason = f"a trace does not continue where it was last checked, as after a restore or a power cut: {error}"

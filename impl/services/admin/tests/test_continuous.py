@@ -10,6 +10,7 @@ from impl.base.environment import RealClock, RealDisk
 from impl.services.admin import continuous
 from impl.services.admin.continuous import Kept, Position, Progress, Scope, why_discontinued
 from impl.services.admin.verification import CHECKPOINT, VerificationResult
+from impl.storage.records import INCARNATIONS
 from impl.tracing.segments import Segment
 
 SCOPE = Scope(0.01)
@@ -22,9 +23,16 @@ def kept(*spans: tuple[int, int, int], scope: Scope = SCOPE) -> dict[str, Kept]:
 
 @pytest.mark.parametrize(
     "found",
-    [kept((2, 100, 100)), kept((1, 5, 9), (2, 0, 50), (2, 50, 150)), kept((2, 50, 100), (3, 0, 10), (3, 10, 20))],
+    [
+        kept((2, 100, 100)),
+        kept((1, 5, 9), (2, 0, 50), (2, 50, 150)),
+        kept((2, 50, 100), (3, 0, 10), (3, 10, 20)),
+        kept((2, 0, 100), (INCARNATIONS + 1, 0, 10)),
+        kept((2, 0, 100), scope=Scope(0.01, epoch=2, is_stable=False)),
+        kept((2, 0, 100)) | {"n2": kept((1, 0, 10))["n1"]},
+    ],
 )
-def test_traces_continue_it_across_segments_and_restarts(found: dict[str, Kept]) -> None:
+def test_traces_continue_it_across_restarts_new_disks_and_new_members(found: dict[str, Kept]) -> None:
     assert why_discontinued(PROGRESS, found) == ""
 
 
@@ -37,8 +45,8 @@ def test_traces_continue_it_across_segments_and_restarts(found: dict[str, Kept])
         pytest.param(kept((2, 0, 100), (2, 120, 130)), id="a power cut took the end of a segment"),
         pytest.param(kept((2, 0, 100), (4, 0, 10)), id="an incarnation has no trace"),
         pytest.param(kept((2, 0, 100), scope=Scope(0.02)), id="another share"),
-        pytest.param(kept((2, 0, 100), scope=Scope(0.01, epoch=2)), id="another epoch"),
-        pytest.param(kept((2, 0, 100)) | {"n2": Kept(SCOPE, [])}, id="another node"),
+        pytest.param(kept((2, 0, 100), (INCARNATIONS + 2, 0, 10)), id="the first start on a new disk has no trace"),
+        pytest.param(kept((2, 0, 100)) | {"n2": Kept(SCOPE, [])}, id="a new node without a trace"),
     ],
 )
 def test_other_traces_do_not(found: dict[str, Kept]) -> None:
@@ -48,7 +56,7 @@ def test_other_traces_do_not(found: dict[str, Kept]) -> None:
 def test_a_quiet_cluster_is_accepted_once_something_was_checked(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cluster = AsyncMock(kept=AsyncMock(return_value=kept((1, 0, 0))))
+    cluster = AsyncMock(kept=AsyncMock(return_value=kept((1, 0, 0))), former=tuple)
 
     def status_of_pass(events: int = 0, skipped: int = 0) -> str:
         async def check(source: object, run: Path, *_: object) -> VerificationResult:
