@@ -60,6 +60,7 @@ class SimDisk:
         self.removed: set[str] = set()
         self.on_remove: Callable[[str], None] = lambda file: None
         self._writes_left: int | None = None
+        self._others: Sequence[SimDisk] = ()
         self._is_over = False  # the session has ended, and no other has begun
         self.log_pages_max: int | None = draw.choice(LOG_PAGES)
         self._draw = draw
@@ -142,9 +143,12 @@ class SimDisk:
         self.session += 1
         self._writes_left, self._is_over = None, False
 
-    def break_off_after(self, writes: int) -> None:
-        """The process that has files open is being killed: only this many of its writes still take effect."""
-        self._writes_left = writes
+    def break_off_after(self, writes: int, others: "Sequence[SimDisk]" = ()) -> None:
+        """The process that has files open is being killed: only this many of its writes still take effect.
+
+        The first write that is lost is the end of the process, so it writes nothing more to the `others` either.
+        """
+        self._writes_left, self._others = writes, others
 
     def flip_bit(self) -> str | None:
         """Flip a bit in the newest intact part. Returns its digest, or None if there is none."""
@@ -334,6 +338,8 @@ class SimDisk:
             return self._is_over
         if self._writes_left == 0:
             self.session += 1
+            for other in self._others:
+                other.break_off_after(0)
             self._writes_left, self._is_over = None, True
             return True
         self._writes_left -= 1

@@ -57,7 +57,7 @@ class SimDisks:
     def break_off_after(self, writes: int) -> None:
         """The process is being killed while it writes to one of the disks."""
         for disk in self._all:
-            disk.break_off_after(writes)
+            disk.break_off_after(writes, [other for other in self._all if other is not disk])
 
     def files(self, within: str = "") -> Iterator[tuple[str, bytes]]:
         """See `SimDisk`."""
