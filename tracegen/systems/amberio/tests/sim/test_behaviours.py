@@ -14,7 +14,7 @@ from tracegen.systems.amberio.targets.behaviours.walks import Behaviour, WalkSte
 pytestmark = pytest.mark.gate
 
 SERVICES = sorted(ADAPTERS.keys() - {"register", "versions"})
-LEFT_OUT = {"membership": {"Collect"}}
+LEFT_OUT = {"membership": {"Collect"}, "records": {"Acknowledge", "DeleteBody", "Evict", "Expire"}}
 """The actions for which an adapter has no code to run; see spec/README.md."""
 
 
