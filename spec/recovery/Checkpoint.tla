@@ -41,7 +41,8 @@ ReadManifest(n, sequence, sections, rewound) ==
     /\ isRewound' = (isRewound \/ rewound)
     /\ UNCHANGED <<saver, removals>>
 
-(* The base is chosen before the registers are read. After a crash or a failure, a save begins here again. *)
+(* The base is chosen before the registers are read. After a crash or a failure, a save *)
+(* begins here again.                                                                   *)
 TakeSection(n, base, named) ==
     /\ saver' = (<<n, base.name>> :> [step |-> "upload", base |-> base, named |-> named]) @@ saver
     /\ UNCHANGED <<known, removals, reports, isRewound>>
@@ -55,7 +56,8 @@ UploadSection(n, new, named, uploaded) ==
     /\ saver' = [saver EXCEPT ![n, new.name] = [step |-> "publish", base |-> @.base, new |-> new, named |-> named]]
     /\ UNCHANGED <<known, removals, reports, isRewound>>
 
-(* Each change is a pair of a section in the manifest that If-Match has replaced, and its successor. *)
+(* Each change is a pair of a section in the manifest that If-Match has replaced, and its *)
+(* successor.                                                                             *)
 PublishManifest(n, sequence, changes) ==
     /\ \A c \in changes : SaverOf(n, c[2].name).step = "publish"
     /\ \A c \in changes : c[1] = saver[n, c[2].name].base
@@ -76,7 +78,8 @@ CollectChunks(section, named, garbage) ==
     /\ UNCHANGED <<saver, known, removals, isRewound>>
 
 -----------------------------------------------------------------------------
-(* The server does not read tables, so the shipment of a deletion waits for a save that began after the deletion. *)
+(* The server does not read tables, so the shipment of a deletion waits for a save that began *)
+(* after the deletion.                                                                        *)
 Removal(n, id, stage) == [node |-> n, id |-> id, stage |-> stage]
 SetRemovals(new) == removals' = new /\ UNCHANGED <<saver, known, reports, isRewound>>
 Advanced(n, from, to) == {IF r = Removal(n, r.id, from) THEN Removal(n, r.id, to) ELSE r : r \in removals}
@@ -99,8 +102,9 @@ Next ==
 Spec == Init /\ [][Next]_vars
 
 -----------------------------------------------------------------------------
-(* All nodes see one history of each section, and none collects a chunk that this history still needs. The numbers of
-   the sections give the order, so this holds in whichever order the events of different nodes are replayed. *)
+(* All nodes see one history of each section, and none collects a chunk that this history    *)
+(* still needs. The numbers of the sections give the order, so this holds in whichever order *)
+(* the events of different nodes are replayed.                                               *)
 NodesAgree ==
     ~isRewound => \A r, q \in reports : r.section.name = q.section.name =>
         /\ r.section.number = q.section.number => r.section = q.section

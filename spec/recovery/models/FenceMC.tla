@@ -46,8 +46,8 @@ MCInit ==
     /\ rule = [s \in Site |-> IF s = First THEN "present" ELSE "unwritten"]
     /\ start = Started(0)
 
-(* A read also begins a recovery's wait, or begins it again after a crash. A read that refuses only disables steps, so
-   it is left to the model with restarts. *)
+(* A read also begins a recovery's wait, or begins it again after a crash. A read that *)
+(* refuses only disables steps, so it is left to the model with restarts.              *)
 Renew(s) ==
     /\ s \notin Leased
     /\ Restarts > 0 \/ Allows(fence, Process(s), Identity(s))
@@ -81,7 +81,8 @@ Write(s) ==
 
 SetRule(s, new) == rule' = [rule EXCEPT ![s] = new] /\ UNCHANGED <<fence, awaited, write, restored, start>>
 
-(* A slow node may still restore after another has opened the site, and after a client has revoked the rule. *)
+(* A slow node may still restore after another has opened the site, and after a client has *)
+(* revoked the rule.                                                                       *)
 Recover(s) ==
     \/ /\ ~HasRead(s) /\ ReadCheckpoint(Process(s), s)
        /\ restored' = [restored EXCEPT ![s] = {t \in Site : write[t] \in {"stored", "acknowledged"}}]
@@ -119,7 +120,8 @@ ClosedUntilRestored == \A s \in Site : IsOpen(s) => rule[s] # "unwritten"
 (* A repeated restore undoes nothing that clients have done since. *)
 RevokedStaysRevoked == [][\A s \in Site : rule[s] = "revoked" => rule'[s] = "revoked"]_rule
 
-(* A site that starts after its replacement admits writes only in an outage, and only if it has recorded no refusal. *)
+(* A site that starts after its replacement admits writes only in an outage, and only if it *)
+(* has recorded no refusal.                                                                 *)
 ReplacedSiteAdmitsNothing == start.wasReplaced /\ start.hasAdmitted => start.hadOutage /\ ~start.wasRefused
 
 THEOREM OneSiteWritesToAnOrigin == MCSpec => [](OneWriter /\ NoAcknowledgedWriteIsLost /\ EpochsAreUnique)
