@@ -38,6 +38,8 @@ from impl.tracing.segments import Rotated, segment_file, segments_of, trace_file
 
 ON_EVENT: Final[ContextVar[Callable[[events.TraceEvent, str], None] | None]] = ContextVar("on_event", default=None)
 """Called with each volatile event of the current request, and its id: this links the request's span to the trace."""
+ON_LINE: Final[ContextVar[Callable[[bytes], None] | None]] = ContextVar("on_line", default=None)
+"""Called with each line of any trace, before it is flushed. The simulator uses it to inject faults at events."""
 
 SEGMENTS: Final = 16
 """Into how many segments a trace's `bytes_max` is divided."""
@@ -305,6 +307,8 @@ class _Lines:
             committed += b'"disk":%d,' % disk
         line = b'%b%d,"time_ms":%d,%b%b\n' % (self._begin, seq, time_ms, committed, encoded[1:])
         self._lines.append(line)
+        if (on_line := ON_LINE.get()) is not None:
+            on_line(line)
         self._size_bytes += len(line)
         if self._size_bytes > self._buffer_bytes:
             self.flush()
@@ -452,7 +456,9 @@ class SharedTrace:
     def emit(self, event: str, **fields: object) -> None:
         """Write an event."""
         if self._write is not None:
-            self._write(msgspec.json.encode({"event": event, **self._fields, **fields}) + b"\n")
+            self._write(line := msgspec.json.encode({"event": event, **self._fields, **fields}) + b"\n")
+            if (on_line := ON_LINE.get()) is not None:
+                on_line(line)
 
 
 def open_shared_trace(section: str, file: Path | None, node_id: str, closing: ExitStack) -> SharedTrace:

@@ -13,6 +13,9 @@ DAY_MS: Final = 24 * 3600 * 1000.0
 POLL_S: Final = 0.02
 PROBE_TIMEOUT_S: Final = 0.3
 """How long a probe waits on a stalled link."""
+ANY_EVENT: Final = "any_event"
+MOMENTS: Final = ("at_once", "mid_write", "mid_step", ANY_EVENT)
+"""The values of `FaultSpec.when` besides the names of trace events."""
 SYMBOLIC_TARGETS: Final = ("random", "next", "minority", "coordinator", "all")
 NODES_FOR: Final = {"split": 1, "bridge": 3, "ring": 4}
 """The shapes of a partition, with the minimum number of nodes that each needs."""
@@ -54,9 +57,10 @@ class FaultSpec:
     delay_ms: float = _between(1.0, 10_000.0, default=100.0)
     delay_jitter_ms: float = _between(0.0, 10_000.0, default=20.0)
     period_s: float = _between(0.05, 60.0, default=0.4)
-    when: str = _one_of("at_once", "mid_write", "mid_step")
+    when: str = _one_of(*MOMENTS)
     """`mid_write` waits until a client's write to the target is in progress. `mid_step` waits up to a second for a
-    randomly chosen place in the server's code; only in the simulator."""
+    randomly chosen place in the server's code. The name of a trace event, such as `Ship`, waits until a target logs it,
+    and `any_event` draws the event. Only the first two values work outside the simulator."""
     free_bytes: int = _between(0, 2**40, default=20_000)
     """The space left on a full disk, or the memory left."""
     skew_ms: float = _between(-DAY_MS, DAY_MS, default=60_000.0)
@@ -75,6 +79,16 @@ class FaultSpec:
     """Where bits flip: in rows, their root page, events not yet in the trace, or (only simulated) SQLite's log."""
     files: str = field(default="", metadata={"is_glob": True})
     """The files of which one is damaged: a glob pattern in the data directory. By default, `System.data_files`."""
+
+    @property
+    def event(self) -> str:
+        """The kind of trace event that `when` names, or ""."""
+        return "" if self.when in MOMENTS else self.when
+
+    @property
+    def is_at_event(self) -> bool:
+        """Whether the fault waits for a trace event, named or drawn."""
+        return bool(self.event) or self.when == ANY_EVENT
 
     @property
     def ends_s(self) -> float:

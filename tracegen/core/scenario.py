@@ -86,6 +86,10 @@ class Scenario:
         """How long a request to the system's S3 origin stays valid; None if there is no such origin."""
         return None
 
+    def event_kinds(self) -> tuple[str, ...]:
+        """Return the kinds of trace events that a fault's `when` may name."""
+        return ()
+
     def workload_needs(self) -> Mapping[str, Capability] | None:
         """If its workload injects the faults, and ends the load: what that needs of a backend, and for what."""
         return None

@@ -17,13 +17,14 @@ from tracegen.core.control import Control
 from tracegen.core.errors import HarnessError
 from tracegen.core.history import Recorder
 from tracegen.core.nemesis import SYMBOLIC_TARGETS, Effect, Nemesis
-from tracegen.faults.process import WithWaitPoints
+from tracegen.faults.process import Rivals, WithWaitPoints
 from tracegen.faults.registry import NEMESES
 from tracegen.faults.schedule import PlannedFault, links, targets
 from tracegen.faults.timetable import Timetable
 
 MID_WRITE_TIMEOUT_S: Final = 2.0
 MID_WRITE_S: Final = (0.001, 0.012)  # from the client's first byte to the middle of the write
+EVENT_TIMEOUT_S: Final = MID_WRITE_TIMEOUT_S  # so that generators can put either trigger in the same place
 MID_STEP_TIMEOUT_S: Final = 1.0
 MID_STEP_PERIOD_S: Final = 10.0  # with dozens of wait points in use, one is drawn well within the time-out
 BYPASSED: Final = Effect(False, "no node has used these links; nodes must connect to each other's advertised addresses")
@@ -47,7 +48,10 @@ async def inject(
     await timetable.until_due(fault)
     try:
         hit = _in_service(fault, cluster) or (await find_coordinator(),)
-        note = await _await_trigger(fault, hit[0], cluster, recorder, timetable)
+        if spec.is_at_event and spec.nemesis != Rivals.name:  # which watches the events itself
+            hit, note = await _await_event(fault, hit, cast(WithWaitPoints, cluster))
+        else:
+            note = await _await_trigger(fault, hit[0], cluster, recorder, timetable)
     except HarnessError as error:
         timetable.ended(fault)
         timetable.repaired(fault)
@@ -153,6 +157,24 @@ def _in_service(fault: PlannedFault, cluster: Cluster) -> tuple[str, ...]:
     if fault.spec.target not in SYMBOLIC_TARGETS:
         raise HarnessError(f"{absent[0]} is out of service")
     return targets(fault.spec, cluster.nodes, random.Random(fault.seed), 0)
+
+
+async def _await_event(
+    fault: PlannedFault, planned: tuple[str, ...], cluster: WithWaitPoints
+) -> tuple[tuple[str, ...], str]:
+    """Wait until a target logs the fault's event. Return the nodes to hit, and a note on the event.
+
+    The target `random` is the first node that logs the event. Raises HarnessError if a named event does not occur.
+    """
+    kind, is_random = fault.spec.event, fault.spec.target == "random"
+    try:
+        async with asyncio.timeout(EVENT_TIMEOUT_S):
+            node, kind = await cluster.triggers.next_event(cluster.nodes if is_random else planned, kind, fault.seed)
+    except TimeoutError:
+        if kind:
+            raise HarnessError(f"no target logged {kind} within {EVENT_TIMEOUT_S:g} s") from None
+        return planned, ""
+    return (node,) if is_random else planned, f"; injected as {node} logged {kind}"
 
 
 async def _await_trigger(

@@ -82,7 +82,7 @@ class Partition(_LinkFault[Cluster]):
 
     name = "partition"
     predicate = "is cut off from the others"
-    parameters = ("how", "shape")
+    parameters = ("how", "shape", "when")
     needs_peers = False
 
     async def hold(self) -> Effect:

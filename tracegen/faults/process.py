@@ -6,7 +6,7 @@ from collections.abc import Collection
 from typing import ClassVar, Final, Protocol
 
 from tracegen.core.cluster import Cluster
-from tracegen.core.nemesis import C, Capability, Effect, Nemesis
+from tracegen.core.nemesis import C, Capability, Effect, FaultSpec, Nemesis
 
 SIGNAL_DELIVERY_S: Final = 0.02
 
@@ -33,11 +33,24 @@ class WaitPoints(Protocol):
         """Returns at the instant at which a place is drawn."""
 
 
+class EventTriggers(Protocol):
+    """The events that these `nodes` write to their traces."""
+
+    async def next_event(self, nodes: Collection[str], kind: str, seed: str) -> tuple[str, str]:
+        """Return the node and the kind of the next event of this kind, at its instant. With "", an event is drawn."""
+
+    async def hold_tasks(self, nodes: Collection[str], spec: FaultSpec, end_s: float, seed: str) -> list[str]:
+        """Execute the fault `rivals` until `end_s` on the loop's clock. Return the kind of each event that it hit."""
+
+
 class WithWaitPoints(Cluster, Protocol):
     """A simulated cluster."""
 
     @property
     def glitching(self) -> WaitPoints: ...
+
+    @property
+    def triggers(self) -> EventTriggers: ...
 
 
 class NodeOutage(Nemesis[C]):
@@ -174,4 +187,21 @@ class Glitches(Nemesis[WithWaitPoints]):
         return Effect(count > 0, f"{count} glitches hit calls")
 
 
-NEMESES: Final = (Kill, Pause, Restart, MemoryLimit, Glitches)
+class Rivals(Nemesis[WithWaitPoints]):
+    """A task that has just logged an event is held for `delay_ms`, while a client writes or deletes the event's path.
+
+    Each kind of event of each target is hit about once in `period_s`. If `when` names a kind, only that one is hit.
+    """
+
+    name = "rivals"
+    predicate = "is held at trace events while rivals write"
+    needs = Capability.SIMULATION
+    parameters = ("when", "delay_ms", "period_s")
+    may_hit_all = True
+
+    async def hold(self) -> Effect:
+        kinds = await self.cluster.triggers.hold_tasks(self.nodes, self.spec, self.end_s, self.seed)
+        return Effect(bool(kinds), f"{len(kinds)} tasks held, at {', '.join(sorted(set(kinds))) or 'no event'}")
+
+
+NEMESES: Final = (Kill, Pause, Restart, MemoryLimit, Glitches, Rivals)

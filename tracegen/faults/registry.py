@@ -72,6 +72,8 @@ def needs_of(scenario: Scenario, own: Collection[str] = ()) -> dict[str, Capabil
         needs["a corrupt log"] = Capability.SIMULATION
     if any(fault.when == "mid_step" for fault in scenario.faults):
         needs["mid_step"] = Capability.SIMULATION
+    if any(fault.is_at_event for fault in scenario.faults):
+        needs["a fault at a trace event"] = Capability.SIMULATION
     return {**needs, **(scenario.workload_needs() or {})}
 
 
@@ -86,7 +88,7 @@ def read_fault(reader: TableReader, scenario: Scenario, own: Collection[str] = (
         target=reader.text("target", "random"),
         times=reader.integer("times", 1, 1, 100),
         every_s=reader.number("every_s", 0.0, 0.0, DURATION_S_MAX),
-        **_read_parameters(reader, name),
+        **_read_parameters(reader, name, scenario),
     )
     for error in errors_in(spec, scenario):
         reader.error(*error)
@@ -139,7 +141,7 @@ def read_glob(reader: TableReader, key: str) -> str:
     return pattern
 
 
-def _read_parameters(reader: TableReader, name: str) -> dict[str, Any]:
+def _read_parameters(reader: TableReader, name: str, scenario: Scenario) -> dict[str, Any]:
     nemesis = declaration(name)
     values: dict[str, Any] = {}
     for parameter in _PARAMETERS:
@@ -150,6 +152,8 @@ def _read_parameters(reader: TableReader, name: str) -> dict[str, Any]:
         match nemesis.defaults.get(key, parameter.default):
             case str() if "is_glob" in parameter.metadata:
                 values[key] = read_glob(reader, key)
+            case str(word) if key == "when" and reader.has(key):
+                values[key] = reader.choice(key, word, (*parameter.metadata["choices"], *scenario.event_kinds()))
             case str(word):
                 values[key] = reader.choice(key, word, parameter.metadata["choices"])
             case int(count):

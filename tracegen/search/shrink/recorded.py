@@ -148,7 +148,7 @@ def _kind(operation: ObjectOperation) -> str:
 
 def _fault(planned: PlannedFault, injection: Fault | None, load_from_us: int) -> FaultSpec:
     """The fault with the actual target and time."""
-    hit = planned.nodes or (injection.nodes if injection else ())
+    hit = (injection.nodes if injection else ()) or planned.nodes
     target = "+".join(hit) if hit and planned.spec.target != "all" else planned.spec.target
     at_s, for_s = planned.start_s, planned.spec.for_s
     if injection and injection.held_s:

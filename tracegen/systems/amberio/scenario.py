@@ -7,9 +7,11 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
+from functools import cache
 from pathlib import Path
 from typing import Final
 
+from checker.resources import spec_file
 from tracegen.backends.origin_flaws import FLAWS
 from tracegen.core.errors import ScenarioError
 from tracegen.core.nemesis import Capability
@@ -17,7 +19,7 @@ from tracegen.core.reading import TableReader
 from tracegen.core.scenario import Scenario
 from tracegen.faults.registry import needs_of
 from tracegen.runner.scenario_file import SCENARIOS, parse_scenario, read_toml, scenario_path
-from tracegen.systems.amberio import operations
+from tracegen.systems.amberio import MANIFEST_NAME, operations
 from tracegen.systems.amberio.codes import read_code
 from tracegen.systems.amberio.operations import Listed
 
@@ -376,6 +378,9 @@ class AmberioScenario(Scenario):
             return REQUEST_LIFETIME_S_MAX
         return self.origin.request_lifetime_s if self.origin.kind == "s3" else None
 
+    def event_kinds(self) -> tuple[str, ...]:
+        return _events_of_manifests()
+
     def tables(self) -> dict[str, object]:
         load = _without_defaults(self.workload, LoadShape(), "deadline_s")
         if {"keys", "hot_keys", "hot_share"} & load.keys():  # their defaults depend on each other
@@ -416,6 +421,13 @@ class AmberioScenario(Scenario):
     def bucket(self) -> str:
         """The bucket of S3 clients: the part of the key prefix before its first slash."""
         return self.key_prefix.partition("/")[0]
+
+
+@cache
+def _events_of_manifests() -> tuple[str, ...]:
+    files = spec_file(MANIFEST_NAME).parents[1].glob("*/*.toml")
+    names = (re.findall(r"^\[event\.(\w+)\]", file.read_text(encoding="utf-8"), re.MULTILINE) for file in files)
+    return tuple(sorted(set().union(*names)))
 
 
 def scenario_files() -> list[Path]:

@@ -43,6 +43,7 @@ from tracegen.systems.amberio.workload.final import await_responses, final_reade
 from tracegen.systems.amberio.workload.mix import Arrivals, Script, as_listed, think
 from tracegen.systems.amberio.workload.prefill import FOREVER_US, existing, write_first
 from tracegen.systems.amberio.workload.recording import ObjectRecorder
+from tracegen.systems.amberio.workload.rivals import send_rivals
 
 PROBLEMS_MAX: Final = 20
 _DISK_FAILED: Final = ("the disk failed", "<Code>InternalError</Code>")
@@ -194,6 +195,8 @@ class ObjectClients(_OfScenario):
             work.append(
                 ObjectClient(name, home, self.shared).run(until_us, arrivals.pace if is_open else think, is_extended)
             )
+        if any(fault.nemesis == "rivals" for fault in self.scenario.faults):
+            work.append(send_rivals(self.operator.deployment, self.shared, duration_s))
         await together(work)
 
     async def _follow_script(self, phase: LoadPhase) -> None:

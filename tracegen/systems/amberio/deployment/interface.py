@@ -1,7 +1,7 @@
 """The interface to the machines of a cluster: their configuration files, disks, clocks and backups."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import NamedTuple
 
@@ -115,6 +115,17 @@ class Deployment(ABC):
     def plug_in_empty_disk(self, node: str, path: str) -> None:
         """Put an empty disk in the place of one that the node does not use."""
         raise NotImplementedError("only the simulator can exchange single disks")
+
+    def watch_holds(self, on_hold: Callable[[str, str], None]) -> None:
+        """Call a function with the node and the path of each event at which the fault `rivals` holds a task."""
+        raise NotImplementedError("only the simulator can act at trace events")
+
+    async def await_events(self, kinds: int, timeout_s: float, path: str = "", hold_s: float = 0) -> None:
+        """Wait until nodes have logged so many different kinds of events, or for `timeout_s`.
+
+        With a `path`, only its events count. The task that logs the last event is held for `hold_s`.
+        """
+        raise NotImplementedError("only the simulator can act at trace events")
 
     def runs_tlc(self) -> bool:
         """Can its nodes check their own traces?"""

@@ -1,7 +1,7 @@
 """A `Deployment` in the simulator. Only here can a driver look into nodes, and damage single rows and files."""
 
 import asyncio
-from collections.abc import Coroutine, Iterator, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -134,6 +134,14 @@ class SimDeployment(Deployment):
         self.shape = replace(self.shape, factor=factor, min_write_replicas=factor // 2 + 1, spares=spares)
         self.cluster.reshape(self.shape)
         self.traces.founders = self.shape.founders
+
+    def watch_holds(self, on_hold: Callable[[str, str], None]) -> None:
+        self.cluster.triggers.on_hold = lambda event: on_hold(event.node, event.path or "")
+
+    async def await_events(self, kinds: int, timeout_s: float, path: str = "", hold_s: float = 0) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                await self.cluster.triggers.nth_kind(kinds, path, hold_s)
 
     def unplug_disk(self, node: str, path: str) -> None:
         self.cluster.disk(node).at(Path(path)).unplug()

@@ -265,14 +265,14 @@ def are_independent(one: FaultSpec, other: FaultSpec) -> bool:
         return True
     if "disk_restored" in (one.nemesis, other.nemesis):
         return False  # whether the rollback is detected depends on which nodes are up
-    if (one.nemesis in OF_LINKS) != (other.nemesis in OF_LINKS):
+    if "rivals" in (one.nemesis, other.nemesis) or (one.nemesis in OF_LINKS) != (other.nemesis in OF_LINKS):
         return True
     if one.nemesis in (*OF_NODES, "bad_sectors", "disk_lost", "corrupt_rows") and not set(one.target.split("+")) & set(
         other.target.split("+")
     ):
         return True
     first, second = sorted((one, other), key=lambda fault: fault.at_s)
-    waits_s = MID_WRITE_TIMEOUT_S if first.when == "mid_write" else 0.0
+    waits_s = MID_WRITE_TIMEOUT_S if first.when != "at_once" else 0.0
     return first.at_s + waits_s + first.for_s + QUIET_S <= second.at_s
 
 
@@ -388,7 +388,7 @@ PARTS_MAX: Final = (1, 3, 5)
 SHORT_GRACE_SHARE: Final = 0.5
 SHORT_GRACE_S: Final = (0.01, 0.04)
 """About as long as a write takes from its first part to its last replica."""
-SMALL_LIMITS_SHARE: Final = 0.4
+SMALL_LIMITS_SHARE: Final = 0.6
 ONLY_SYNCS_SHARE: Final = 0.3
 """The share of seeds whose slow disks are slow only in syncs."""
 CORRUPT_EVENTS_SHARE: Final = 0.4

@@ -35,12 +35,16 @@ class Prediction(NamedTuple):
 
 
 class Observation(NamedTuple):
-    """The response to a step, which came after `unknown` attempts that may have taken effect."""
+    """The response to a step, which came after `unknown` attempts that may have taken effect.
+
+    If `is_last` is true, the step began after all steps that are concurrent with it had ended.
+    """
 
     step: Step
     reply: Reply
     unknown: int = 0
     invocation: int = 0
+    is_last: bool = False
 
 
 def predict(state: State, step: Step, attempt: str = "", choice: bool = False) -> Prediction:
@@ -80,6 +84,15 @@ class Oracle:
             raise self._mismatches[0]
         self.states = possible or self.states
 
+    def observe_losable(self, step: Step, observation: Observation | None) -> None:
+        """Keep the states both with and without the effect of a write. `observation` is None if it got no response."""
+        before = self.states
+        if observation:
+            self.observe([observation])
+        else:
+            self.states = [each.state for state in before for each in predictions(state, step) if each.state]
+        self.states = _distinct([*self.states, *before])
+
     def run_jobs(self, after: Step) -> list[Step]:
         """Do all background work that is due. Returns reads that match once the server has done it, too."""
         reads = [each for state in self.states for each in _run_jobs(state, after)]
@@ -100,7 +113,9 @@ class Oracle:
                 yield step
 
     def _orders(self, state: State, pending: Mapping[int, Observation]) -> Iterator[State]:
-        for at, (step, reply, unknown, _) in pending.items():
+        for at, (step, reply, unknown, _, is_last) in pending.items():
+            if is_last and len(pending) > 1:
+                continue
             others = {other: each for other, each in pending.items() if other != at}
             last = step.but(is_repeated=True) if unknown else step  # rules see that it may be a retry
             for after in self._after(state, last, reply):

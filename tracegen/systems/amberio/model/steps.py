@@ -62,6 +62,7 @@ class Step:
 
     - `via`: how the request is sent and signed, if not in the usual way.
     - `is_concurrent`: it is sent at the same time as the step before it.
+    - `at_event`: a concurrent step begins only when nodes have logged so many different kinds of trace events.
     - `is_repeated`: the client drops the first response, and retries as an SDK would.
     """
 
@@ -74,6 +75,7 @@ class Step:
         *,
         via: str = "",
         is_concurrent: bool = False,
+        at_event: int = 0,
         is_repeated: bool = False,
         **parameters: Any,
     ) -> None:
@@ -83,13 +85,19 @@ class Step:
         self.api, self.name = operation.split(":")
         self.via = via
         self.is_concurrent = is_concurrent
+        self.at_event = at_event
         self.is_repeated = is_repeated
         self.parameters: Document = {name: value for name, value in parameters.items() if value is not None}
 
     @property
     def arguments(self) -> dict[str, Any]:
         """The keyword arguments that make this step."""
-        options = {"via": self.via, "is_concurrent": self.is_concurrent, "is_repeated": self.is_repeated}
+        options = {
+            "via": self.via,
+            "is_concurrent": self.is_concurrent,
+            "at_event": self.at_event,
+            "is_repeated": self.is_repeated,
+        }
         return {**self.parameters, **{name: value for name, value in options.items() if value}}
 
     def but(self, **arguments: Any) -> "Step":

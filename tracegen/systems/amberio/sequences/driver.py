@@ -18,11 +18,13 @@ from tracegen.systems.amberio.deployment.interface import Deployment
 from tracegen.systems.amberio.model.oracle import Mismatch, Observation, Oracle, check_late_retry, predict
 from tracegen.systems.amberio.model.request import RULES, is_read
 from tracegen.systems.amberio.model.rules import exclusive
+from tracegen.systems.amberio.model.rules.recovery import is_at_origin, is_interruptible, survives_once_acknowledged
 from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.model.steps import Reply, Step
 from tracegen.systems.amberio.scripting import BrokenPromise
 from tracegen.systems.amberio.sequences.actions.claims import check_verification
 from tracegen.systems.amberio.sequences.actions.operator import ModelOperator
+from tracegen.systems.amberio.sequences.actions.recovery import EVICTED_S
 from tracegen.systems.amberio.sequences.actions.table import (
     ACTIONS,
     ALWAYS_ONLINE,
@@ -43,6 +45,10 @@ THINK_S: Final = 0.1
 """The pause between steps during an operator action, so that they meet all its phases."""
 HEALED_S: Final = 3.0
 """By then, replicas have found a write that only one of them had accepted."""
+EVENTS_S: Final = 0.3
+"""How long a step waits for its `at_event`. A rival in a bucket with an origin waits until an eviction is due."""
+HOLD_S: Final = 0.2
+"""How long a task is held at the event that a rival has waited for."""
 WRITES: Final = ("s3:PutObject", "s3:CopyObject", "s3:CompleteMultipartUpload")
 SUBJECT: Final = ("Bucket", "Key", "name", "UserName", "RoleName", "GroupName")
 LINKS, MACHINES, ACTION = "links", "machines", "action"
@@ -79,6 +85,8 @@ class Driver:
             await self._inject(concurrent[0])
         elif concurrent[0].api == "operator":
             await self._act(concurrent[0])
+        elif concurrent[-1].name == "LoseSite":
+            await self._lose_site_during(concurrent[:-1], concurrent[-1])
         else:
             await self._request(concurrent)
 
@@ -134,13 +142,58 @@ class Driver:
 
     async def _observe(self, concurrent: Sequence[Step]) -> list[Observation]:
         async def execute(step: Step) -> None:
+            is_last = False
+            if step.at_event:
+                await self._await_event_of(step)
+                is_last = sum(not each.unknown for each in observed) == len(concurrent) - 1
             with suppress(NotLearned):
-                observed.append(await self.requests.execute(step, self.state))
+                observed.append((await self.requests.execute(step, self.state))._replace(is_last=is_last))
 
         observed: list[Observation] = []
         await (together(map(execute, concurrent)) if concurrent[1:] else execute(concurrent[0]))
         self._oracle.observe(observed)
         return observed
+
+    async def _await_event_of(self, rival: Step) -> None:
+        name, key = rival.parameters.get("Bucket", ""), rival.parameters.get("Key")
+        has_origin = name in self.state.buckets and is_at_origin(self.state, self.state.buckets[name])
+        await self.deployment.await_events(
+            rival.at_event, EVICTED_S if has_origin else EVENTS_S, f"{name}/{key}", HOLD_S
+        )
+
+    async def _lose_site_during(self, writes: Sequence[Step], loss: Step) -> None:
+        """Lose the site while writes to different objects or buckets are served, shipped or saved in the checkpoint."""
+
+        async def execute(step: Step) -> None:
+            with suppress(NotLearned):
+                responses[step] = await self.requests.execute(step, state)
+
+        async def last_writes() -> None:
+            tasks.extend(asyncio.create_task(execute(step)) for step in writes)
+            await self.deployment.await_events(loss.at_event or 1, EVENTS_S)
+            for task in tasks:
+                task.cancel()
+
+        await self._join(MACHINES, ACTION, LINKS)
+        state, responses, tasks = self.state, dict[Step, Observation](), list[asyncio.Task[None]]()
+        if predict(state, loss).state is None or not all(is_interruptible(state, step) for step in writes):
+            return
+        operator = ModelOperator(self.deployment, self.requests, state)
+        await ACTIONS[loss.name](operator, **loss.parameters, last_writes=last_writes)
+        await asyncio.gather(*(task for task in tasks if not task.cancelled()))
+        for step in writes:
+            self.requests.counts["writes just before a loss" if step in responses else "writes cut off by a loss"] += 1
+            if step in responses and survives_once_acknowledged(state, step):
+                self._oracle.observe([responses[step]])
+            else:
+                self._oracle.observe_losable(step, responses.get(step))
+        self.requests.observed.append(done := Observation(loss, Reply()))
+        self._oracle.observe([done])
+        await self._await_jobs(loss)
+        for step in self._oracle.distinguishing_reads():
+            await self._observe([step])
+        for step in writes:
+            await self._read_subject_of(step)
 
     async def _await_jobs(self, after: Step) -> None:
         reads = self._oracle.run_jobs(after)

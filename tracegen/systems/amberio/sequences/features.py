@@ -86,6 +86,8 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "locality": Feature(0.3),
     "every_action": Feature(0.2, is_configured=True),  # each permitted operator action is taken, however rare it is
     "faults": Feature(0.8, nodes_min=3),
+    "triggers": Feature(0.5, needs=("faults",), nodes_min=3),  # faults wait for trace events
+    "rivals": Feature(0.5, needs=("concurrency",)),  # so do concurrent writes
     "full_disks": Feature(0.2, nodes_min=3),
     # -- objects
     "versioning": Feature(0.6),
@@ -159,7 +161,7 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "membership": Feature(nodes_min=3),
     "several_disks": Feature(0.15, is_configured=True, shape={**DURABLE, "disks_per_node": 2}),
     "files_engine": Feature(0.15, is_configured=True, shape={"engine": "files"}),
-    "small_limits": Feature(0.3, is_configured=True),
+    "small_limits": Feature(0.6, is_configured=True),
     "collection": Feature(0.3, is_configured=True, shape={"parts_grace_s": 2.0, "tombstone_grace_s": 2.0}),
     "erasure": Feature(
         0.5, is_configured=True, needs=("large_bodies",), excludes=("eviction",), nodes_min=3, shape={"code": "rs 2+1"}
@@ -188,6 +190,7 @@ FEATURES: Final[Mapping[str, Feature]] = {
     # -- the loss of the site, which needs a default origin with a mode, or a bucket's exclusive origin
     "site_loss": Feature(0.5, excludes=("disk_backups",), shape=DURABLE),
     "returning_site": Feature(0.5, needs=("site_loss",)),
+    "sudden_loss": Feature(0.6, needs=("site_loss",)),
     "resizing": Feature(0.6, needs=("site_loss",), nodes_min=3),
 }
 

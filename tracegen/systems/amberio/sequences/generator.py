@@ -12,6 +12,7 @@ from typing import Any, Final
 from tracegen.clients.signatures import CHUNKED
 from tracegen.systems.amberio.model.oracle import predict
 from tracegen.systems.amberio.model.request import is_read
+from tracegen.systems.amberio.model.rules.recovery import INTERRUPTIBLE, is_at_origin, is_interruptible
 from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.model.steps import ACCOUNTS, ROOT, Step
 from tracegen.systems.amberio.sequences import draws
@@ -49,6 +50,14 @@ BUILD_UP_SHARE: Final = 0.3
 MISSING_ACTION_SHARE: Final = 0.3
 """The probability that a later step is an operator action which the run has not taken yet."""
 
+KINDS_OF_A_WRITE: Final = 6
+KINDS_OF_A_SHIPMENT: Final = 6
+"""About so many kinds of events are logged for a write, and then for its way to an origin."""
+RIVAL_SHARE: Final = 0.3
+SUDDEN_SHARE: Final = 0.8
+LAST_WRITES_MAX: Final = 3
+DRAWS_MAX: Final = 20
+
 Steps = Sequence[Step]
 """One step, or several concurrent ones."""
 
@@ -82,9 +91,47 @@ class Generator:
     def steps(self, state: State, rng: random.Random) -> list[Step]:
         """The next step, or several concurrent ones."""
         steps = [self._next(state, rng)]
+        if steps[0].api == "operator":
+            return self._with_last_writes(state, rng, steps[0])
+        if "rivals" in state.features and (rival := self._rival_at_event(state, rng, steps[0])):
+            return [*steps, rival]
         if "concurrency" in state.features and _may_race(steps[0]) and rng.random() < CONCURRENT_SHARE:
             steps += [self._next(state, rng, steps[0]) for _ in range(rng.choice((1, 1, 2)))]
         return steps
+
+    def _rival_at_event(self, state: State, rng: random.Random, first: Step) -> Step | None:
+        """Sometimes return a write of the same object, which waits for one of the events that `first` causes."""
+        bucket = state.own_buckets.get(first.parameters.get("Bucket", ""))
+        if not (bucket and ATOMIC[0].fullmatch(first.operation) and _may_race(first)):
+            return None
+        if not (draw := Draw(rng, state, first, self._recent)).uses("rivals", RIVAL_SHARE):
+            return None
+        kinds = KINDS_OF_A_WRITE + KINDS_OF_A_SHIPMENT * is_at_origin(state, bucket)
+        at_event = rng.randint(1, 2 if is_read(first.name) else kinds)
+        step = self.draw_step(draw, draw.pick("s3:PutObject", "s3:PutObject", "s3:DeleteObject"))
+        return self._record(step.but(is_concurrent=True, at_event=at_event), draw) if _is_kept(draw, step) else None
+
+    def _with_last_writes(self, state: State, rng: random.Random, action: Step) -> list[Step]:
+        """Return an action that was just recorded. With `sudden_loss`, LoseSite comes after concurrent writes."""
+        if action.name != "LoseSite" or "sudden_loss" not in state.features or rng.random() >= SUDDEN_SHARE:
+            return [action]
+        used, writes = self.used.pop(action.number), dict[object, Step]()
+        operations = [name for name in INTERRUPTIBLE if name in self.operations]
+        for operation in rng.choices(operations, k=DRAWS_MAX):
+            with suppress(Prerequisite):
+                step = self.draw_step(draw := Draw(rng, state), operation)
+                subject = step.parameters.get("Bucket"), step.parameters.get("Key")
+                fits = subject not in writes and len(writes) < LAST_WRITES_MAX and is_interruptible(state, step)
+                if fits and not draw.must_fail and predict(state, step).state:
+                    writes[subject] = self._record(step.but(is_concurrent=bool(writes), is_repeated=False), draw)
+        if writes:
+            at_event = rng.randint(KINDS_OF_A_WRITE // 2, KINDS_OF_A_WRITE + KINDS_OF_A_SHIPMENT + 2)
+            action = Step(
+                len(self.used) + 1, ROOT, action.operation, is_concurrent=True, at_event=at_event, **action.parameters
+            )
+            used.add("sudden_loss")
+        self.used[action.number] = used
+        return [*writes.values(), action]
 
     def _weights_for(self, favoured: Sequence[str], factor: int) -> list[float]:
         """The cumulative weights of the operations, with this factor for the requests of some features."""
@@ -123,7 +170,7 @@ class Generator:
             with suppress(Prerequisite):
                 draw = Draw(rng, state, None, self._recent)
                 if _is_kept(draw, step := self.draw_step(draw, operation)):
-                    return [self._record(step, draw)]
+                    return self._with_last_writes(state, rng, self._record(step, draw))
         return []
 
     def _record(self, step: Step, draw: Draw) -> Step:

@@ -48,9 +48,13 @@ _SIMULATED: Final = (
     "resizing",
     "returning_site",
     "disk_changes",
+    "triggers",
+    "rivals",
+    "sudden_loss",
 )
 """There is no real OpenID Connect issuer. A real directory has the nodes' time, and not one of its own.
-Only the simulator tells clients where the log ends, has an origin that the model predicts, and swaps disks or sites."""
+Only the simulator tells clients where the log ends, has an origin that the model predicts, and swaps disks or sites.
+It alone can act at trace events."""
 _LACKING: Final = {"process": _SIMULATED, "docker": (*_SIMULATED, "tables", "sharing", "select")}
 """The features that real nodes run without. The image of a run lacks the large extras."""
 

@@ -63,6 +63,7 @@ from tracegen.systems.amberio.sim.settings import (
 )
 from tracegen.systems.amberio.sim.simulation import quiet_logs
 from tracegen.systems.amberio.sim.transport import SimTransport
+from tracegen.systems.amberio.sim.triggers import Triggers
 from tracegen.systems.amberio.upgrades import AmberioUpgrades
 
 FSYNC_S: Final = (0.0003, 0.003)
@@ -218,6 +219,7 @@ class SimCluster:
         self.passed_on: set[bytes] = set()
         """The bodies that an origin outside `sim_bucket` has stored. They need be on no disk."""
         self.glitching = Glitching(loop, self._nodes)
+        self.triggers = Triggers(loop, self._nodes)
         self._found(shape)
         self._quiescence = Quiescence(tuple(self._nodes.values()), shape, origin)
         self.pace = random.Random(f"{seed}/pace") if shape.limits == "small" else None

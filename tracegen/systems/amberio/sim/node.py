@@ -36,6 +36,7 @@ from impl.server.process import Reloads, StopSignals
 from impl.server.server import Environment, Server, start_server
 from impl.services.jobs.delivery import DeliveryClient
 from impl.storage.uses import Part
+from impl.tracing.tracer import ON_LINE
 from tracegen.backends.sim.loop import OWNER, Owner, SimLoop
 from tracegen.backends.sim.network import SimNetwork
 from tracegen.backends.sim.vfs import SimDisk
@@ -160,6 +161,8 @@ class SimNode:
         self.later_bodies = settings.bodies
         """The section `bodies` from its second start on."""
         self.on_removed: Callable[[str], None] = lambda file: None
+        self.on_line: Callable[[bytes], None] | None = None
+        """Called with each line that the node adds to a trace, in the task that adds it."""
         self.relay: Callable[[Address, bytes], Awaitable[bytes]] = _not_simulated
         self.settings = settings
         """Its configuration file, which it reads when it starts or reloads."""
@@ -206,6 +209,7 @@ class SimNode:
         if self.has_restarted:
             self.settings = msgspec.structs.replace(self.settings, bodies=self.later_bodies)
         self._now = _Incarnation(self.name, self._loop, self._network)
+        self._now.context.run(ON_LINE.set, self.on_line)
         return self._until_serving(self._now, is_new)
 
     async def _until_serving(self, now: _Incarnation, is_new: bool) -> None:

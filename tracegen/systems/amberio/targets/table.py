@@ -14,6 +14,7 @@ from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.generator import base, extensions
+from tracegen.systems.amberio.generator.triggers import with_triggers
 from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.targets.case import Case, RunResult, TargetScenario
 
@@ -30,7 +31,7 @@ class SimTarget:
     def simulate(self, case: Case, run_paths: RunPaths) -> RunResult:
         """Run a case in this process. Raises HarnessError if this machine cannot."""
         if self.generator and not case.scenario:
-            case = replace(case, scenario=self.generator(case.seed))
+            case = replace(case, scenario=self.drawn_scenario(case.seed) or "")
         result: RunResult = self._imported().simulate(case, run_paths)
         return result
 
@@ -40,7 +41,9 @@ class SimTarget:
 
     def drawn_scenario(self, seed: int) -> AmberioScenario | None:
         """Return the cluster and the faults that a seed draws, or None if the target has no such scenario."""
-        draw = self.generator or getattr(self._imported(), "drawn_scenario", None)
+        if self.generator:
+            return with_triggers(seed, self.generator(seed))
+        draw = getattr(self._imported(), "drawn_scenario", None)
         return draw(seed) if draw else None
 
     def shrunk_test(self, case: Case) -> str:

@@ -10,10 +10,16 @@ from tracegen.systems.amberio.model.principals import DENIED, account_id, princi
 from tracegen.systems.amberio.model.request import INVALID, Request, rule
 from tracegen.systems.amberio.model.rules.iam import accounts
 from tracegen.systems.amberio.model.state import Bucket, Snapshot, State, Version
-from tracegen.systems.amberio.model.steps import Document
+from tracegen.systems.amberio.model.steps import Document, Step
 
 _OF_CLUSTERS: Final = ("faults", "full_disks", "log_follower", "wrong_clocks", "repairs", "membership", "erasure")
 """The features that need three nodes."""
+INTERRUPTIBLE: Final = (
+    *("s3:PutObject", "s3:DeleteObject", "s3:CompleteMultipartUpload", "s3:PutObjectTagging"),
+    *("s3:PutBucketTagging", "s3:PutBucketCors"),
+)
+"""The writes during which a site may be lost. Each changes one object or one setting, and depends on no other."""
+_WITH_EFFECTS: Final = frozenset(("notification", "replication", "logging", "quota"))
 
 
 @rule("admin:ExportConfiguration", is_idempotent=True)
@@ -94,6 +100,25 @@ def lose_site(request: Request) -> None:
         kept = bucket.objects if is_at_origin(state, bucket) else {}
         bucket.objects = {key: tuple(replace(each, is_imported=True) for each in own) for key, own in kept.items()}
         bucket.uploads, bucket.generations = {}, {}
+
+
+def shows_only_at_origin(state: State, bucket: Bucket) -> bool:
+    """Return whether a write to a bucket reaches an origin, and neither the log nor a target, which outlive a site."""
+    return (
+        is_at_origin(state, bucket) and not state.is_logged(bucket.name) and _WITH_EFFECTS.isdisjoint(bucket.settings)
+    )
+
+
+def is_interruptible(state: State, write: Step) -> bool:
+    """Return whether the model can predict the loss of the site during this write."""
+    bucket = state.own_buckets.get(write.parameters.get("Bucket", ""))
+    return bucket is not None and shows_only_at_origin(state, bucket) and "lifecycle" not in bucket.settings
+
+
+def survives_once_acknowledged(state: State, write: Step) -> bool:
+    """Return whether a recovered site must have an interruptible write that was acknowledged just before the loss."""
+    origin = state.buckets[write.parameters["Bucket"]].exclusive
+    return (origin.mode if origin else state.origin_mode) == "write_through"
 
 
 def members_after(state: State, count: int | None) -> tuple[str, ...]:

@@ -1,31 +1,36 @@
 """The loss of the whole site, and its recovery (docs/operate/recovery.md)."""
 
 import asyncio
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
-from typing import Final
 
 from tracegen.systems.amberio.client.sender import ROOT_KEY, plain_headers, send_once
 from tracegen.systems.amberio.model.patterns import PRESENT, Satisfying
-from tracegen.systems.amberio.model.rules.recovery import is_at_origin, members_after
-from tracegen.systems.amberio.model.state import Bucket, State
+from tracegen.systems.amberio.model.rules.recovery import members_after, shows_only_at_origin
 from tracegen.systems.amberio.model.steps import ROOT, Step
 from tracegen.systems.amberio.operators.operator import HEALTH_S, POLL_S
 from tracegen.systems.amberio.scripting import expect, until
 from tracegen.systems.amberio.sequences.actions.operator import ModelOperator
 from tracegen.systems.amberio.sequences.features import FENCE_LEASE_S
 
-_WITH_EFFECTS: Final = frozenset(("notification", "replication", "logging", "quota"))
-
 
 async def lose_site(
-    operator: ModelOperator, nodes: int = 0, returns: bool = False, loses_log: bool = False, killed_after_s: float = 0
+    operator: ModelOperator,
+    nodes: int = 0,
+    returns: bool = False,
+    loses_log: bool = False,
+    killed_after_s: float = 0,
+    last_writes: Callable[[], Awaitable[None]] | None = None,
 ) -> None:
     """Lose all machines, and recover onto this many. The recovery may be killed, and the lost site may return.
 
-    It returns on the same machines, after its successor has been lost in turn.
+    It returns on the same machines, after its successor has been lost in turn. `last_writes` is called once
+    all earlier writes are safe, and the power fails at the instant at which it returns.
     """
     deployment, url = operator.deployment, await _await_safety(operator)
+    if last_writes:
+        await last_writes()
     await operator.cut_power()
     if returns:
         await deployment.back_up()
@@ -91,15 +96,8 @@ async def _has_bucket(operator: ModelOperator, name: str) -> bool:
 async def _check_fenced(operator: ModelOperator) -> None:
     """The next recovery shows that none of these writes has reached an origin."""
     state = operator.state
-    for bucket in (each for each in state.own_buckets.values() if _may_be_written(state, each)):
+    for bucket in (each for each in state.own_buckets.values() if shows_only_at_origin(state, each)):
         put = Step(0, ROOT, "s3:PutObject", Bucket=bucket.name, Key=min(bucket.objects, default="a"), Body=b"fenced")
         found = await operator.requests.execute(put, state, state.nodes[0])
         expect(f"whether a fenced site refuses a write to {bucket.name}", bool(found.reply.error), True)
     await asyncio.sleep(FENCE_LEASE_S)
-
-
-def _may_be_written(state: State, bucket: Bucket) -> bool:
-    """Would a write show only at the origin? Both sites have the same log and targets."""
-    return (
-        is_at_origin(state, bucket) and not state.is_logged(bucket.name) and _WITH_EFFECTS.isdisjoint(bucket.settings)
-    )

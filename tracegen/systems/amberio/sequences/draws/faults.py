@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from tracegen.core.nemesis import ANY_EVENT
 from tracegen.faults.registry import NEMESES, ORIGIN_NEMESES
 from tracegen.systems.amberio.model.steps import Document
 from tracegen.systems.amberio.sequences.draws.draw import Draw, draws
@@ -40,6 +41,10 @@ def _declare(name: str, weight: float, feature: str) -> None:
             "free_bytes": 0,
             "late_s": 0.5,
         }
+        if "when" in nemesis.parameters and draw.uses("triggers", 0.8):
+            options["when"] = ANY_EVENT
+        elif nemesis.breaks_links:
+            del options["when"]
         return {
             "target": "all" if nemesis.may_hit_all and draw.maybe() else "+".join(draw.some(nodes, draw.pick(1, 2))),
             "at_s": round(draw.rng.uniform(0, 0.05), 4),

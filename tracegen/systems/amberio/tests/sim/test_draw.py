@@ -99,7 +99,16 @@ def test_a_thousand_seeds_draw_everything_there_is() -> None:
     drawn = [draw(seed) for seed in MANY]
     every = {*OF_NODES, *OF_LINKS, *ORIGIN_NEMESES, "bad_sectors", "disk_lost", "disk_restored", "corrupt_rows"}
     assert {fault.nemesis for one in drawn for fault in one.faults} == every
-    not_drawn = {"memory_limit", "packet_loss", "glitches", "foreign_writer", "finalize", *FOR_PLUGINS, *OF_RELEASES}
+    not_drawn = {
+        "memory_limit",
+        "packet_loss",
+        "glitches",
+        "rivals",
+        "foreign_writer",
+        "finalize",
+        *FOR_PLUGINS,
+        *OF_RELEASES,
+    }
     assert set(NEMESES) - not_drawn == every, "glitches have a range of their own, and conflicts a scenario"
     assert {fault.slows for one in drawn for fault in one.faults} == {"all", "syncs"}
     assert {fault.table for one in drawn for fault in one.faults} == {"registers", "events"}

@@ -40,7 +40,7 @@ ONE_FAULT = {
 
 CONTAINER_NEMESES = ("memory_limit", "packet_loss")
 NEED_MORE = ("foreign_writer", "finalize", *OF_RELEASES)
-SIMULATOR_NEMESES = ("disk_error", "bit_rot", "mangle", "half_open", "glitches", "foreign_writer")
+SIMULATOR_NEMESES = ("disk_error", "bit_rot", "mangle", "half_open", "glitches", "rivals", "foreign_writer")
 
 
 def scenario_of(*faults: FaultSpec, duration_s: float = 3.0) -> AmberioScenario:

@@ -1,0 +1,56 @@
+"""Adds faults and rivals at trace events (`sim/triggers.py`) to a drawn scenario. Pure."""
+
+import random
+from dataclasses import replace
+from typing import Final
+
+from tracegen.core.nemesis import ANY_EVENT, FaultSpec
+from tracegen.systems.amberio.generator.base import QUIET_S, are_independent
+from tracegen.systems.amberio.scenario import AmberioScenario
+
+FAULTS_SHARE: Final = 0.35
+RIVALS_SHARE: Final = 0.35
+NEMESES: Final = ("kill", "power_cut", "power_cut", "pause", "partition")
+ADDED_MAX: Final = 3
+HOLD_MS: Final = (40.0, 150.0, 600.0)
+"""A rival's write takes less than the first of these times, and its shipment less than the last."""
+HOLDS_OF_A_KIND: Final = (2, 5)
+"""How often each kind of event is hit in a run, on all nodes together."""
+
+
+def with_triggers(seed: int, scenario: AmberioScenario) -> AmberioScenario:
+    """Return the scenario with the triggers that this seed draws, which may be none."""
+    rng = random.Random(f"{seed}/swarm/triggers")
+    has_faults, has_rivals = rng.random() < FAULTS_SHARE, rng.random() < RIVALS_SHARE
+    scenario = with_faults_at_events(rng, scenario) if has_faults else scenario
+    return with_rivals(rng, scenario) if has_rivals else scenario
+
+
+def with_faults_at_events(rng: random.Random, scenario: AmberioScenario) -> AmberioScenario:
+    """Let the faults that wait for a write wait for an event instead, and add short ones where they fit."""
+    if not _takes_triggers(scenario):
+        return scenario
+    faults = [replace(each, when=ANY_EVENT) if each.when == "mid_write" else each for each in scenario.faults]
+    nodes = scenario.cluster.founders
+    for nemesis in rng.choices(NEMESES, k=ADDED_MAX):
+        at_s = round(rng.uniform(QUIET_S, scenario.duration_s - 3 * QUIET_S), 2)
+        fault = FaultSpec(nemesis, at_s, QUIET_S, target=rng.choice(nodes), when=ANY_EVENT)
+        if (nodes[1:] or nemesis != "partition") and all(are_independent(fault, other) for other in faults):
+            faults.append(fault)
+    return replace(scenario, faults=tuple(faults))
+
+
+def with_rivals(rng: random.Random, scenario: AmberioScenario) -> AmberioScenario:
+    """Let the fault `rivals` last for the whole load, in the place of any earlier one."""
+    if not _takes_triggers(scenario):
+        return scenario
+    period_s = min(60.0, round(scenario.duration_s * scenario.cluster.nodes / rng.choice(HOLDS_OF_A_KIND), 2))
+    rivals = FaultSpec(
+        "rivals", 0.0, scenario.duration_s, target="all", period_s=period_s, delay_ms=rng.choice(HOLD_MS)
+    )
+    return replace(scenario, faults=(*(each for each in scenario.faults if each.nemesis != "rivals"), rivals))
+
+
+def _takes_triggers(scenario: AmberioScenario) -> bool:
+    """A written scenario may expect certain timings. So does the detection of a rolled-back disk."""
+    return scenario.group == "swarm" and all(each.nemesis != "disk_restored" for each in scenario.faults)
