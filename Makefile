@@ -40,8 +40,8 @@ test-gate: .venv/.ready  ## the last stage of the gate: incidents, the corpus of
 test-deep: atheris  ## every test at full size (hours; needs root); resumes where it was stopped; SHARD=2/8: a part
 	$(PYTEST) --suite deep --shard $(SHARD) --journal build/test-deep
 
-search: .venv/.ready  ## try fresh seeds of all targets for MINUTES=60, and write a test for each failure; SEED=the first
-	$(BIN)/tracegen search --minutes $(MINUTES) --jobs $(JOBS) $(if $(SEED),--seed $(SEED)) --tests integration/simulation/found
+search: .venv/.ready  ## try fresh seeds of all targets for MINUTES=60, and write a test for each failure; SEED=the first, OPTIONS=more
+	$(BIN)/tracegen search --minutes $(MINUTES) --jobs $(JOBS) $(if $(SEED),--seed $(SEED)) --tests integration/simulation/found $(OPTIONS)
 
 corpus: .venv/.ready  ## choose the gate's simulated runs again, by coverage for each CPU-second (ci/corpus.toml)
 	$(BIN)/python -m ci.corpus --jobs $(JOBS)

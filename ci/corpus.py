@@ -10,17 +10,16 @@ import sys
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ProcessPoolExecutor
-from functools import cache
+from functools import cache, partial
 from multiprocessing import get_context
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated, Final, NoReturn
 
 import coverage
 import msgspec
 import typer
 
 from checker.progress import Progress
-from ci.reach.goals import OPERATOR_ACTIONS
 from ci.reach.statements import SOURCES, lines_in_functions
 from tracegen.search.coverage import features, ranked
 from tracegen.search.mutants import written_scenarios
@@ -28,6 +27,7 @@ from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.reached import Reached
 from tracegen.systems.amberio.sequences.draws.draw import DRAWS
 from tracegen.systems.amberio.sequences.features import FEATURES
+from tracegen.systems.amberio.sequences.goals import OPERATOR_ACTIONS
 from tracegen.systems.amberio.targets.case import Case, RunResult
 from tracegen.systems.amberio.targets.model import setup_of
 from tracegen.systems.amberio.targets.table import cases_of
@@ -133,15 +133,20 @@ def main(
     share: Annotated[float, typer.Option(min=0, max=1, help="The corpus's share of all candidates' CPU time.")] = 0.25,
     jobs: Annotated[int, typer.Option(min=1, help="The number of processes.")] = 2,
     reuse: Annotated[bool, typer.Option("--reuse", help="Keep the measurements of the last call.")] = False,
+    complete: Annotated[bool, typer.Option("--complete", help="Keep the corpus, and add only what it lacks.")] = False,
 ) -> None:
     """Measure the candidates, and write ci/corpus.toml.
 
     Exits with 1 if a candidate fails, or if no candidate meets some requirement. Measuring is much faster on
     Python 3.12 and later than on 3.11.
     """
+    if complete:
+        _exit_with(_complete(jobs))
     cases = {case.name: case for case in _candidates()}
     measured = _measure_all(list(cases.values()), jobs, reuse)
-    focused = _focused_candidates(measured.values())
+    focused = _focused_candidates(
+        requirements().difference(*(each.meets for each in measured.values() if not each.failure))
+    )
     cases |= {case.name: case for case in focused}
     measured |= _measure_all(focused, jobs, reuse)
     passed = {name: each for name, each in measured.items() if not each.failure}
@@ -158,6 +163,28 @@ def main(
         problems.append(
             f"No candidate of {target} exercises {name or 'anything'}; extend FOCUSED_SEEDS in ci/corpus.py."
         )
+    _exit_with(problems)
+
+
+def _complete(jobs: int) -> list[str]:
+    """Run the corpus's sequences, and add focused ones for the requirements that they miss. Return the problems."""
+    corpus = read_corpus()
+    sequences = [case for case in corpus if case.target in MODEL_TARGETS]
+    with ProcessPoolExecutor(jobs, get_context("spawn")) as pool:
+        results = list(pool.map(partial(run_case, runs=OUTPUT), sequences))
+        missing = requirements().difference(((case.target, "") for case in corpus), *map(met_by, sequences, results))
+        for case in _focused_candidates(missing):
+            if case in _focused_candidates(missing) and case not in corpus:
+                results.append(result := pool.submit(run_case, case, OUTPUT).result())
+                if not result.found and missing & met_by(case, result):
+                    corpus.append(case)
+                    missing -= met_by(case, result)
+    write_corpus(corpus)
+    problems = [f"{result.case} fails: {result.headline}" for result in results if result.found]
+    return problems + [f"No run of {target} exercises {name or 'anything'}." for target, name in sorted(missing)]
+
+
+def _exit_with(problems: Sequence[str]) -> NoReturn:
     for problem in problems:
         print(problem, file=sys.stderr)
     raise typer.Exit(1 if problems else 0)
@@ -171,9 +198,8 @@ def _candidates() -> list[Case]:
     return cases + cases_of("cluster", written_scenarios())
 
 
-def _focused_candidates(measured: Iterable[Measurement]) -> list[Case]:
+def _focused_candidates(missing: Iterable[Requirement]) -> list[Case]:
     """For each feature or action that no run has exercised, return runs that have only the features that it needs."""
-    missing = requirements().difference(*(each.meets for each in measured if not each.failure))
     needed = {(target, DRAWS[name].feature if name in DRAWS else name) for target, name in missing if name}
     return [Case(seed, target, f"every_action,{name}") for target, name in sorted(needed) for seed in FOCUSED_SEEDS]
 

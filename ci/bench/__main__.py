@@ -19,7 +19,6 @@ BENCHMARKS = {
     "grpc_and_spans": "features:grpc_and_spans",
     "simulator": "simulator:main",
     "seed_checks": "seed_checks:main",
-    "guided": "guided:main",
     "shrinking": "shrinking:main",
     "healing": "healing:main",
     "origin": "origin:main",

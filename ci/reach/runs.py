@@ -15,15 +15,15 @@ import typer
 
 from checker.progress import Progress
 from ci.reach import statements
-from ci.reach.directed import DirectedGenerator, directed_setup
-from ci.reach.goals import EXCEPTIONS, SUCCEEDS, Goal, all_goals, reached_by
 from integration.support.registries import etcd_server, redis_server
 from tracegen.core.run_paths import RunPaths
 from tracegen.runner.run import run
 from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.checking import own_cpu_s
+from tracegen.systems.amberio.sequences.directed import DirectedGenerator, directed_setup
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.generator import Generator
+from tracegen.systems.amberio.sequences.goals import EXCEPTIONS, SUCCEEDS, Goal, all_goals, reached_by
 from tracegen.systems.amberio.sequences.run import run_sequence
 from tracegen.systems.amberio.targets.case import Case, findings
 from tracegen.systems.amberio.targets.model import setup_of

@@ -2,12 +2,12 @@
 
 import pytest
 
-from ci.reach.directed import DirectedGenerator, directed_setup
-from ci.reach.goals import DENIED, EXCEPTIONS, SUCCEEDS, TABLES, Goal, all_goals, reached_by
 from tracegen.systems.amberio.model.request import RULES
 from tracegen.systems.amberio.model.steps import Step
+from tracegen.systems.amberio.sequences.directed import DirectedGenerator, directed_setup
 from tracegen.systems.amberio.sequences.draws.draw import DRAWS
 from tracegen.systems.amberio.sequences.features import FEATURES, Setup
+from tracegen.systems.amberio.sequences.goals import DENIED, EXCEPTIONS, SUCCEEDS, TABLES, Goal, all_goals, reached_by
 from tracegen.systems.amberio.sequences.run import run_sequence
 
 

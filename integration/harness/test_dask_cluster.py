@@ -27,7 +27,6 @@ from checker.replay import replay
 from checker.tests.conftest import LockRun
 from integration.harness.dask_cluster import STOP_S, Farm, farm
 from integration.support.cluster import wait_until
-from tracegen.search import guidance
 
 pytestmark = pytest.mark.deep
 
@@ -82,13 +81,10 @@ def files(folder: Path) -> dict[str, bytes | None]:
     return found
 
 
-@pytest.mark.parametrize("guided", [(), ("--guided",)], ids=["drawn", "guided"])
 def test_a_swarm_with_a_worker_killed_midway_comes_to_what_this_machine_comes_to(
-    two_workers: Farm, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, guided: tuple[str, ...]
+    two_workers: Farm, tmp_path: Path
 ) -> None:
-    monkeypatch.setattr(guidance, "FRESH_FIRST", 4)  # so that the results of the first half steer the second
-    monkeypatch.setattr(guidance, "GENERATION", 4)
-    arguments = ("--seeds", SEEDS, *guided)
+    arguments = ("--seeds", SEEDS)
     with two_workers.killed_midway("one"):
         there = swarm(tmp_path / "there", "--cluster", two_workers.address, *arguments)
     here = swarm(tmp_path / "here", "--jobs", "2", *arguments)

@@ -28,4 +28,4 @@ def test_a_run_of_the_corpus_has_no_finding(case: Case, simulate: Simulate) -> N
 
 def test_the_corpus_has_every_feature_and_operator_action_on_one_node_and_on_a_cluster(simulate: Simulate) -> None:
     missing = requirements().difference(*(met_by(case, simulate(case)) for case in read_corpus()))
-    assert sorted(missing) == [], "choose the corpus again with `make corpus`"
+    assert sorted(missing) == [], "add the missing runs with `python -m ci.corpus --complete`"

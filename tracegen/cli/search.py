@@ -3,6 +3,7 @@
 import secrets
 import tempfile
 from collections.abc import Mapping
+from math import inf
 from pathlib import Path
 from typing import Annotated, Final
 
@@ -15,7 +16,8 @@ from checker.verdict import ACCEPTED, REFUSED, UNCHECKED
 from tracegen.cli.options import CORES, RUNS, AsJson, Jobs, Mutants, Runs
 from tracegen.core.errors import HarnessError
 from tracegen.mutants import catalogue
-from tracegen.search.exploration import Exploration, TargetTotals
+from tracegen.search.budget import TargetTotals
+from tracegen.search.exploration import Exploration, Limits
 from tracegen.search.tally import failure_lines
 from tracegen.systems.amberio.targets.table import TARGETS, find_target
 
@@ -25,6 +27,12 @@ FRESH_SEEDS: Final = range(10_000_000, 900_000_000)
 
 def search_command(
     minutes: Annotated[float, typer.Option(min=0.01, max=7 * 24 * 60, help="Start no new run after this time.")] = 10,
+    cpu_minutes: Annotated[
+        float | None, typer.Option(min=0.01, help="Or once the runs have used this CPU time.")
+    ] = None,
+    max_runs: Annotated[int | None, typer.Option(min=1, help="Or after this number of runs.")] = None,
+    fail_fast: Annotated[bool, typer.Option("--fail-fast", help="Or after the first failure.")] = False,
+    shrink: Annotated[bool, typer.Option(help="Reduce each failure to a small test.")] = True,
     seed: Annotated[
         int | None, typer.Option(min=0, max=FRESH_SEEDS.stop, help="The first seed.", show_default="a random one")
     ] = None,
@@ -39,13 +47,13 @@ def search_command(
 ) -> None:
     """Try fresh seeds, and write a test for each failure.
 
-    Every target gets about the same time, and runs consecutive seeds from the first one. Each failure is shrunk, and
+    Runs that cover something new are varied, and their targets get more of the time. Each failure is shrunk, and
     written as a small pytest module that fails until the bug is fixed. Shrinking the last failure can take a few
     minutes beyond --minutes.
 
     \b
     Example: tracegen search --minutes 30
-             tracegen search --minutes 1 --target model --mutant range-off-by-one
+             tracegen search --cpu-minutes 5 --fail-fast --no-shrink --mutant my.diff
     """
     for name in target or ():
         find_target(name)
@@ -55,9 +63,10 @@ def search_command(
     first_seed = secrets.choice(FRESH_SEEDS) if seed is None else seed
     console = Terminal(stderr=as_json, markup=False)
     console.print(f"The first seed is {first_seed}.")
-    search, written = Exploration(target or list(TARGETS), first_seed, runs, tests, mutant or ()), []
+    search, written = Exploration(target or list(TARGETS), first_seed, runs, tests, mutant or (), shrinks=shrink), []
+    limits = Limits(60 * minutes, 60 * (cpu_minutes or inf), max_runs or inf, 1 if fail_fast else inf)
     with Progress("search") as progress:
-        for count, run in enumerate(search.results(60 * minutes, jobs or CORES), start=1):
+        for count, run in enumerate(search.results(limits, jobs or CORES), start=1):
             if run.test:
                 written.append(str(run.test))
                 test = f"    The test is {run.test}{run.note and f'; {run.note}'}"
@@ -66,7 +75,9 @@ def search_command(
     errors = [f"{name} could not be run: {totals.error}" for name, totals in search.totals.items() if totals.error]
     console.print(_table(search.totals))
     total = sum(totals.runs for totals in search.totals.values())
-    console.print("\n".join([*errors, f"{len(written)} of {total} runs failed. The first seed was {first_seed}."]))
+    cpu_s = sum(totals.cpu_s for totals in search.totals.values())
+    summary = f"{len(written)} of {total} runs failed, in {cpu_s:.0f} CPU-seconds. The first seed was {first_seed}."
+    console.print("\n".join([*errors, summary]))
     if as_json:
         echo_json({"first_seed": first_seed, "targets": search.totals, "tests": written})
     raise typer.Exit(REFUSED if written else UNCHECKED if errors or not total else ACCEPTED)
@@ -82,8 +93,8 @@ def _require_writable(directory: Path) -> None:
 
 def _table(totals: Mapping[str, TargetTotals]) -> Table:
     table = Table("target", box=None, pad_edge=False)
-    for title in ("runs", "failures", "seconds"):
+    for title in ("runs", "failures", "CPU-seconds", "new coverage"):
         table.add_column(title, justify="right")
     for name, own in totals.items():
-        table.add_row(name, str(own.runs), str(own.failures), f"{own.seconds:.0f}")
+        table.add_row(name, str(own.runs), str(own.failures), f"{own.cpu_s:.0f}", f"{own.coverage:.0f}")
     return table

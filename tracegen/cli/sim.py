@@ -19,7 +19,6 @@ from tracegen.core.run_paths import RunPaths
 from tracegen.mutants import catalogue
 from tracegen.mutants.process import call_with
 from tracegen.search.coverage import features, ranked
-from tracegen.search.guidance import guided_results
 from tracegen.search.seeds import SeedSearch
 from tracegen.search.shrink.shrinking import shrunk_to_file
 from tracegen.search.tally import SearchTally, failure_lines
@@ -47,7 +46,6 @@ def sim_command(
     runs: Runs = RUNS / "sim",
     keep_all: Annotated[bool, typer.Option("--keep-all", help="Also keep adequate runs that pass.")] = False,
     _ignored: Annotated[int, typer.Option("--tlc-every", hidden=True)] = 0,  # older scripts still pass it
-    guided: Annotated[bool, typer.Option("--guided", help="Vary the clusters that reach something new.")] = False,
     rank: Annotated[Path | None, typer.Option(help="Write the seeds that cover most of the spec here.")] = None,
     shrink: Annotated[bool, typer.Option(help="Reduce the first failing runs to small scenarios or tests.")] = True,
     junit: Annotated[Path | None, typer.Option(help="Write the verdict to this file, as JUnit XML.")] = None,
@@ -74,14 +72,12 @@ def sim_command(
     catalogue.changes_of(mutant or ())
     if cluster is not None and jobs is not None:
         raise HarnessError("--jobs is for the processes of this machine, --cluster for those of others; give one")
-    if guided and (scenarios or target != "cluster"):
-        raise HarnessError("--guided generates its own clusters; omit --target and scenarios")
-    if rank and (guided or mutant or not find_target(target).generator):
-        raise HarnessError("--rank is for generated clusters and the unmutated server; omit --guided and --mutant")
+    if rank and (mutant or not find_target(target).generator):
+        raise HarnessError("--rank is for generated clusters and the unmutated server; omit --mutant")
     for file in filter(None, (rank, junit)):
         _require_writable(file)
     search = SeedSearch(runs, tuple(mutant or ()), min(jobs or CORES, len(cases)), cluster, keep_all)
-    results = guided_results(search, [case.seed for case in cases]) if guided else search.results(cases)
+    results = search.results(cases)
     console, tally = Terminal(stderr=as_json, markup=False), SearchTally()
     with Progress(target, f"0 of {len(cases)} runs") as progress:
         _follow(_ranking(results, rank) if rank else results, len(cases), tally, console, progress)

@@ -1,14 +1,14 @@
-"""Runs consecutive seeds of many targets until the time is up, and writes a regression test for each failure.
+"""Runs cases of many targets until a limit is reached, and writes a regression test for each failure.
 
-The next run always belongs to the target that has had the least time. So all targets get about the same time, although
-a seed takes a fraction of a second in some, and half a minute in others.
+`budget.py` chooses the target of the next run, and `guidance.py` its case. Each job keeps one process for the whole
+search, so the server is imported and TLC is started only once for each job.
 """
 
 import signal
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
-from dataclasses import dataclass
+from math import inf
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
@@ -17,10 +17,11 @@ from msgspec.structs import replace
 from tracegen.backends.child import ChildDied
 from tracegen.core.errors import HarnessError
 from tracegen.mutants.process import call_with
+from tracegen.search.budget import TargetTotals, next_target
+from tracegen.search.guidance import Guide
 from tracegen.search.regression import shrunk_source, write_test
 from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.targets.case import Case, RunResult
-from tracegen.systems.amberio.targets.table import cases_of
 
 CALL_S_MAX: Final = 900
 """A process is ended if one run, or the shrinking of one run, takes longer than this."""
@@ -28,14 +29,13 @@ CALL_S_MAX: Final = 900
 Result = TypeVar("Result")
 
 
-@dataclass
-class TargetTotals:
-    """The runs of one target so far. If this machine cannot run the target, `error` has the reason."""
+class Limits(NamedTuple):
+    """A search begins no run once it has reached one of these. `cpu_s` counts the runs, and not their shrinking."""
 
-    runs: int = 0
-    failures: int = 0
-    seconds: float = 0.0
-    error: str = ""
+    seconds: float = inf
+    cpu_s: float = inf
+    runs: float = inf
+    failures: float = inf
 
 
 class ExploredRun(NamedTuple):
@@ -53,65 +53,75 @@ class Exploration:
     """
 
     def __init__(
-        self, targets: Sequence[str], first_seed: int, runs: Path, tests: Path, mutants: Sequence[str] = ()
+        self,
+        targets: Sequence[str],
+        first_seed: int,
+        runs: Path,
+        tests: Path,
+        mutants: Sequence[str] = (),
+        *,
+        shrinks: bool = True,
     ) -> None:
         self.totals = {target: TargetTotals() for target in targets}
-        self._next_seeds = dict.fromkeys(targets, first_seed)
+        self._guide = Guide(first_seed)
+        self._shrinks = shrinks
         self._runs = runs
         self._tests = tests
         self._mutants = tuple(mutants)
 
-    def results(self, seconds: float, jobs: int) -> Iterator[ExploredRun]:
-        """Yield each run as it ends. No run begins after `seconds`, but those that have begun are finished."""
-        end_s = time.monotonic() + seconds
-        running: dict[Future[ExploredRun], tuple[str, float]] = {}
+    def results(self, limits: Limits, jobs: int) -> Iterator[ExploredRun]:
+        """Yield each run as it ends. Runs that have begun are finished, even beyond the limits."""
+        end_s = time.monotonic() + limits.seconds
+        running: dict[Future[ExploredRun], Case] = {}
         with ThreadPoolExecutor(jobs) as pool:
             while True:
-                usable = [target for target, totals in self.totals.items() if not totals.error]
-                while usable and len(running) < jobs and time.monotonic() < end_s:
-                    case = self._next_case(usable, [target for target, _ in running.values()])
-                    began_s = time.monotonic()
-                    running[pool.submit(self._explore, case)] = case.target, began_s
+                while len(running) < jobs and time.monotonic() < end_s and self._is_within(limits, len(running)):
+                    if (target := next_target(self.totals, [case.target for case in running.values()])) is None:
+                        break
+                    case = self._guide.next_case(target)
+                    running[pool.submit(self._explore, case)] = case
                 if not running:
                     return
                 for finished in wait(running, return_when=FIRST_COMPLETED).done:
-                    yield from self._count(finished, *running.pop(finished))
+                    yield from self._count(finished, running.pop(finished))
 
-    def _next_case(self, usable: Sequence[str], busy: Sequence[str]) -> Case:
-        target = min(usable, key=lambda each: (busy.count(each), self.totals[each].seconds))
-        seed = self._next_seeds[target]
-        self._next_seeds[target] += 1
-        scripts = cases_of(target, (), [seed])  # a target with several scripts runs them in turn
-        return scripts[seed % len(scripts)]
+    def _is_within(self, limits: Limits, running: int) -> bool:
+        totals = self.totals.values()
+        return (
+            sum(each.runs for each in totals) + running < limits.runs
+            and sum(each.cpu_s for each in totals) < limits.cpu_s
+            and sum(each.failures for each in totals) < limits.failures
+        )
 
-    def _count(self, finished: Future[ExploredRun], target: str, began_s: float) -> Iterator[ExploredRun]:
-        totals = self.totals[target]
-        totals.seconds += time.monotonic() - began_s
+    def _count(self, finished: Future[ExploredRun], case: Case) -> Iterator[ExploredRun]:
+        totals = self.totals[case.target]
         try:
             run = finished.result()
         except HarnessError as error:
             totals.error = str(error)
         else:
-            totals.runs += 1
-            totals.failures += bool(run.result.found)
+            totals.add(run.result.cpu_s, self._guide.report(case, run.result), has_failed=bool(run.result.found))
             yield run
 
     def _explore(self, case: Case) -> ExploredRun:
+        began_s = time.monotonic()
         try:
             result: RunResult = call_with(self._mutants, _with_alarm, run_case, case, self._runs, self._mutants)
         except ChildDied as error:
             finding = f"the run crashed its process, or did not end within {CALL_S_MAX} s: {error}"
-            result = replace(RunResult.of([finding]), case=case.name, seed=case.seed)
-            return ExploredRun(result, write_test(case, result, self._tests), "it repeats the seed")
+            result = replace(RunResult.of([finding]), case=case.name, seed=case.seed, cpu_s=time.monotonic() - began_s)
+            return ExploredRun(result, write_test(case, result, self._tests), "it repeats the whole run")
         if not result.found:
             return ExploredRun(result)
         test = write_test(case, result, self._tests)  # now, in case the search is stopped while it shrinks
+        if not self._shrinks:
+            return ExploredRun(result, test, "it repeats the whole run")
         try:
             source = call_with(self._mutants, _with_alarm, shrunk_source, case, result)
         except Exception as error:  # a bug of the shrinker must not lose the failure, or end the search
-            return ExploredRun(result, test, f"it repeats the seed, because shrinking failed: {error!r}")
+            return ExploredRun(result, test, f"it repeats the whole run, because shrinking failed: {error!r}")
         return ExploredRun(
-            result, write_test(case, result, self._tests, source), "" if source else "it repeats the seed"
+            result, write_test(case, result, self._tests, source), "" if source else "it repeats the whole run"
         )
 
 

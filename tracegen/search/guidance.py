@@ -1,111 +1,132 @@
-"""Chooses the next scenario: a newly drawn one, or a variation of one whose run reached something rare.
+"""Chooses the next case of a target from what the runs so far have covered.
 
-As in fuzzing (M. Böhme et al., Coverage-based Greybox Fuzzing as Markov Chain, 2016): a scenario is worth varying while
-it reaches what few runs reach, and a variation is worth using while it finds something new. Deterministic: the same
-seeds and results give the same scenarios.
+As in fuzzing (M. Böhme et al., Coverage-based Greybox Fuzzing as Markov Chain, 2016), a case that has covered something
+new is kept, and is varied for as long as few other runs cover the same. A run takes seconds and not microseconds, so
+most cases are still new ones. The same seed and the same results give the same cases.
 """
 
 import random
-from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections import Counter, defaultdict
 from dataclasses import dataclass, replace
+from math import fsum
 from typing import Final
 
-from tracegen.search.seeds import SeedSearch
+from tracegen.search.coverage import features
+from tracegen.search.mutants import written_scenarios
 from tracegen.systems.amberio.generator.base import draw
-from tracegen.systems.amberio.generator.variations import VARIATIONS, Variation
+from tracegen.systems.amberio.generator.variations import OF_ANY_SCENARIO, VARIATIONS
 from tracegen.systems.amberio.reached import Reached
 from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.targets.case import Case, RunResult
+from tracegen.systems.amberio.targets.table import find_target
 
-Draw = Callable[[int], AmberioScenario]
-
-FRESH_SHARE: Final = 0.15
-FRESH_FIRST: Final = 8
+FRESH_FIRST: Final = 2
+"""So many scenarios of each target are exactly what their seeds draw."""
+VARIED_SHARE: Final = 0.35
+"""The share of the later scenarios that are variations."""
+SEQUENCES: Final = {
+    "model": {"drawn": 20, "directed": 30, "focused": 40, "forked": 10},
+    "model-cluster": {"drawn": 10, "directed": 5, "focused": 75, "forked": 10},
+}
+"""The weight of each way to choose a sequence (`sequences/variations.py`). On a cluster, a sequence with many features
+costs half a minute, because everything is read back after each operator action."""
 KEPT_MAX: Final = 64
 CHAIN_MAX: Final = 3
-GENERATION: Final = 16
+COMBINATION: Final = 0.05
+"""The value of a new pair, of which there are thousands. A new state of a spec or outcome of an operation has 1."""
+SCRIPT: Final = 4.0
+"""The value of a script's first run, which checks promises that no other run does."""
 
 
 @dataclass
 class CorpusEntry:
-    """A scenario that reached something new, with everything that it reached and how often it has been varied."""
+    """A case that covered something new, with its `coverage_of` and the number of its variations so far."""
 
-    scenario: AmberioScenario
-    tuples: frozenset[Reached]
+    case: Case
+    coverage: dict[Reached, float]
     varied: int = 0
 
 
+def coverage_of(case: Case, result: RunResult) -> dict[Reached, float]:
+    """Return everything that a run has covered, with its value."""
+    coverage = dict.fromkeys(features(result.reached, result.effective), COMBINATION)
+    coverage |= dict.fromkeys(result.reached, 1.0)
+    coverage |= {goal: COMBINATION if goal[1] in result.exercised else 1.0 for goal in result.goals}
+    if case.scenario and isinstance(case.scenario, str):
+        coverage["script", case.target, case.scenario] = SCRIPT
+    return coverage
+
+
 class Guide:
-    """Call `next` for a scenario, run it, and pass what it reached to `report`."""
+    """Call `next_case`, run the case, and pass its result to `report`. Each target uses consecutive seeds."""
 
-    def __init__(self, draw: Draw, name: str = "guide") -> None:
-        self._draw = draw
-        self._rng = random.Random(f"{name}/guide")
-        self._known: list[CorpusEntry] = []
+    def __init__(self, first_seed: int) -> None:
+        self._first_seed = first_seed
+        self._turns: Counter[str] = Counter()
         self._counts: Counter[Reached] = Counter()
-        self._tries: Counter[Variation] = Counter()
-        self._gains: Counter[Variation] = Counter()
-        self._used: dict[int, tuple[Variation, ...]] = {}
+        self._kept: defaultdict[str, list[CorpusEntry]] = defaultdict(list)
+        self._scripts: dict[str, list[str]] = {}
 
-    @property
-    def reached(self) -> frozenset[Reached]:
-        return frozenset(self._counts)
+    def next_case(self, name: str) -> Case:
+        """Return the next case of the target with this name."""
+        target, turn = find_target(name), self._turns[name]
+        self._turns[name] += 1
+        case = Case(self._first_seed + turn, name)
+        rng = random.Random(f"{case.name}/guide")
+        if scripts := self._scripts_of(name):
+            return replace(case, scenario=scripts[turn % len(scripts)])
+        if name in SEQUENCES:
+            return self._sequence(rng, case)
+        if turn < FRESH_FIRST or not self._kept[name]:
+            return case
+        return self._varied_scenario(rng, case) if target.generator and rng.random() < VARIED_SHARE else case
 
-    def next(self, seed: int) -> AmberioScenario:
-        """The scenario for the run with this seed."""
-        if len(self._used) < FRESH_FIRST or not self._known or self._rng.random() < FRESH_SHARE:
-            self._used[seed] = ()
-            return self._draw(seed)
-        known = self._rng.choices(self._known, [self._worth(each) for each in self._known])[0]
-        known.varied += 1
-        ways = tuple(
-            self._rng.choices(VARIATIONS, [self._promise(way) for way in VARIATIONS])[0]
-            for _ in range(self._rng.randint(1, CHAIN_MAX))
-        )
-        self._used[seed] = ways
-        varied = known.scenario
-        for way in ways:
-            varied = way(self._rng, varied, self._draw(seed))
-        return replace(
-            varied, name=f"swarm-{seed}", description=f"Variation {seed} of {known.scenario.name}.", seed=seed
-        )
+    def report(self, case: Case, result: RunResult) -> float:
+        """Record a run, and return the value of its new coverage. A failing case is not varied."""
+        coverage, kept = coverage_of(case, result), self._kept[case.target]
+        gain = fsum(value for each, value in coverage.items() if each not in self._counts)
+        self._counts.update(coverage.keys())
+        if gain and not result.found:
+            kept.append(CorpusEntry(case, coverage))
+            if len(kept) > KEPT_MAX:
+                kept.remove(min(kept, key=self._worth))
+        return gain
 
-    def report(self, seed: int, scenario: AmberioScenario, tuples: Iterable[Reached]) -> frozenset[Reached]:
-        """Report what a run reached. Returns the part that is new."""
-        found = frozenset(tuples)
-        new = found - self._counts.keys()
-        self._counts.update(found)
-        for way in dict.fromkeys(self._used.get(seed, ())):
-            self._tries[way] += 1
-            self._gains[way] += bool(new)
-        if new:
-            self._known.append(CorpusEntry(scenario, found))
-            if len(self._known) > KEPT_MAX:
-                self._known.remove(min(self._known, key=self._worth))
-        return new
+    def _scripts_of(self, name: str) -> list[str]:
+        """The seeds of `cluster` only repeat other targets, so the search gives it the written scenarios instead."""
+        if name not in self._scripts:
+            scripts = sorted(written_scenarios() if name == "cluster" else find_target(name).scenarios())
+            self._scripts[name] = random.Random(self._first_seed).sample(scripts, len(scripts))
+        return self._scripts[name]
 
-    def _worth(self, known: CorpusEntry) -> float:
-        """High for a scenario that reached rare tuples; decreases each time it is varied."""
-        rarity = sum(1.0 / self._counts[each] ** 2 for each in known.tuples)
-        return rarity / (1 + known.varied)
+    def _sequence(self, rng: random.Random, case: Case) -> Case:
+        from tracegen.systems.amberio.sequences import variations  # it imports the server; see `targets/table.py`
 
-    def _promise(self, way: Variation) -> float:
-        """The share of tries that found something new, with a bonus for variations that were seldom tried."""
-        return (self._gains[way] + 1) / (self._tries[way] + 2)
+        weights = SEQUENCES[case.target]
+        match rng.choices(list(weights), list(weights.values()))[0]:
+            case "directed":
+                return replace(case, plan=variations.directed(rng, case, self._counts.keys()))
+            case "focused":
+                return replace(case, plan=variations.focused(rng, case, self._counts.keys()))
+            case "forked" if self._kept[case.target]:
+                return replace(case, plan=variations.forked(rng, self._parent(rng, case.target), case.seed))
+        return case
 
+    def _varied_scenario(self, rng: random.Random, case: Case) -> Case:
+        target, parent = find_target(case.target), self._parent(rng, case.target)
+        scenario = parent.scenario or target.drawn_scenario(parent.seed)
+        assert isinstance(scenario, AmberioScenario)
+        for vary in rng.choices(
+            VARIATIONS if target.generator is draw else OF_ANY_SCENARIO, k=rng.randint(1, CHAIN_MAX)
+        ):
+            scenario = vary(rng, scenario, draw(case.seed))
+        return replace(case, scenario=replace(scenario, seed=case.seed))
 
-def guided_results(search: SeedSearch, seeds: Sequence[int]) -> Iterator[RunResult]:
-    """Run the guide's scenarios, and yield their results in the order of the seeds.
+    def _parent(self, rng: random.Random, name: str) -> Case:
+        (entry,) = rng.choices(self._kept[name], [self._worth(each) for each in self._kept[name]])
+        entry.varied += 1
+        return entry.case
 
-    A generation runs in parallel and is reported in that order, so the number of processes makes no difference.
-    """
-    guide = Guide(draw, f"{seeds[0]}")
-    with search.workers() as run_cases:
-        for at in range(0, len(seeds), GENERATION):
-            generation = {seed: guide.next(seed) for seed in seeds[at : at + GENERATION]}
-            cases = [Case(seed, scenario=scenario) for seed, scenario in generation.items()]
-            results = {result.seed: result for result in run_cases(cases)}
-            for seed, scenario in generation.items():
-                guide.report(seed, scenario, results[seed].reached)
-                yield results[seed]
+    def _worth(self, entry: CorpusEntry) -> float:
+        """Return a weight that is high if few runs cover what this case did, and falls with each variation."""
+        return fsum(value / self._counts[each] ** 2 for each, value in entry.coverage.items()) / (1 + entry.varied)

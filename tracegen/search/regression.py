@@ -31,7 +31,7 @@ from tracegen.search.tally import failure_lines
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.checking import own_cpu_s
 from tracegen.systems.amberio.scenario import AmberioScenario
-from tracegen.systems.amberio.targets.case import Case, RunResult
+from tracegen.systems.amberio.targets.case import Case, RunResult, SequencePlan
 from tracegen.systems.amberio.targets.table import find_target
 
 RUNS: Final = Path("runs/regressions")
@@ -39,9 +39,9 @@ RUNS: Final = Path("runs/regressions")
 COMMENT_COLUMNS: Final = 118
 
 
-def replay_seed(target: str, seed: int, scenario: str | AmberioScenario = "") -> None:
+def replay_seed(target: str, seed: int, scenario: str | AmberioScenario = "", plan: SequencePlan | None = None) -> None:
     """Simulate one seed of a target. Raises AssertionError with the findings, if there are any."""
-    result = run_case(Case(seed, target, scenario), RUNS, mutants_here())
+    result = run_case(Case(seed, target, scenario, plan=plan), RUNS, mutants_here())
     if result.found:
         raise AssertionError("\n".join(failure_lines(result)))
 
@@ -55,10 +55,8 @@ def replay_scenario(target: str, text: str) -> None:
 
 
 def write_test(case: Case, result: RunResult, directory: Path, source: str = "") -> Path:
-    """Write the regression test of a failing run, and return its file. Without `source`, it repeats the run's seed."""
-    if not source:
-        arguments = (case.target, case.seed, case.scenario) if case.scenario else (case.target, case.seed)
-        source = f"from {__name__} import replay_seed\n\n\ndef test_seed() -> None:\n    replay_seed{arguments!r}\n"
+    """Write the regression test of a failing run, and return its file. Without `source`, it repeats the whole run."""
+    source = source or _whole_source(case)
     finding = "".join(filter(str.isprintable, result.headline))
     lines = [f"`tracegen search` found this in {case.name}:", *textwrap.wrap(finding, COMMENT_COLUMNS, max_lines=4)]
     file = directory / f"test_{re.sub('[^a-z0-9]', '_', case.name)}.py"
@@ -90,6 +88,18 @@ def fails(source: str) -> bool:
     return False
 
 
+def _whole_source(case: Case) -> str:
+    if isinstance(case.scenario, AmberioScenario):
+        return _scenario_source(case.target, replace(case.scenario, seed=case.seed))
+    imports, arguments = f"from {__name__} import replay_seed\n", f"{case.target!r}, {case.seed}"
+    if case.plan:
+        imports += f"from {SequencePlan.__module__} import SequencePlan\n"
+        arguments += f", plan={case.plan!r}"
+    elif case.scenario:
+        arguments += f", {case.scenario!r}"
+    return f"{imports}\n\ndef test_seed() -> None:\n    replay_seed({arguments})\n"
+
+
 def _candidates(case: Case, result: RunResult) -> Iterator[str]:
     """Yield the sources of possible tests, the smallest first."""
     target = find_target(case.target)
@@ -97,7 +107,8 @@ def _candidates(case: Case, result: RunResult) -> Iterator[str]:
     if target.generator and result.kept and not result.is_crash:
         with suppress(HarnessError):  # the run cannot be repeated operation by operation
             yield _scenario_source(case.target, shrink(RunPaths(Path(result.kept))).scenario)
-    if scenario := target.drawn_scenario(case.seed):
+    scenario = case.scenario or target.drawn_scenario(case.seed)
+    if isinstance(scenario, AmberioScenario):
         yield _scenario_source(case.target, _with_fewer_faults(case, replace(scenario, seed=case.seed), result))
 
 

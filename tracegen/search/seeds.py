@@ -10,9 +10,8 @@ import shutil
 import tempfile
 import traceback
 import zipfile
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
-from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
@@ -39,7 +38,6 @@ SAME_EVERYWHERE: Final = ("impl", "tracegen", "checker")
 
 Chunk = Sequence[Case]
 """Cases for one process."""
-RunCases = Callable[[Sequence[Case]], Iterator[RunResult]]
 
 
 def run_case(case: Case, runs: Path, mutants: Sequence[str] = (), *, keep: bool = False) -> RunResult:
@@ -82,23 +80,17 @@ class SeedSearch:
 
     def results(self, cases: Sequence[Case]) -> Iterator[RunResult]:
         """Run all cases, and yield their results in no particular order. Raises HarnessError if workers fail."""
-        with self.workers() as run_cases:
-            yield from run_cases(cases)
-
-    @contextmanager
-    def workers(self) -> Iterator[RunCases]:
-        """Like `results`, for several batches of cases on the same workers."""
         if self.cluster is not None:
             try:
                 with connect(self.cluster, SAME_EVERYWHERE) as cluster:
-                    yield lambda cases: self._on_cluster(cluster, _chunks(cases))
+                    yield from self._on_cluster(cluster, _chunks(cases))
             except CannotCheck as error:
                 raise HarnessError(str(error)) from error
         elif self.jobs == 1:
-            yield lambda cases: (run_case(case, self.runs, self.mutants, keep=self.keep_all) for case in cases)
+            yield from (run_case(case, self.runs, self.mutants, keep=self.keep_all) for case in cases)
         else:
             with ThreadPoolExecutor(self.jobs) as pool:
-                yield lambda cases: self._in_processes(pool, _chunks(cases))
+                yield from self._in_processes(pool, _chunks(cases))
 
     def _in_processes(self, pool: ThreadPoolExecutor, chunks: Iterator[Chunk]) -> Iterator[RunResult]:
         running: set[Future[list[RunResult]]] = set()

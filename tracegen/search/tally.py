@@ -121,7 +121,9 @@ class SearchTally:
             },
             "tlc": {"checked": self.checked},
             "reached": {"tuples": len(self.reached), "never": self.never_reached, "runs": self.runs_with_actions()},
-            "failures": [msgspec.structs.replace(result, reached=frozenset()) for result in self.failing],
+            "failures": [
+                msgspec.structs.replace(result, reached=frozenset(), goals=frozenset()) for result in self.failing
+            ],
         }
 
     def verdict(self, *, is_mutated: bool) -> Verdict:

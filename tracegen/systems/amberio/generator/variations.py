@@ -13,6 +13,7 @@ from typing import Final
 from tracegen.core.nemesis import FaultSpec
 from tracegen.faults.registry import ORIGIN_NEMESES
 from tracegen.systems.amberio.generator.base import OF_LINKS, OF_NODES, are_independent, draw_fault, draw_origin_fault
+from tracegen.systems.amberio.generator.triggers import with_faults_at_events, with_rivals
 from tracegen.systems.amberio.operations import KINDS_OF
 from tracegen.systems.amberio.scenario import AmberioScenario, ClusterShape
 
@@ -102,8 +103,20 @@ def other_pace(rng: random.Random, scenario: AmberioScenario, other: AmberioScen
     )
 
 
+def faults_at_events(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
+    """Add faults that wait for trace events."""
+    return with_faults_at_events(rng, scenario) if len(scenario.faults) < FAULTS_MAX else scenario
+
+
+def rivals_at_events(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
+    """Add rival writes that wait for trace events."""
+    return with_rivals(rng, scenario)
+
+
+OF_ANY_SCENARIO: Final[tuple[Variation, ...]] = (same_again, faults_at_events, rivals_at_events)
+"""The variations that keep cluster and load, and so also suit the scenarios of `extensions.py`."""
 VARIATIONS: Final[tuple[Variation, ...]] = (
-    same_again,
+    *OF_ANY_SCENARIO,
     more_of_a_fault,
     other_faults,
     other_replicas,
@@ -117,7 +130,10 @@ VARIATIONS: Final[tuple[Variation, ...]] = (
 
 
 def _loaded(scenario: AmberioScenario, **changed: object) -> AmberioScenario:
-    return replace(scenario, workload=replace(scenario.workload, **changed))  # type: ignore[arg-type]
+    load, shape = replace(scenario.workload, **changed), scenario.cluster  # type: ignore[arg-type]
+    if any(kind.startswith("multipart") for kind in load.mix):  # for the reason given in `base.draw`
+        shape = replace(shape, parts_grace_s=0.0)
+    return replace(scenario, workload=load, cluster=shape)
 
 
 def _able(scenario: AmberioScenario) -> list[str]:
@@ -145,8 +161,7 @@ def _draw(rng: random.Random, scenario: AmberioScenario, nemesis: str) -> FaultS
 def _on(scenario: AmberioScenario, cluster: ClusterShape) -> AmberioScenario:
     """Move the scenario to another cluster, with those of its faults that fit it."""
     clients = scenario.cluster.nodes * scenario.workload.clients_per_node
-    varied = _loaded(scenario, clients_per_node=max(1, clients // cluster.nodes))
-    varied = replace(varied, cluster=cluster)
+    varied = _loaded(replace(scenario, cluster=cluster), clients_per_node=max(1, clients // cluster.nodes))
     able = _able(varied)
     return replace(varied, faults=tuple(fault for fault in scenario.faults if _fits(fault, cluster, able)))
 

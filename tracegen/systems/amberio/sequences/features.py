@@ -84,7 +84,7 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "phases": Feature(0.6, is_configured=True),
     "reads_after_writes": Feature(0.5, is_configured=True),
     "locality": Feature(0.3),
-    "every_action": Feature(0.2, is_configured=True),  # each permitted operator action is taken, however rare it is
+    "every_action": Feature(0.3, is_configured=True),  # each permitted operator action is taken, however rare it is
     "faults": Feature(0.8, nodes_min=3),
     "triggers": Feature(0.5, needs=("faults",), nodes_min=3),  # faults wait for trace events
     "rivals": Feature(0.5, needs=("concurrency",)),  # so do concurrent writes
@@ -114,7 +114,7 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "tenants": Feature(),
     "signatures": Feature(),
     # -- rules of buckets
-    "days": Feature(0.7),
+    "days": Feature(0.5),
     "bucket_settings": Feature(0.3),
     "lifecycle": Feature(sections={"s3": {"rules": {"lifecycle_every_s": JOBS_EVERY_S}}}),
     "targets": Feature(0.55, {"s3": {"rules": {"targets": TARGETS, "deliver_every_s": JOBS_EVERY_S / 2}}}),
@@ -134,7 +134,7 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "rate_limits": Feature(0.25),
     "audit": Feature(0.3, {"audit": {"objects": True}}, is_configured=True),
     # -- lakehouse
-    "tables": Feature(0.3),
+    "tables": Feature(0.33),
     "sharing": Feature(0.8, needs=("tables",)),
     # -- storage
     "archive": Feature(0.5, is_configured=True),
@@ -145,17 +145,17 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "log_tier": Feature(0.4, LOG, is_configured=True, needs=("archive",), shape=DURABLE),
     "log_follower": Feature(0.4, {"log": {"followers": ["n3"]}}, is_configured=True, needs=("log_tier",), nodes_min=3),
     "logged_tables": Feature(
-        0.6, {"log": {"buckets": [*LOGGED, WAREHOUSE]}}, is_configured=True, needs=("log_tier", "tables")
+        0.9, {"log": {"buckets": [*LOGGED, WAREHOUSE]}}, is_configured=True, needs=("log_tier", "tables")
     ),
     "archive_faults": Feature(needs=("archive",), excludes=("directory_archive",)),
     "origins": Feature(0.25),
     "small_cache": Feature(0.4, {"cache": {"size_bytes": 300_000}}, is_configured=True, needs=("origins",)),
-    "backups": Feature(),
+    "backups": Feature(0.25),
     # -- nodes
     "restarts": Feature(0.3, shape=DURABLE),
     "administration": Feature(),
     "key_rotation": Feature(0.3, {"encryption": {"rotation_grace_s": REQUEST_S + 1}}),
-    "disk_backups": Feature(0.4, excludes=("archive",), shape=DURABLE),
+    "disk_backups": Feature(0.25, excludes=("archive",), shape=DURABLE),
     "wrong_clocks": Feature(0.2, nodes_min=3),
     "repairs": Feature(nodes_min=3),
     "membership": Feature(nodes_min=3),
@@ -167,16 +167,16 @@ FEATURES: Final[Mapping[str, Feature]] = {
         0.5, is_configured=True, needs=("large_bodies",), excludes=("eviction",), nodes_min=3, shape={"code": "rs 2+1"}
     ),
     "disk_changes": Feature(
-        0.15, excludes=("eviction", "log_tier"), shape={**DURABLE, "disks_per_node": DISKS, "code": "rs 2+1"}
+        0.2, excludes=("eviction", "log_tier"), shape={**DURABLE, "disks_per_node": DISKS, "code": "rs 2+1"}
     ),
     # -- exclusive origins; with the features that they exclude, there is only `operator:CycleOrigin`
     "exclusive_origins": Feature(
-        0.8, {"archive": {"request_lifetime_s": ORIGIN_REQUEST_S}}, excludes=("archive", "backups", "disk_backups")
+        0.9, {"archive": {"request_lifetime_s": ORIGIN_REQUEST_S}}, excludes=("archive", "backups", "disk_backups")
     ),
     "origin_faults": Feature(needs=("exclusive_origins",), excludes=("origins",)),
     # the origin's clock does not pass days, so its locks would outlast the cluster's
     "native_versions": Feature(
-        0.8, is_configured=True, needs=("exclusive_origins", "versioning"), excludes=("origins", "days")
+        0.9, is_configured=True, needs=("exclusive_origins", "versioning"), excludes=("origins", "days")
     ),
     "foreign_writers": Feature(0.6, needs=("exclusive_origins",)),
     "evicted_bodies": Feature(0.6, {"cache": {"size_bytes": 1}}, is_configured=True, needs=("exclusive_origins",)),

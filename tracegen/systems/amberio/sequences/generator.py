@@ -63,7 +63,9 @@ Steps = Sequence[Step]
 
 
 class Generator:
-    """`used` has the features that each step exercises, by its number."""
+    """`used` has the features that each step exercises, by its number. For `forks`, see `SequencePlan`."""
+
+    forks: Sequence[tuple[int, int]] = ()
 
     def __init__(self, setup: Setup, count: int = STEPS) -> None:
         self.operations = sorted(name for name, each in DRAWS.items() if each.feature in ("", *setup.features))
@@ -74,6 +76,14 @@ class Generator:
         self._recent: dict[str, Any] = {}
         self._setup = setup
         self._weights = self._weights_for(setup.features if len(setup.features) <= FEW_FEATURES else (), 3)
+
+    def seeded_sequence(self, state: Callable[[], State]) -> Iterator[Steps]:
+        """Yield the `sequence` that the setup's seed and the `forks` determine."""
+        rng, forks = random.Random(f"{self._setup.seed}/steps"), list(self.forks)
+        for steps in self.sequence(state, rng):
+            yield steps
+            if forks and len(self.used) >= forks[0][0]:
+                rng.seed(forks.pop(0)[1])
 
     def sequence(self, state: Callable[[], State], rng: random.Random) -> Iterator[Steps]:
         """All steps of a run. `state` returns the model's state after those so far."""

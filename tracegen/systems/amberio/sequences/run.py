@@ -53,7 +53,7 @@ def run_sequence(
     return SequenceResult(setup, driver.taken, failure, kind, driver.requests.observed, driver.requests.counts)
 
 
-def check_sequence(setup: Setup, steps: Sequence[Step] | None = None) -> SequenceResult:
+def check_sequence(setup: Setup, steps: Sequence[Step] | Generator | None = None) -> SequenceResult:
     """Like `run_sequence`, but the run also fails if the spec does not allow its traces."""
     with tempfile.TemporaryDirectory(dir=IN_MEMORY) as scratch:
         result = run_sequence(setup, steps, run_paths := RunPaths(Path(scratch)))

@@ -1,6 +1,5 @@
 """A sequence as the workload of a run, on any backend."""
 
-import random
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
@@ -57,7 +56,7 @@ class SequenceWorkload(Workload):
 
     def _sequence(self) -> Iterator[Steps]:
         if isinstance(self._steps, Generator):
-            return self._steps.sequence(lambda: self.driver.state, random.Random(f"{self.setup.seed}/steps"))
+            return self._steps.seeded_sequence(lambda: self.driver.state)
         return _grouped(self._steps)
 
 

@@ -15,6 +15,23 @@ from tracegen.systems.amberio.scenario import AmberioScenario
 FINDINGS_MAX: Final = 20
 
 
+class SequencePlan(NamedTuple):
+    """A generated sequence that the search has chosen, in the place of the one that a seed draws.
+
+    - `seed`, `nodes`, `features`: its `Setup`.
+    - `goals`: if there are any, the sequence is directed at them (`sequences/directed.py`).
+    - `known_errors`: pairs of an operation and an error. A directed sequence prefers steps that get other errors.
+    - `forks`: pairs of a number of steps, and the seed from which the steps after those are drawn.
+    """
+
+    seed: int
+    nodes: int
+    features: tuple[str, ...]
+    goals: tuple[tuple[str, str], ...] = ()
+    known_errors: tuple[tuple[str, str], ...] = ()
+    forks: tuple[tuple[int, int], ...] = ()
+
+
 @dataclass(frozen=True)
 class Case:
     """What determines a run. A cluster's scenario is generated from the seed unless one is given."""
@@ -23,13 +40,14 @@ class Case:
     target: str = "cluster"
     scenario: str | AmberioScenario = ""
     backend: str = "sim"
+    plan: SequencePlan | None = None
 
     @property
     def name(self) -> str:
         """Identifies the run in reports, and names its directory."""
         scenario = Path(self.scenario).stem if isinstance(self.scenario, str) else self.scenario.name
         backend = "" if self.backend == "sim" else self.backend
-        return "-".join(filter(None, (self.target, scenario, backend, str(self.seed))))
+        return "-".join(filter(None, (self.target, "guided" if self.plan else scenario, backend, str(self.seed))))
 
 
 class TargetScenario(NamedTuple):
@@ -46,6 +64,7 @@ class RunResult(msgspec.Struct, frozen=True, kw_only=True):
     - `injected`, `effective`: the faults of each kind, and those that a probe saw take effect.
     - `reached`: the parts of the spec that its traces reached.
     - `exercised`: for a generated sequence, its features and the operator actions that it executed.
+    - `goals`: for a generated sequence, its outcomes of operations and pairs of features (`sequences/goals.py`).
     - `probe_hits`: see `tracegen/mutants/probes.py`.
     - `kept`: the run directory, if it was kept.
     """
@@ -56,6 +75,7 @@ class RunResult(msgspec.Struct, frozen=True, kw_only=True):
     effective: dict[str, int] = {}
     reached: frozenset[Reached] = frozenset()
     exercised: frozenset[str] = frozenset()
+    goals: frozenset[tuple[str, str]] = frozenset()
     probe_hits: dict[str, int] = {}
     case: str = ""
     seed: int = 0

@@ -10,7 +10,10 @@ from tracegen.core.scenario import Scenario
 from tracegen.runner.report import read_faults
 from tracegen.runner.run import run
 from tracegen.systems.amberio.checking import check_run
+from tracegen.systems.amberio.sequences.directed import DirectedGenerator
 from tracegen.systems.amberio.sequences.features import Setup
+from tracegen.systems.amberio.sequences.generator import Generator
+from tracegen.systems.amberio.sequences.goals import Goal, reached_by
 from tracegen.systems.amberio.sequences.run import check_sequence, run_sequence, shrink
 from tracegen.systems.amberio.sequences.system import SequenceSystem
 from tracegen.systems.amberio.targets.case import Case, RunResult
@@ -18,8 +21,21 @@ from tracegen.systems.amberio.targets.case import Case, RunResult
 
 def setup_of(case: Case) -> Setup:
     """Every fourth cluster has more nodes than replicas. A scenario lists features. Raises HarnessError."""
+    if case.plan:
+        return Setup(case.plan.seed, case.plan.nodes, case.plan.features)
     nodes = 1 if case.target == "model" else 3 if case.seed % 4 else 4
     return Setup.named(case.seed, nodes, str(case.scenario)) if case.scenario else Setup.draw(case.seed, nodes)
+
+
+def generator_of(case: Case) -> Generator:
+    """Return a new generator of a case's steps."""
+    setup, plan = setup_of(case), case.plan
+    if plan is None:
+        return Generator(setup)
+    goals = set(map(Goal._make, plan.goals))
+    generator = DirectedGenerator(setup, goals, plan.known_errors) if goals else Generator(setup)
+    generator.forks = plan.forks
+    return generator
 
 
 def simulate(case: Case, run_paths: RunPaths) -> RunResult:
@@ -28,12 +44,15 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
         system = SequenceSystem.of(setup_of(case))
         scenario = system.bound(Scenario("", "", seed=case.seed))
         return RunResult(verdict=asyncio.run(run(system, scenario, run_paths, backend=case.backend)))
-    result = run_sequence(setup_of(case), run_paths=run_paths)
+    result = run_sequence(setup_of(case), generator := generator_of(case), run_paths)
+    goals = frozenset((first, second) for first, second in reached_by(result, generator.used))
     actions = (each.step.operation for each in result.observed if each.step.api == "operator")
     exercised = frozenset((*result.setup.features, *actions))
     if not result.setup.is_traced or not run_paths.run.exists():
         run_paths.run.unlink(missing_ok=True)  # there is nothing for TLC
-        return replace(RunResult.of([result.failure] if result.failure else [], +result.counts), exercised=exercised)
+        return replace(
+            RunResult.of([result.failure] if result.failure else [], +result.counts), exercised=exercised, goals=goals
+        )
     (verdict, reached), faults = check_run(run_paths), read_faults(run_paths)
     return RunResult(
         verdict=verdict,
@@ -42,10 +61,11 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
         effective=Counter(fault.kind for fault in faults if fault.took_effect),
         reached=reached,
         exercised=exercised,
+        goals=goals,
     )
 
 
 def shrunk_test(case: Case) -> str:
     """Return the source of a short test that fails like this case, or "" if the case passes."""
-    result = check_sequence(setup_of(case))
+    result = check_sequence(setup_of(case), generator_of(case))
     return shrink(result).as_test() if result.failure else ""

@@ -69,6 +69,8 @@ def reached_by(result: SequenceResult, used_by: Mapping[int, set[str]]) -> Itera
             yield Goal(step.operation, SUCCEEDS)
         elif reply.error in DENIALS:
             yield Goal(step.operation, DENIED)
+        else:
+            yield Goal(step.operation, reply.error)
         if step.api == "operator":
             yield from (Goal(step.operation, feature) for feature in used)
     yield from map(Goal._make, combinations(sorted(used), 2))

@@ -1,22 +1,23 @@
 """Sequences that are directed at goals: of the steps that the usual generator draws, they keep those that reach one."""
 
 import random
-from collections.abc import Callable, Iterator, Set
+from collections.abc import Callable, Iterable, Iterator, Set
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from ci.reach.goals import DENIALS, DENIED, SUCCEEDS, Goal, configured, setup_for
 from tracegen.systems.amberio.model.oracle import predict
 from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.sequences.draws.draw import Draw, Prerequisite
 from tracegen.systems.amberio.sequences.features import FEATURES, Setup
 from tracegen.systems.amberio.sequences.generator import Generator, Steps
+from tracegen.systems.amberio.sequences.goals import DENIALS, DENIED, SUCCEEDS, Goal, configured, setup_for
 
 ROUNDS: Final = 4
 UNDIRECTED_STEPS: Final = 40
 """At the start of each round."""
 DRAWS_FOR_AN_OPERATION: Final = 40
+DRAWS_FOR_ERRORS: Final = 150
 DRAWS_FOR_FEATURES: Final = 600
 
 
@@ -35,10 +36,14 @@ def directed_setup(missing: Set[Goal], seed: int) -> Setup:
 
 
 class DirectedGenerator(Generator):
-    """Tries operations and features first, and then the operator actions that they have not yet come before."""
+    """Tries operations and features first, and then the operator actions that they have not yet come before.
 
-    def __init__(self, setup: Setup, missing: Set[Goal]) -> None:
+    If `known_errors` has pairs of an operation and an error, it also takes steps that are predicted to get others.
+    """
+
+    def __init__(self, setup: Setup, missing: Set[Goal], known_errors: Iterable[tuple[str, str]] = ()) -> None:
         super().__init__(setup)
+        self._known_errors = set(known_errors)
         self._missing = {goal for goal in missing if goal.first in self.operations}
         self._unused = {name for goal in missing for name in goal if name in setup.features} - configured(setup)
         self._actions = sorted({goal.first for goal in self._missing if goal.second in setup.features})
@@ -54,6 +59,9 @@ class DirectedGenerator(Generator):
             for _ in range(DRAWS_FOR_FEATURES):
                 with suppress(Prerequisite):
                     yield from self._try(self.any_operation(rng), state, rng) if self._unused else ()
+            for _ in range(DRAWS_FOR_ERRORS if self._known_errors else 0):
+                with suppress(Prerequisite):
+                    yield from self._try_for_error(self.any_operation(rng), state(), rng)
             if number == ROUNDS - 1:
                 self._missing |= {Goal(action, SUCCEEDS) for action in actions}
                 for action in actions:
@@ -67,6 +75,16 @@ class DirectedGenerator(Generator):
                 except Prerequisite as first:
                     self._missing.add(needed := Goal(str(first), SUCCEEDS))
                     yield from self._reach(needed, state, rng)
+
+    def _try_for_error(self, operation: str, state: State, rng: random.Random) -> Iterator[Steps]:
+        """Draw one request, and take it if it must fail with just one error, which is new. Raises Prerequisite."""
+        step = self.draw_step(draw := Draw(rng, state), operation)
+        if step.api in ("fault", "operator") or (prediction := predict(state, step)).state:
+            return
+        error, *others = set(prediction.errors)
+        if not others and error not in DENIALS and (operation, error) not in self._known_errors:
+            self._known_errors.add((operation, error))
+            yield [self._record(step, draw)]
 
     def _try(self, operation: str, state: Callable[[], State], rng: random.Random) -> Iterator[Steps]:
         """Draw one step, and take it if the model says that it reaches something. Raises Prerequisite."""
@@ -82,4 +100,4 @@ class DirectedGenerator(Generator):
             self._missing.discard(goal)
             self._unused -= features
             self.used[step.number] = draw.used
-            yield [step]
+            yield self._with_last_writes(draw.state, rng, step)
