@@ -1,10 +1,8 @@
-"""A guided swarm: what counts as reached, that a correct server can survive all variations, and that guidance pays."""
+"""What counts as reached, and that a correct server can survive all variations of a scenario."""
 
 import json
 import random
 import tomllib
-from collections import Counter
-from dataclasses import replace
 from pathlib import Path
 
 import msgspec
@@ -18,8 +16,6 @@ from tracegen.cli.main import app
 from tracegen.core.run_paths import RunPaths
 from tracegen.runner.scenario_file import to_toml
 from tracegen.search import coverage
-from tracegen.search.guidance import FRESH_FIRST, Guide, guided_results
-from tracegen.search.seeds import SeedSearch
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.checking import check_run
 from tracegen.systems.amberio.generator.base import OF_LINKS, are_independent, draw
@@ -138,78 +134,3 @@ def test_a_variation_of_what_is_drawn_can_be_outlived_as_well(way: Variation, se
     for _ in range(3):
         scenario = way(rng, scenario, draw(other))
         assert_can_be_outlived(scenario)
-
-
-# -- steering
-
-
-def drawn(seed: int) -> AmberioScenario:
-    return replace(draw(seed), name=f"drawn-{seed}")
-
-
-def test_what_reaches_something_rare_is_varied_more_than_what_all_runs_reach() -> None:
-    guide = Guide(drawn)
-    common = frozenset({("Prepare", "first")})
-    rare = common | {("Claim", "read")}
-    for seed in range(1, 200):
-        scenario = guide.next(seed)
-        guide.report(seed, scenario, rare if seed == 5 or "drawn-5" in scenario.description else common)
-    proposed = [guide.next(seed).description for seed in range(200, 300)]
-    assert sum("drawn-5" in description or "swarm" in description for description in proposed) > sum(
-        "drawn-1." in description for description in proposed
-    )
-    assert guide.reached == rare
-
-
-def test_the_same_responses_make_the_same_scenarios() -> None:
-    def followed(guide: Guide) -> list[AmberioScenario]:
-        made = []
-        for seed in range(1, 40):
-            made.append(guide.next(seed))
-            guide.report(seed, made[-1], {("Prepare", str(seed % 7))})
-        return made
-
-    assert followed(Guide(draw)) == followed(Guide(draw))
-
-
-def test_it_begins_with_what_the_seeds_draw() -> None:
-    guide = Guide(draw)
-    for seed in range(1, FRESH_FIRST):
-        scenario = guide.next(seed)
-        assert scenario == draw(seed)
-        guide.report(seed, scenario, {("Prepare", str(seed))})
-
-
-def test_a_guided_swarm_is_the_same_on_one_process_and_on_two(tmp_path: Path) -> None:
-    seeds = range(1, 21)
-    alone, together = (
-        [
-            (outcome.seed, outcome.found, outcome.counts)
-            for outcome in guided_results(SeedSearch(tmp_path, jobs=jobs), seeds)
-        ]
-        for jobs in (1, 2)
-    )
-    assert alone == together
-    assert [seed for seed, _, _ in alone] == list(seeds)
-    assert not any(found for _, found, _ in alone)
-
-
-def world(scenario: AmberioScenario) -> frozenset[tuple[str, ...]]:
-    """Takes the place of runs: rare features are reached only by scenarios that already had them in part."""
-    counts = Counter(fault.nemesis for fault in scenario.faults)
-    found: set[tuple[str, ...]] = {
-        ("fault", name, str(count)) for name, most in counts.items() for count in range(1, most + 1)
-    }
-    found |= {("keys", str(keys)) for keys in range(1, scenario.workload.keys + 1)}
-    found |= {("quorum", str(scenario.cluster.factor), str(scenario.cluster.min_write_replicas))}
-    return frozenset(found)
-
-
-def test_guidance_reaches_more_with_the_same_seeds() -> None:
-    guide = Guide(draw)
-    drawn_only: set[tuple[str, ...]] = set()
-    for seed in range(1, 301):
-        scenario = guide.next(seed)
-        guide.report(seed, scenario, world(scenario))
-        drawn_only |= world(draw(seed))
-    assert len(guide.reached) > 1.1 * len(drawn_only)

@@ -2,10 +2,14 @@
 
 import json
 import os
+import random
+from collections import Counter
+from dataclasses import replace
 from itertools import islice
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 from typer.testing import CliRunner
 
@@ -13,10 +17,15 @@ from tracegen.backends.child import call_in_child
 from tracegen.cli.main import app
 from tracegen.core.errors import HarnessError
 from tracegen.mutants.process import call_with
-from tracegen.search import exploration
-from tracegen.search.exploration import Exploration
+from tracegen.search import exploration, regression
+from tracegen.search.exploration import Exploration, Limits
+from tracegen.search.guidance import Guide
 from tracegen.search.regression import fails
+from tracegen.systems.amberio.model.state import State
+from tracegen.systems.amberio.scenario import AmberioScenario
+from tracegen.systems.amberio.sequences import variations
 from tracegen.systems.amberio.targets.case import Case, RunResult
+from tracegen.systems.amberio.targets.model import generator_of, setup_of
 from tracegen.systems.amberio.targets.table import TARGETS
 
 
@@ -25,7 +34,7 @@ class FakeRuns:
 
     def __init__(self) -> None:
         self.cases: list[Case] = []
-        self.unavailable = self.crashing = ""
+        self.unavailable = self.crashing = self.fruitful = ""
 
     def monotonic(self) -> float:
         return sum(10 if case.target == "model" else 1 for case in self.cases)
@@ -36,7 +45,8 @@ class FakeRuns:
             raise HarnessError("no FUSE")
         if case.target == self.crashing:
             call_in_child(os._exit, 3)
-        return RunResult.of([])
+        reached = frozenset({("Ship", case.name)} if case.target == self.fruitful else ())
+        return msgspec.structs.replace(RunResult.of([]), cpu_s=10 if case.target == "model" else 1, reached=reached)
 
 
 @pytest.fixture
@@ -54,16 +64,54 @@ def search(directory: Path, *options: str) -> tuple[int, Any]:
 
 
 def test_each_search_tries_all_targets_from_a_new_first_seed(fake: FakeRuns, tmp_path: Path) -> None:
-    code, report = search(tmp_path, "--minutes=1")
+    code, report = search(tmp_path, "--minutes=30")
     assert (code, report["tests"]) == (0, [])
     assert {case.target for case in fake.cases if case.seed == report["first_seed"]} == TARGETS.keys()
     assert search(tmp_path, "--minutes=1")[1]["first_seed"] != report["first_seed"]
 
 
-def test_targets_get_equal_time_and_scripts_run_in_turn(fake: FakeRuns, tmp_path: Path) -> None:
-    search(tmp_path, "--minutes=1", "--seed=5", "--target=model", "--target=incidents")
-    assert [case.seed for case in fake.cases if case.target == "model"] == [5, 6, 7]
-    assert len({case.scenario for case in fake.cases if case.target == "incidents"}) == 30
+def test_every_script_runs_before_any_is_repeated(fake: FakeRuns, tmp_path: Path) -> None:
+    scripts = sorted(TARGETS["incidents"].scenarios())
+    search(tmp_path, f"--max-runs={len(scripts)}", "--target=incidents")
+    assert sorted(str(case.scenario) for case in fake.cases) == scripts
+
+
+def test_new_coverage_earns_time_and_variations_but_others_keep_their_floor(fake: FakeRuns, tmp_path: Path) -> None:
+    fake.fruitful = "faults"
+    search(tmp_path, "--cpu-minutes=1", "--seed=1", "--target=faults", "--target=erasure")
+    assert Counter(case.target for case in fake.cases) == {"faults": 39, "erasure": 21}
+    assert {case.target for case in fake.cases if case.scenario} == {"faults"}
+
+
+def test_a_fork_keeps_the_first_steps_of_a_sequence() -> None:
+    def steps(case: Case) -> list[str]:
+        state = State(frozenset(setup_of(case).features), ("n1",))
+        return [repr(step) for each in generator_of(case).seeded_sequence(lambda: state) for step in each]
+
+    plan = variations.forked(random.Random(1), parent := Case(1, "model", "tags"), seed=2)
+    before, after, kept = steps(parent), steps(Case(2, "model", plan=plan)), plan.forks[0][0]
+    assert before[:kept] == after[:kept] and before != after
+
+
+@pytest.mark.parametrize("target", ["faults", "lookups", "erasure", "cache", "glitches", "corners", "model"])
+def test_the_written_test_repeats_a_varied_case(target: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def essence(case: Case) -> object:
+        if isinstance(case.scenario, AmberioScenario):
+            return case.seed, replace(case.scenario, description="", path=Path())
+        return case
+
+    def run_case(case: Case, *_: object) -> RunResult:
+        repeated.append(case)
+        return RunResult.of([])
+
+    guide, repeated = Guide(1), list[Case]()
+    monkeypatch.setattr(regression, "run_case", run_case)
+    for _ in range(40):
+        case = guide.next_case(target)
+        guide.report(case, msgspec.structs.replace(RunResult.of([]), reached=frozenset({("Ship", case.name)})))
+        fails(regression.write_test(case, RunResult.of(["a finding"]), tmp_path).read_text())
+        assert essence(repeated[-1]) == essence(case)
+    assert any(case.scenario or case.plan for case in repeated)
 
 
 def test_a_target_that_cannot_run_is_reported_while_the_others_go_on(fake: FakeRuns, tmp_path: Path) -> None:
@@ -74,7 +122,7 @@ def test_a_target_that_cannot_run_is_reported_while_the_others_go_on(fake: FakeR
 
 def test_a_run_that_ends_its_process_is_a_failure(fake: FakeRuns, tmp_path: Path) -> None:
     fake.crashing = "store"
-    code, report = search(tmp_path, "--minutes=0.01", "--seed=5", "--target=store")
+    code, report = search(tmp_path, "--fail-fast", "--seed=5", "--target=store")
     assert code == 1
     assert "replay_seed('store', 5)" in Path(*report["tests"]).read_text()
 
@@ -94,7 +142,7 @@ def test_a_run_that_ends_its_process_is_a_failure(fake: FakeRuns, tmp_path: Path
 def test_a_failure_becomes_a_test_that_fails_only_with_the_bug(
     target: str, mutant: str, steps: str, tmp_path: Path
 ) -> None:
-    runs = Exploration([target], 1, tmp_path, tmp_path, [mutant]).results(seconds=3600, jobs=1)
+    runs = Exploration([target], 1, tmp_path, tmp_path, [mutant]).results(Limits(), jobs=1)
     source = next(run.test for run in islice(runs, 100) if run.test).read_text()
     assert steps in source
     assert (call_with([mutant], fails, source), fails(source)) == (True, False)
