@@ -17,7 +17,7 @@ DAMAGED_BACKUPS: Final = [{path: {"attributes": [], "body": "ew=="}} for path in
 @draws("archive:GetStatus", "admin:GetShippingStatus", weight=0.2, feature="archive")
 @draws("operator:AwaitArchive", weight=0.7, feature="archive")
 @draws("admin:GetLogStatus", "admin:RunRestoreDrill", feature="log_tier")
-@draws("operator:ReplaceLog", "operator:GiveUpLog", weight=0.4, feature="log_tier")
+@draws("operator:ReplaceLog", "operator:GiveUpLog", weight=0.2, feature="log_tier")
 @draws("admin:ExportConfiguration", weight=2, feature="backups")
 def no_parameters(draw: Draw) -> Document:
     draw.account = ""
@@ -75,7 +75,7 @@ def put_during_outage(draw: Draw) -> Document:
 
 draws("admin:ReleaseLog", weight=2, feature="log_tier")(lambda draw: {"seq": draw.pick(0, 1, 5, FUTURE_SEQ, -1)})
 draws("admin:ForgetLog", weight=1, feature="log_tier")(lambda draw: {"name": draw.pick("amberio-log", "other")})
-draws("operator:SetLoggedBuckets", weight=0.8, feature="log_tier")(lambda draw: {"names": draw.some(BUCKETS, 2)})
+draws("operator:SetLoggedBuckets", weight=0.5, feature="log_tier")(lambda draw: {"names": draw.some(BUCKETS, 2)})
 
 
 def _of_log(draw: Draw, state: State) -> Draw:

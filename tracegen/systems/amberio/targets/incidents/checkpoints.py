@@ -173,11 +173,20 @@ async def checkpoint_is_kept_whole(site: IncidentSite) -> None:
     await _prepare(site, "write_through", OFTEN | {"verify_every_s": 2})
     origin = site.origin
 
-    async def is_tidy() -> bool:
+    async def is_tidy(*, is_rolled_back: bool = False) -> bool:
         with suppress(AmberioError):
             saved = await _checkpoint(objects := origin.objects())
             needed = {PREFIX + key for section in saved.sections.values() for key in section.chunks()}
-            if f"{BUCKETS_START}later" in saved.registers and needed == {*_keys(site, PREFIX + CHUNKS)}:
+            stored = {*_keys(site, PREFIX + CHUNKS)}
+            for each in saved.sections.values() if is_rolled_back else ():
+                # The chunks of the saves that were undone look like those of a save in progress, which Collect keeps.
+                start = PREFIX + each.prefix
+                stored -= {
+                    key
+                    for key in _keys(site, start)
+                    if int(key.removeprefix(start).partition("-")[0]) > each.section.number
+                }
+            if f"{BUCKETS_START}later" in saved.registers and needed == stored:
                 return not await _problems(objects) and not await _losses(site)
         return False
 
@@ -195,9 +204,12 @@ async def checkpoint_is_kept_whole(site: IncidentSite) -> None:
         *itertools.product(damages, (CHUNKS, MANIFEST)),
     ]
     for damage, start in cases:
-        damage(site.rng.choice(_keys(site, PREFIX + start)))
-        expect("whether the damage shows", await is_tidy(), False)
-        await until("the checkpoint is repaired", is_tidy, every_s=1)
+        needed = {
+            PREFIX + key for each in (await _checkpoint(origin.objects())).sections.values() for key in each.chunks()
+        }
+        damage(site.rng.choice([key for key in _keys(site, PREFIX + start) if start == MANIFEST or key in needed]))
+        expect("whether the damage shows", await is_tidy(is_rolled_back=True), False)
+        await until("the checkpoint is repaired", partial(is_tidy, is_rolled_back=True), every_s=1)
 
 
 async def checkpoint_moves(site: IncidentSite) -> None:
