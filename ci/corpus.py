@@ -84,11 +84,13 @@ def read_corpus(file: Path = CORPUS) -> list[Case]:
 
 
 def write_corpus(cases: Iterable[Case], file: Path = CORPUS) -> None:
-    """Write the file that `read_corpus` reads."""
+    """Write the file that `read_corpus` reads. Sequences list their features, so that a new one leaves them alone."""
     scenarios, seeds = [], defaultdict(list)
     for case in cases:
         if case.target == "cluster":
             scenarios.append(str(case.scenario))
+        elif case.target in MODEL_TARGETS and not case.scenario:
+            seeds[f'"{case.target}/{",".join(setup_of(case).features)}"'].append(case.seed)
         else:
             seeds[f'"{case.target}/{case.scenario}"' if case.scenario else case.target].append(case.seed)
     lines = [HEADER, f"scenarios = {json.dumps(sorted(scenarios), indent=4)}", "", "[seeds]"]

@@ -46,7 +46,9 @@ THINK_S: Final = 0.1
 HEALED_S: Final = 3.0
 """By then, replicas have found a write that only one of them had accepted."""
 EVENTS_S: Final = 0.3
-"""How long a step waits for its `at_event`. A rival in a bucket with an origin waits until an eviction is due."""
+"""How long a step waits for its `at_event`."""
+LONG_WAITS_MAX: Final = 4
+"""So many rivals of a run wait longer, until an eviction is due. Even idle nodes cost processor time."""
 HOLD_S: Final = 0.2
 """How long a task is held at the event that a rival has waited for."""
 WRITES: Final = ("s3:PutObject", "s3:CopyObject", "s3:CompleteMultipartUpload")
@@ -66,6 +68,7 @@ class Driver:
         shape, features = setup.shape, frozenset(setup.features)
         self._oracle = Oracle(State(features, shape.founders, founders=shape.founders, factor=shape.factor))
         self._background: dict[str, asyncio.Task[None]] = {}
+        self._long_waits = 0
         self._last_write: Observation | None = None
 
     @property
@@ -157,9 +160,10 @@ class Driver:
     async def _await_event_of(self, rival: Step) -> None:
         name, key = rival.parameters.get("Bucket", ""), rival.parameters.get("Key")
         has_origin = name in self.state.buckets and is_at_origin(self.state, self.state.buckets[name])
-        await self.deployment.await_events(
-            rival.at_event, EVICTED_S if has_origin else EVENTS_S, f"{name}/{key}", HOLD_S
-        )
+        clock = asyncio.get_running_loop().time
+        began_s, timeout_s = clock(), EVICTED_S if has_origin and self._long_waits < LONG_WAITS_MAX else EVENTS_S
+        await self.deployment.await_events(rival.at_event, timeout_s, f"{name}/{key}", HOLD_S)
+        self._long_waits += clock() - began_s > 2 * EVENTS_S
 
     async def _lose_site_during(self, writes: Sequence[Step], loss: Step) -> None:
         """Lose the site while writes to different objects or buckets are served, shipped or saved in the checkpoint."""

@@ -17,6 +17,8 @@ from tracegen.systems.amberio.targets.model import setup_of
 
 PAIRS: Final = 3
 """The number of missing pairs whose features a plan tries to switch on."""
+CLUSTER_STEPS: Final = 130
+"""With few features, more steps are operator actions, each of which costs about a CPU-second on a cluster."""
 OPERATIONS_MAX: Final = 80
 """The number of missing outcomes at which one sequence is directed."""
 ALWAYS_KEPT: Final = (
@@ -44,7 +46,8 @@ def focused(rng: random.Random, drawn: Case, reached: Set[tuple[str, ...]]) -> S
     """Plan a sequence with little more than the features of some missing pairs, so that their steps meet often."""
     setup = setup_of(drawn)
     kept = [name for name in setup.features if name in ALWAYS_KEPT]
-    return _with_features(setup, [*_missing_pairs(rng, reached), *zip(kept)])
+    plan = _with_features(setup, [*_missing_pairs(rng, reached), *zip(kept)])
+    return plan._replace(steps=CLUSTER_STEPS if setup.nodes > 1 else STEPS)
 
 
 def directed(rng: random.Random, drawn: Case, reached: Set[tuple[str, ...]]) -> SequencePlan:

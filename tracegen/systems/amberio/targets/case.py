@@ -1,5 +1,6 @@
 """The input and the output of every target of the simulator."""
 
+import zlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,6 +14,7 @@ from tracegen.systems.amberio.reached import Reached
 from tracegen.systems.amberio.scenario import AmberioScenario
 
 FINDINGS_MAX: Final = 20
+NAME_CHARACTERS_MAX: Final = 100
 
 
 class SequencePlan(NamedTuple):
@@ -21,6 +23,7 @@ class SequencePlan(NamedTuple):
     - `seed`, `nodes`, `features`: its `Setup`.
     - `goals`: if there are any, the sequence is directed at them (`sequences/directed.py`).
     - `known_errors`: pairs of an operation and an error. A directed sequence prefers steps that get other errors.
+    - `steps`: the length of a sequence that is not directed; 0 for the usual one.
     - `forks`: pairs of a number of steps, and the seed from which the steps after those are drawn.
     """
 
@@ -29,6 +32,7 @@ class SequencePlan(NamedTuple):
     features: tuple[str, ...]
     goals: tuple[tuple[str, str], ...] = ()
     known_errors: tuple[tuple[str, str], ...] = ()
+    steps: int = 0
     forks: tuple[tuple[int, int], ...] = ()
 
 
@@ -46,6 +50,8 @@ class Case:
     def name(self) -> str:
         """Identifies the run in reports, and names its directory."""
         scenario = Path(self.scenario).stem if isinstance(self.scenario, str) else self.scenario.name
+        if len(scenario) > NAME_CHARACTERS_MAX:  # a long list of features
+            scenario = f"{zlib.crc32(scenario.encode()):08x}"
         backend = "" if self.backend == "sim" else self.backend
         return "-".join(filter(None, (self.target, "guided" if self.plan else scenario, backend, str(self.seed))))
 

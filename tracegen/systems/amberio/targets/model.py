@@ -12,7 +12,7 @@ from tracegen.runner.run import run
 from tracegen.systems.amberio.checking import check_run
 from tracegen.systems.amberio.sequences.directed import DirectedGenerator
 from tracegen.systems.amberio.sequences.features import Setup
-from tracegen.systems.amberio.sequences.generator import Generator
+from tracegen.systems.amberio.sequences.generator import STEPS, Generator
 from tracegen.systems.amberio.sequences.goals import Goal, reached_by
 from tracegen.systems.amberio.sequences.run import check_sequence, run_sequence, shrink
 from tracegen.systems.amberio.sequences.system import SequenceSystem
@@ -33,7 +33,7 @@ def generator_of(case: Case) -> Generator:
     if plan is None:
         return Generator(setup)
     goals = set(map(Goal._make, plan.goals))
-    generator = DirectedGenerator(setup, goals, plan.known_errors) if goals else Generator(setup)
+    generator = DirectedGenerator(setup, goals, plan.known_errors) if goals else Generator(setup, plan.steps or STEPS)
     generator.forks = plan.forks
     return generator
 
