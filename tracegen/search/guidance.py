@@ -28,7 +28,7 @@ SEQUENCES: Final = {
     "model": {"drawn": 20, "directed": 30, "focused": 40, "forked": 10},
     "model-cluster": {"drawn": 10, "directed": 5, "focused": 75, "forked": 10},
 }
-"""The weight of each way to choose a sequence (`sequences/variations.py`). On a cluster, a sequence with many features
+"""The weight of each way to choose a sequence (`targets/plans.py`). On a cluster, a sequence with many features
 costs half a minute, because everything is read back after each operator action."""
 KEPT_MAX: Final = 64
 CHAIN_MAX: Final = 3
@@ -100,16 +100,16 @@ class Guide:
         return self._scripts[name]
 
     def _sequence(self, rng: random.Random, case: Case) -> Case:
-        from tracegen.systems.amberio.sequences import variations  # it imports the server; see `targets/table.py`
+        from tracegen.systems.amberio.targets import plans  # it imports the server; see `targets/table.py`
 
         weights = SEQUENCES[case.target]
         match rng.choices(list(weights), list(weights.values()))[0]:
             case "directed":
-                return replace(case, plan=variations.directed(rng, case, self._counts.keys()))
+                return replace(case, plan=plans.directed(rng, case, self._counts.keys()))
             case "focused":
-                return replace(case, plan=variations.focused(rng, case, self._counts.keys()))
+                return replace(case, plan=plans.focused(rng, case, self._counts.keys()))
             case "forked" if self._kept[case.target]:
-                return replace(case, plan=variations.forked(rng, self._parent(rng, case.target), case.seed))
+                return replace(case, plan=plans.forked(rng, self._parent(rng, case.target), case.seed))
         return case
 
     def _varied_scenario(self, rng: random.Random, case: Case) -> Case:

@@ -23,7 +23,7 @@ from tracegen.search.guidance import Guide
 from tracegen.search.regression import fails
 from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.scenario import AmberioScenario
-from tracegen.systems.amberio.sequences import variations
+from tracegen.systems.amberio.targets import plans
 from tracegen.systems.amberio.targets.case import Case, RunResult
 from tracegen.systems.amberio.targets.model import generator_of, setup_of
 from tracegen.systems.amberio.targets.table import TARGETS
@@ -88,7 +88,7 @@ def test_a_fork_keeps_the_first_steps_of_a_sequence() -> None:
         state = State(frozenset(setup_of(case).features), ("n1",))
         return [repr(step) for each in generator_of(case).seeded_sequence(lambda: state) for step in each]
 
-    plan = variations.forked(random.Random(1), parent := Case(1, "model", "tags"), seed=2)
+    plan = plans.forked(random.Random(1), parent := Case(1, "model", "tags"), seed=2)
     before, after, kept = steps(parent), steps(Case(2, "model", plan=plan)), plan.forks[0][0]
     assert before[:kept] == after[:kept] and before != after
 

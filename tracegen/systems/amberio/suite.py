@@ -196,7 +196,7 @@ class ObjectClients(_OfScenario):
                 ObjectClient(name, home, self.shared).run(until_us, arrivals.pace if is_open else think, is_extended)
             )
         if any(fault.nemesis == "rivals" for fault in self.scenario.faults):
-            work.append(send_rivals(self.operator.deployment, self.shared, duration_s))
+            work.append(send_rivals(self.operator.deployment.watch_holds, self.shared, duration_s))
         await together(work)
 
     async def _follow_script(self, phase: LoadPhase) -> None:

@@ -142,7 +142,7 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "write_through": Feature(0.35, is_configured=True, needs=("archive",)),
     "write_back": Feature(0.7, is_configured=True, needs=("archive",), excludes=("write_through",)),
     "eviction": Feature(0.6, is_configured=True, needs=("archive",)),
-    "log_tier": Feature(0.4, LOG, is_configured=True, needs=("archive",), shape=DURABLE),
+    "log_tier": Feature(0.55, LOG, is_configured=True, needs=("archive",), shape=DURABLE),
     "log_follower": Feature(0.4, {"log": {"followers": ["n3"]}}, is_configured=True, needs=("log_tier",), nodes_min=3),
     "logged_tables": Feature(
         0.9, {"log": {"buckets": [*LOGGED, WAREHOUSE]}}, is_configured=True, needs=("log_tier", "tables")

@@ -2,11 +2,11 @@
 
 import asyncio
 import random
+from collections.abc import Callable
 from contextlib import suppress
 from itertools import count
 from typing import Final
 
-from tracegen.systems.amberio.deployment.interface import Deployment
 from tracegen.systems.amberio.operations import Listed
 from tracegen.systems.amberio.workload.client import ObjectClient, Shared
 from tracegen.systems.amberio.workload.mix import Mix, Script, think
@@ -15,8 +15,13 @@ from tracegen.systems.amberio.workload.prefill import FOREVER_US
 KINDS: Final = ("put", "put", "delete")
 
 
-async def send_rivals(deployment: Deployment, shared: Shared, duration_s: float) -> None:
-    """For this long, send a write for each held event of a client's path, through another node if there is one."""
+async def send_rivals(
+    watch_holds: Callable[[Callable[[str, str], None]], None], shared: Shared, duration_s: float
+) -> None:
+    """For this long, send a write for each held event of a client's path, through another node if there is one.
+
+    `watch_holds` is that method of the run's `Deployment`.
+    """
     held: asyncio.Queue[tuple[str, str]] = asyncio.Queue()
     rng = random.Random(f"{shared.seed}/rivals")
     sizes = Mix(shared.workload, shared.keys, rng)
@@ -27,7 +32,7 @@ async def send_rivals(deployment: Deployment, shared: Shared, duration_s: float)
         script = Script([Listed(0, name, node, rng.choice(KINDS), key=key, op=1, size_bytes=size_bytes)], shared.prefix)
         await ObjectClient(name, node, shared, script).run(FOREVER_US, think)
 
-    deployment.watch_holds(lambda node, path: held.put_nowait((node, path)) if path in shared.keys else None)
+    watch_holds(lambda node, path: held.put_nowait((node, path)) if path in shared.keys else None)
     async with asyncio.TaskGroup() as writes:
         with suppress(TimeoutError):
             async with asyncio.timeout(duration_s):

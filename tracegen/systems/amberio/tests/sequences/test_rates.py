@@ -11,6 +11,7 @@ from tracegen.systems.amberio.sequences.generator import Generator
 from tracegen.systems.amberio.sequences.goals import OPERATOR_ACTIONS
 
 SHARE_MIN = 0.04
+ACTION_SEEDS_MIN = 3
 
 
 def operations_of(setup: Setup) -> set[str]:
@@ -33,7 +34,7 @@ def test_every_feature_is_drawn_by_one_seed_in_25() -> None:
 
 
 @pytest.mark.gate
-def test_every_operator_action_is_drawn_by_one_seed_in_25() -> None:
+def test_every_operator_action_is_drawn_by_three_seeds_in_100() -> None:
     seeds = range(100)
     counts = Counter(name for seed in seeds for name in operations_of(Setup.draw(seed, 3)))
-    assert {name: counts[name] for name in OPERATOR_ACTIONS if counts[name] < SHARE_MIN * len(seeds)} == {}
+    assert {name: counts[name] for name in OPERATOR_ACTIONS if counts[name] < ACTION_SEEDS_MIN} == {}

@@ -5,13 +5,17 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from checker.history.amberio.operations import read_operations
 from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
 from tracegen.runner.report import read_faults
+from tracegen.search.seeds import run_case
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.sim.environment import EPOCH_MS
 from tracegen.systems.amberio.simulator import simulate
+from tracegen.systems.amberio.targets.case import Case
 
 
 def events_with(fault: FaultSpec, paths: RunPaths) -> list[Any]:
@@ -32,3 +36,14 @@ def test_a_rival_writes_the_path_of_an_event_through_another_node(tmp_path: Path
     shippers = {(event["path"], event["time_ms"] - EPOCH_MS): event["node"] for event in events}
     rivals = [each for each in read_operations(paths.history) if each.client.startswith("rival")]
     assert rivals and all(shippers[each.path, each.invoke_us // 1000] != each.node for each in rivals)
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("mutant", ["finalizing-since", "finalize-clock-not-restarted", "oldest-of-group-wins"])
+def test_rivals_find_a_bug_that_the_same_load_misses_without_them(mutant: str, tmp_path: Path) -> None:
+    usual = scenarios.find("rivals-at-events")
+    calm = replace(usual, duration_s=5.0, workload=replace(usual.workload, keys=40, think_ms=400), faults=())
+    with_rivals = Case(1, scenario=replace(calm, faults=(replace(usual.faults[0], for_s=5.0),)))
+    assert run_case(with_rivals, tmp_path).found == ()
+    assert run_case(with_rivals, tmp_path, [mutant]).found
+    assert run_case(Case(1, scenario=calm), tmp_path, [mutant]).found == ()
