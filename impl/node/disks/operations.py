@@ -1,7 +1,8 @@
 """Adds, drains and replaces a disk of this node: checks the request, and changes the disk table.
 
 The data follows in the background (rebalancer.py). A crash before the table has changed leaves at most a directory that
-is labelled as no member, and the operation can be repeated.
+is labelled as no member, and the operation can be repeated. Once any disk has the new table, the next start completes
+the change.
 """
 
 import asyncio

@@ -135,7 +135,10 @@ class Directories:
             yield
 
     def complete(self) -> None:
-        """At a start: give the table to the disks that a crash has kept it from (spec: Start). Raises as `change`."""
+        """At a start: give the table to the disks that a crash has kept it from (spec: Start). Raises as `change`.
+
+        A disk that was joining has no label yet. Its prepared table distinguishes it from an empty mount point.
+        """
         table = self.table
         lagging = [
             each
@@ -145,6 +148,8 @@ class Directories:
         if lagging:
             with self.lent(lagging):
                 self._install(table, self._prepare(table, lagging, None), None)
+        if joining := [each for each in self.serving.values() if not each.sequence and _has_prepared(each, table)]:
+            self._install(table, joining, None)
 
     def supersede(self) -> None:
         """At a start: get above any table that a missing or excluded disk has (spec: Start). Raises as `change`."""
@@ -244,6 +249,14 @@ class Directories:
         if not done:
             raise DiskFailed("the disk table cannot be written, as a disk has failed; see `amberio disk list`")
         return done
+
+
+def _has_prepared(directory: DataDirectory, table: DiskTable) -> bool:
+    """Return whether exactly this table was written for a disk, and only remains to be renamed."""
+    try:
+        return directory.disk.read(directory.path / NEXT_TABLE) == Label(directory.number, table).encoded()
+    except OSError:
+        return False
 
 
 def _as_error(error: OSError) -> AmberioError:
