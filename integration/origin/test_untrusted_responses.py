@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from impl.base.environment import RealRandom
 from impl.base.errors import OriginCorrupted, OriginUnavailable, OriginUnusable
 from impl.components.logtier.cold import runs
+from impl.origin.bucket import labels
 from impl.origin.bucket.remote import RemoteBucket
 from impl.origin.bucket.retries import OriginLimits
 from impl.origin.bucket.s3 import S3Bucket
@@ -27,7 +28,7 @@ from impl.origin.client.transport import HttpRequest, Transport
 from impl.origin.definition import Location, Origin
 from impl.services.recovery.store import SiteStore
 from tracegen.backends.origin_flaws import FLAWS
-from tracegen.backends.origin_responses import GATEWAY_PAGES, MALFORMED_LISTS, MALFORMED_OBJECTS, s3_error
+from tracegen.backends.origin_responses import DENIALS, GATEWAY_PAGES, MALFORMED_LISTS, MALFORMED_OBJECTS, s3_error
 from tracegen.backends.sim.loop import SimLoop
 from tracegen.core.cluster import Response
 from tracegen.systems.amberio.sim.environment import SimClock
@@ -208,3 +209,23 @@ def test_a_part_that_is_confirmed_with_another_checksum_fails() -> None:
     store = Store(lambda _: Response(200, {b"etag": b"e", b"x-amz-checksum-sha256": b"other"}, b""))
     with pytest.raises(OriginUnavailable, match="other bytes"):
         store.run(store.bucket.upload_part("k", "upload", 1, b"body"))
+
+
+@pytest.mark.parametrize("response", [*GATEWAY_PAGES, *DENIALS])
+def test_a_failure_of_the_whole_origin_is_not_taken_for_a_refusal_of_tags(response: Response) -> None:
+    store = Store(lambda request: response if "x-amz-tagging" in request.headers else request)
+    with pytest.raises((OriginUnavailable, OriginUnusable)):
+        store.run(store.bucket.put("k", b"body", tags="a=b"))
+    assert not store.content.objects
+
+    store.deviate = lambda request: response if "?tagging" in request.url else request
+    store.run(store.bucket.put("k", b"body", tags="a=b"))
+    about = store.run(store.bucket.head("k"))
+    with pytest.raises((OriginUnavailable, OriginUnusable)):
+        store.run(labels.imported(store.bucket, "k", replace(about, has_tags=True)))
+
+
+def test_an_object_is_stored_without_tags_that_the_origin_denies() -> None:
+    store = Store(lambda request: s3_error(403, "AccessDenied") if "x-amz-tagging" in request.headers else request)
+    store.run(store.bucket.put("k", b"body", tags="a=b"))
+    assert not store.run(store.bucket.head("k")).has_tags

@@ -23,7 +23,7 @@ from zlib import crc32
 
 import msgspec
 
-from impl.base.errors import InvalidArgument, OriginRefused
+from impl.base.errors import InvalidArgument, OriginRefused, OriginUnusable
 from impl.base.model import (
     ENVELOPE,
     FOREIGN,
@@ -108,6 +108,8 @@ async def imported(origin_bucket: OriginBucket, key: str, about: OriginObject) -
     if about.has_tags:
         try:
             found = with_attribute(with_attribute(found, TAGS_LOST, ""), TAGS, await origin_bucket.tags(key))
+        except OriginUnusable:
+            raise
         except OriginRefused:  # reading tags needs a permission of its own
             found = found if attribute(found, TAGS) else with_attribute(found, TAGS_LOST, "true")
     return Imported(described.etag, described.size_bytes, found, about.content_type, about.modified_at_ms)

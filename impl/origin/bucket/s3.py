@@ -34,6 +34,7 @@ from impl.base.errors import (
     OriginRefused,
     OriginReply,
     OriginUnavailable,
+    OriginUnusable,
     OtherBytesStored,
     RangeNotSatisfiable,
 )
@@ -251,6 +252,8 @@ class S3Bucket:
         if tags:
             try:
                 return await self._call(operation, {**given, "Tagging": tags}, missing=OriginChanged)
+            except OriginUnusable:  # An expired key or a gateway's page says nothing about tags.
+                raise
             except OriginRefused as error:
                 log.warning("refused with tags; trying without", reason=str(error))
         return await self._call(operation, given, missing=OriginChanged)

@@ -11,7 +11,7 @@ from typing import Final
 import structlog
 
 from impl.base.environment import Clock
-from impl.base.errors import Fenced, NotAtOrigin, OriginDenied, OriginRefused
+from impl.base.errors import Fenced, NotAtOrigin, OriginDenied, OriginRefused, OriginUnusable
 from impl.base.model import Head, object_of, version_path
 from impl.origin.bucket import labels, records
 from impl.origin.bucket.interface import OriginObject
@@ -112,7 +112,7 @@ class NativeVersions:
                 return
             try:
                 await _delete(tier, each, about)
-            except Fenced:
+            except (Fenced, OriginUnusable):
                 raise
             except OriginRefused as error:
                 log.warning("the origin keeps a version that is deleted here", key=each.key, reason=str(error))
