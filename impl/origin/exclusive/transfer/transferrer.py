@@ -97,7 +97,8 @@ class Transferrer:
     async def step(self, bucket: str, after: str | None, *, is_flush: bool = False) -> Step:
         """Transfer the next paths of a bucket, or for "" those of the default origin. A flush only ships them.
 
-        Raises the errors that concern all paths: NoQuorum, OriginUnavailable, OriginThrottled.
+        Raises the errors that concern all paths: NoQuorum, OriginUnavailable, OriginThrottled. A flush also raises
+        Overloaded, so that its client repeats the step. A transfer instead returns to such a path in its next pass.
         """
         settings, prefix = self._context.settings, bucket and f"{bucket}/"
         rows, page = settings.advanced.job_page_rows, None
@@ -109,7 +110,11 @@ class Transferrer:
             page = await self._tiering.overlay.page(prefix, rows, after, True, False, is_abridged=True)
         page = page or await self._lister.page(prefix, rows, after, include_deleted=True)
         items = [(path, head) for path, head in page.items if await self._is_due(bucket, path, head, is_flush)]
-        failed = await self._for_each([path for path, _ in items], self._flush if is_flush else self._transfer)
+        paths = [path for path, _ in items]
+        if is_flush:
+            failed = await self._for_each(paths, self._flush, raised=(*_OF_ALL, Overloaded))
+        else:
+            failed = await self._for_each(paths, self._transfer)
         if is_version(prefix):
             return Step(0, 0, {object_of(path): why for path, why in failed.items()}, page.next_after)
         if not is_flush:
@@ -128,13 +133,15 @@ class Transferrer:
         following = STALE_RECORDS if with_records and start == STALE_OBJECTS else None
         return Step(0, 0, failed, following if token is None else start + token)
 
-    async def _for_each(self, paths: list[str], work: Callable[[str], Awaitable[None]]) -> dict[str, str]:
-        """Returns why it has failed for some."""
+    async def _for_each(
+        self, paths: list[str], work: Callable[[str], Awaitable[None]], raised: tuple[type[AmberioError], ...] = _OF_ALL
+    ) -> dict[str, str]:
+        """Run `work` for each path, and return the reasons of its failures by path. Errors in `raised` propagate."""
         concurrency, failed = self._context.settings.shipping.ship_concurrency, {}
         for first in range(0, len(paths), concurrency):
             batch = paths[first : first + concurrency]
             for path, error in zip(batch, await asyncio.gather(*map(work, batch), return_exceptions=True), strict=True):
-                if isinstance(error, AmberioError) and not isinstance(error, _OF_ALL):
+                if isinstance(error, AmberioError) and not isinstance(error, raised):
                     failed[path] = str(error)
                 elif error is not None:
                     raise error

@@ -99,3 +99,19 @@ def test_an_evicted_version_is_not_reported_lost_after_its_key_is_rotated() -> N
         Step(10, "root", "operator:AwaitArchive"),
         Step(11, "root", "operator:RotateKey", names=["payroll"], version=2),
     )
+
+
+def test_a_flush_does_not_report_an_object_as_refused_because_its_queue_is_full() -> None:
+    """This seed draws a `path_queue_max` of 1. The shipments of an object and of its version then fill the queue."""
+    steps = [
+        Step(1, "bob", "s3:CreateBucket", Bucket="photos"),
+        Step(2, "root", "operator:AttachExclusive", bucket="photos", url="s3://sites/p/", mode="write_back"),
+        Step(3, "bob", "s3:PutBucketVersioning", Bucket="photos", VersioningConfiguration={"Status": "Suspended"}),
+        Step(4, "bob", "s3:DeleteObject", Bucket="photos", Key="b"),
+        Step(5, "bob", "s3:PutObject", Bucket="photos", Key="b", Body=Content(1, 65535)),
+    ]
+    for at in range(6, 18, 2):
+        tags = {"TagSet": [{"Key": "step", "Value": str(at)}]}
+        steps.append(Step(at, "bob", "s3:PutObjectTagging", Bucket="photos", Key="b", Tagging=tags))
+        steps.append(Step(at + 1, "root", "operator:FlushExclusive", bucket="photos"))
+    replay(Setup(9101105, 1, ("versioning", "small_limits", "exclusive_origins", "native_versions")), *steps)
