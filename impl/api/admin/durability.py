@@ -78,7 +78,7 @@ class DurabilityAdmin:
         entry = None
         if self._node.is_logged(path):
             await self._check_logs(kinds)
-        elif entry := await ledger.of_path(path):
+        elif entry := await self._entry_of(path):
             tally(kinds, entry, lacks_replicas=bool(entry.missing))
         else:
             raise _no_object(path)
@@ -101,6 +101,13 @@ class DurabilityAdmin:
                 survives = least_of((survives, ledger.survives(its)))
                 entry = combined(entry, its)
         return ObjectDurability(entry, survives, kinds)
+
+    async def _entry_of(self, path: str) -> LedgerEntry | None:
+        """Return an object's ledger entry. An object that only its origin has gets a register by being looked up."""
+        entry = await self._moves.ledger.of_path(path)
+        if entry is None and await self._node.head(path) is not None:
+            return await self._moves.ledger.of_path(path)
+        return entry
 
     def problems(self) -> Iterator[str]:
         """The losses that this node knows of, for the health of the cluster."""

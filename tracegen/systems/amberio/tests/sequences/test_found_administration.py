@@ -57,3 +57,22 @@ def test_the_durability_of_an_object_shows_the_shards_of_a_version_that_has_left
         *(Step(number, "alice", "s3:DeleteObject", Bucket="photos", Key="a") for number in range(4, 13)),
         Step(13, "root", "operator:Recode", bucket="photos", code="rs 2+1"),
     )
+
+
+def test_the_durability_report_finds_an_object_that_only_the_origin_has() -> None:
+    existing = [{"Key": "a", "Body": b"theirs"}]
+    replay(
+        Setup(1, 1, ("exclusive_origins",)),
+        Step(1, "alice", "s3:CreateBucket", Bucket="photos"),
+        Step(
+            2,
+            "root",
+            "operator:AttachExclusive",
+            bucket="photos",
+            url="s3://sites/p/",
+            mode="write_back",
+            existing=existing,
+        ),
+        Step(3, "root", "admin:GetObjectDurability", path="photos/a"),
+        Step(4, "root", "admin:GetObjectDurability", path="photos/missing"),
+    )
