@@ -52,6 +52,11 @@ DEVIATIONS: Final = 4
 """By how many standard deviations a node is asked for more than its share of a page."""
 
 
+def is_listed(head: Head, include_deleted: bool, with_older: bool) -> bool:
+    """Return whether a list with these options of `Lister.page` shows a path that has this head."""
+    return include_deleted or not head.deleted or (with_older and bool(head.version_ids))
+
+
 def listed_bytes(head: Head) -> int:
     """The memory that a head takes in a page."""
     return sum(map(content_bytes, head.versions))
@@ -194,7 +199,7 @@ class Lister:
                 continue
             scans += merged
             for path, head in resolved:
-                if head is not None and (include_deleted or not head.deleted or (with_older and head.version_ids)):
+                if head is not None and is_listed(head, include_deleted, with_older):
                     items.append((path, head))
             if len(items) > limit:
                 return Listing(items[:limit], items[limit - 1][0], scans)

@@ -30,7 +30,7 @@ from impl.base.request_scope import unless_client_leaves
 from impl.base.summary import STORAGE_CLASS
 from impl.config.tiers import KEY_BYTES_MAX
 from impl.node.context import NodeContext
-from impl.node.coordinator.lister import PAGE_BYTES_MAX, Lister, listed_bytes
+from impl.node.coordinator.lister import PAGE_BYTES_MAX, Lister, is_listed, listed_bytes
 from impl.node.interface import Listing
 from impl.origin.bucket.byte_order import REQUESTS_PER_PAGE_MAX
 from impl.origin.bucket.interface import PAGE_MAX, OriginEntry
@@ -81,15 +81,12 @@ class Overlay:
         while True:
             own, entries, after = await self._range(sources, prefix, rows, after, with_older)
             scans += own.scans
-            heads = {
-                path: head
-                for path, head in own.items
-                if include_deleted or not head.deleted or (with_older and head.version_ids)
-            }
+            heads = {path: head for path, head in own.items if is_listed(head, include_deleted, with_older)}
             paths = sorted(path for path in heads.keys() | entries.keys() if after is None or path <= after)
             if len(paths) > (wanted := limit + 1 - len(items)):
                 paths, after = paths[:wanted], paths[wanted - 1]
-            heads |= await self._heads({path: entries[path] for path in paths if path in entries}, is_abridged)
+            found = await self._heads({path: entries[path] for path in paths if path in entries}, is_abridged)
+            heads |= {path: head for path, head in found.items() if is_listed(head, include_deleted, with_older)}
             items += ((path, heads[path]) for path in paths if path in heads)
             if len(items) > limit:
                 return Listing(items[:limit], items[limit - 1][0], scans)
@@ -159,7 +156,7 @@ class Overlay:
         return bool(self._settings.site.epoch) and (await self._resolver.route(path)).inherited is not None
 
     async def _heads(self, entries: Entries, is_abridged: bool) -> dict[str, Head]:
-        """The heads of those entries that are still objects."""
+        """Return the heads of these entries. A path that was deleted since it was listed may have a tombstone."""
         own = {
             tier.id: tier for tier, entry in entries.values() if tier.bucket and tier.may_be_own(entry.modified_at_ms)
         }
@@ -176,7 +173,7 @@ class Overlay:
             for path, head in zip(batch, await asyncio.gather(*lookups, return_exceptions=True), strict=True):
                 if isinstance(head, BaseException):
                     raise head
-                if head is not None and not head.deleted:
+                if head is not None:
                     heads[path] = replace(head, body=None)
         return heads
 
