@@ -99,6 +99,8 @@ class DataDisk:
         self.is_failed = bool(self.failure)
         self.refusal: AmberioError | None = _refusal(self.failure) if self.failure else None
         """What every step and query fails with, once the disk has failed or is closed."""
+        self.in_doubt: set[str] = set()
+        """The paths whose Claim or Rejoin was in the commit queue when the disk failed, and may be on the disk."""
         self._users = InProgress()
         self._deadlines: dict[asyncio.Timeout, None] = {}
         self.is_being_replaced = False

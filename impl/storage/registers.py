@@ -183,6 +183,16 @@ class Registers(Collector):
             self._tracer.touch_without_disk(path)
             return UNPROMISED
 
+    def refuse_if_in_doubt(self, path: str) -> None:
+        """Raise DiskFailed if a failed disk may have a Claim or Rejoin of this path that was never published.
+
+        Such a step takes effect if the next start finds it. The spec allows both steps only with the node's newest
+        ballot, so the node must not use another ballot for the path until it restarts or the disk is replaced.
+        """
+        disk = self._disks.of_path(path)
+        if disk.is_failed and (path in disk.in_doubt or path in self._in_flight):
+            raise DiskFailed(f"a disk of this node failed while {path!r} was written to it; ask another node")
+
     def used(self, path: str) -> AbstractAsyncContextManager[None]:
         """See `DataDisk.used`."""
         return self._disks.of_path(path).used()
@@ -411,6 +421,8 @@ class Registers(Collector):
         """
         for flight in self._flights(disk).values():
             flight.newest = None
+        if disk.is_failed:
+            disk.in_doubt.update(job.path for job in lost if isinstance(job.step.event, events.Claim | events.Rejoin))
         refused = []
         again: dict[str, list[Callable[[], None]]] = {}
         for job in lost:

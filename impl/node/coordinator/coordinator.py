@@ -333,6 +333,7 @@ class Coordinator:
         if is_lost and is_sole_receiver(group, self._node_id):
             group, nodes = group.source, group.source.nodes
         self._check_epoch(operation)
+        self._registers.refuse_if_in_doubt(operation.path)
         event = self._tracer.emit(_preparing(operation.path, group.source, ballot))
         tally = Tally(group, ballot, enough_others(group) if is_lost else group.read_quorum, "prepare")
         if group.sides:
