@@ -255,7 +255,10 @@ class Restorer:
             )
 
     async def _with_body(self, path: str, head: Head) -> Head:
-        register = await self._lookup.head(version_path(path, head.version)) if head.is_indexed else None
+        """Return a head with the digests from its version's register. An import is verified by its ETag instead."""
+        if head.is_imported or not head.is_indexed:
+            return head
+        register = await self._lookup.head(version_path(path, head.version))
         if register is None or register.is_imported or position_in(register) != position_of(head, head.version):
             return head
         return replace(head, body=register.body, parts=register.parts, is_indexed=False)

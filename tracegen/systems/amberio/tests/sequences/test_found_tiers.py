@@ -115,3 +115,15 @@ def test_a_flush_does_not_report_an_object_as_refused_because_its_queue_is_full(
         steps.append(Step(at, "bob", "s3:PutObjectTagging", Bucket="photos", Key="b", Tagging=tags))
         steps.append(Step(at + 1, "root", "operator:FlushExclusive", bucket="photos"))
     replay(Setup(9101105, 1, ("versioning", "small_limits", "exclusive_origins", "native_versions")), *steps)
+
+
+def test_a_recovered_version_that_was_shipped_in_parts_is_verified_after_it_is_restored() -> None:
+    replay(
+        Setup(9104016, 1, ("archive", "write_through", "versioning", "site_loss")),
+        Step(1, "alice", "s3:CreateBucket", Bucket="photos"),
+        Step(2, "alice", "s3:PutBucketVersioning", Bucket="photos", VersioningConfiguration={"Status": "Enabled"}),
+        Step(3, "alice", "s3:PutObject", Bucket="photos", Key="a", Body=Content(1, 140_000)),
+        Step(4, "root", "operator:LoseSite"),
+        Step(5, "root", "admin:RestoreFromOrigin", path="photos/a"),
+        Step(6, "alice", "archive:Ship", Bucket="photos", Key="a"),
+    )
