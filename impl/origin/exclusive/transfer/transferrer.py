@@ -136,8 +136,13 @@ class Transferrer:
     async def _for_each(
         self, paths: list[str], work: Callable[[str], Awaitable[None]], raised: tuple[type[AmberioError], ...] = _OF_ALL
     ) -> dict[str, str]:
-        """Run `work` for each path, and return the reasons of its failures by path. Errors in `raised` propagate."""
-        concurrency, failed = self._context.settings.shipping.ship_concurrency, {}
+        """Run `work` for each path, and return the reasons of its failures by path. Errors in `raised` propagate.
+
+        All versions of an object may wait for the same path (versions/order.py). A batch therefore has to fit into
+        the queue of one path, or it would overflow that queue again in every pass.
+        """
+        settings, failed = self._context.settings, {}
+        concurrency = min(settings.shipping.ship_concurrency, settings.advanced.path_queue_max)
         for first in range(0, len(paths), concurrency):
             batch = paths[first : first + concurrency]
             for path, error in zip(batch, await asyncio.gather(*map(work, batch), return_exceptions=True), strict=True):

@@ -127,3 +127,17 @@ def test_a_recovered_version_that_was_shipped_in_parts_is_verified_after_it_is_r
         Step(5, "root", "admin:RestoreFromOrigin", path="photos/a"),
         Step(6, "alice", "archive:Ship", Bucket="photos", Key="a"),
     )
+
+
+def test_a_transfer_does_not_overflow_the_queue_of_a_null_version() -> None:
+    """This seed draws a `path_queue_max` of 1. The shipment of every other version begins with the null version."""
+    replay(
+        Setup(9104014, 3, ("versioning", "small_limits", "exclusive_origins", "membership")),
+        Step(1, "root", "operator:ChangeFactor", factor=2),
+        Step(2, "bob", "s3:CreateBucket", Bucket="photos"),
+        Step(3, "bob", "s3:PutObject", Bucket="photos", Key="a"),
+        Step(4, "bob", "s3:PutBucketVersioning", Bucket="photos", VersioningConfiguration={"Status": "Enabled"}),
+        *(Step(at, "bob", "s3:PutObject", Bucket="photos", Key="a") for at in range(5, 21)),
+        Step(21, "root", "operator:AttachExclusive", bucket="photos", url="s3://sites/p/", mode="write_back"),
+        Step(22, "root", "operator:DetachExclusive", bucket="photos"),
+    )
