@@ -15,7 +15,7 @@ A move needs only the replicas of its slots. A *full* pass also reads shards, th
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, Literal
 
@@ -292,7 +292,7 @@ class Ledger:
             entries |= await self._again(resent, newest, responses)
         for path, entry in entries.items() if is_full else ():
             entries[path] = await self._completed(entry, newest[path], found[path], repairs)
-        return [*entries.values(), *self._lost([path for path in paths if not found[path]], responses)]
+        return [*entries.values(), *await self._lost([path for path in paths if not found[path]], responses)]
 
     async def _completed(
         self, entry: LedgerEntry, newest: RowCopy, copies: Mapping[str, RowCopy], repairs: bool
@@ -387,12 +387,26 @@ class Ledger:
         await self._throttle.spend(sum(ref.size_bytes for ref in parts))
         return tuple(node for node in nodes if is_whole.get(node))
 
-    def _lost(self, without_copies: list[str], responses: Mapping[str, RowCopies]) -> Iterator[LedgerEntry]:
-        """A corrupt row may have been an object, unless an intact one says otherwise."""
+    async def _lost(self, without_copies: list[str], responses: Mapping[str, RowCopies]) -> list[LedgerEntry]:
+        """Return an entry for each of these paths that has a corrupt row, unless a read shows that it is no object.
+
+        A replica without a row proves nothing by itself: it may have collected a deletion, or have missed a write.
+        """
+        lost = []
         for path in without_copies:
             slot, group = self._locate(path)
-            if any(path in responses[node].corrupt for node in group.nodes if node in responses):
-                yield LedgerEntry(path, slot, (), group.nodes)
+            are_corrupt = [path in responses[node].corrupt for node in group.nodes if node in responses]
+            if any(are_corrupt) and (all(are_corrupt) or await self._may_exist(path)):
+                lost.append(LedgerEntry(path, slot, (), group.nodes))
+        return lost
+
+    async def _may_exist(self, path: str) -> bool:
+        """Return False if a quorum says that a path has no version."""
+        try:
+            head = await self._requests.reader.head(path)
+        except AmberioError:
+            return True
+        return head is not None and bool(head.versions)
 
     async def _again(
         self, paths: list[str], newest: Mapping[str, RowCopy], nodes: Collection[str]

@@ -4,8 +4,10 @@ import asyncio
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
-from impl.node.membership.calls import DiskCopies
+from impl.node.membership.calls import DiskCopies, RowCopies
+from impl.node.membership.inventory import Inventory
 from impl.node.membership.ledger import CHECKS_MAX, LedgerEntry, OriginCopy, StripeHealth, Survives, combined
 from impl.origin.exclusive.restorer import Restorer
 from tracegen.search.seeds import run_case
@@ -13,7 +15,7 @@ from tracegen.systems.amberio.scripting import until
 from tracegen.systems.amberio.targets.case import Case
 from tracegen.systems.amberio.targets.incidents import run
 from tracegen.systems.amberio.targets.incidents.evictions import EVICTING
-from tracegen.systems.amberio.targets.incidents.origin import ONE
+from tracegen.systems.amberio.targets.incidents.origin import ONE, THREE
 from tracegen.systems.amberio.targets.incidents.site import Incident, IncidentSite
 
 
@@ -50,6 +52,26 @@ def test_an_object_that_is_replaced_and_evicted_during_a_count_is_not_lost(
     monkeypatch.setattr(Restorer, "verify", verify_late)
     monkeypatch.setattr(run, "INCIDENTS", {"replaced": Incident(script, ONE, EVICTING)})
     assert run_case(Case(1, "incidents", "replaced"), tmp_path).found == ()
+
+
+@pytest.mark.gate
+def test_a_corrupt_row_is_no_lost_object_if_the_other_replicas_know_of_none(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    """A replica can still have the row of a deletion that the others have collected."""
+    page = Inventory._page
+
+    async def page_with_corrupt_row(inventory: Inventory, after: str) -> RowCopies:
+        rows = await page(inventory, after)
+        return replace(rows, corrupt=("collected",)) if inventory._context.topology.node_id == "n3" else rows
+
+    async def script(site: IncidentSite) -> None:
+        await site.put("a")
+        assert (await site.operator.count_copies("n1"))["lost"] == 0
+
+    monkeypatch.setattr(Inventory, "_page", page_with_corrupt_row)
+    monkeypatch.setattr(run, "INCIDENTS", {"collected": Incident(script, THREE)})
+    assert run_case(Case(1, "incidents", "collected"), tmp_path).found == ()
 
 
 def test_the_entry_of_an_object_shows_the_worst_damage_of_any_version() -> None:
