@@ -107,8 +107,12 @@ def is_allowed(
 
 
 def condition_keys(request: Request, inherited_tags: Mapping[str, str] | None = None) -> dict[str, Any]:
-    """The condition keys that follow from a request's parameters (docs/reference/condition-keys.md)."""
-    keys = {_CONDITION_KEYS[name]: value for name, value in request.given(*_CONDITION_KEYS).items()}
+    """The condition keys that follow from a request's parameters (docs/reference/condition-keys.md).
+
+    Policies see what was sent, which includes the `wrong` parameters of an invalid request (rules/invalid.py).
+    """
+    sent = {**request.step.parameters, **(request["wrong"] or {})}
+    keys = {key: sent[name] for name, key in _CONDITION_KEYS.items() if name in sent}
     for document, field, key in (("Retention", "Mode", "mode"), ("LegalHold", "Status", "legal-hold")):
         if request[document]:
             keys[f"s3:object-lock-{key}"] = request[document][field]

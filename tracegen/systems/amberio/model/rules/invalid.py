@@ -146,7 +146,7 @@ def refuse(request: Request) -> None:
     """The errors of the valid request may come first, and a wrong parameter may need a right of its own."""
     name, step = request["name"], request.step
     request.errors += [error for *case, error in INVALID_INPUTS if case == [name, request["wrong"]]]
-    parameters = request["valid"]
+    parameters = {**request["valid"], "wrong": request["wrong"]}  # for `condition_keys`
     if any(each.startswith("SSECustomer") for each in request["wrong"]):  # a bucket may block SSE-C, even for root
         parameters = {**parameters, "SSECustomerKey": 32 * "a"}
     valid = Request(request.state, Step(step.number, step.caller, f"s3:{name}", **parameters))

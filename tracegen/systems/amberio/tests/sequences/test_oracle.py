@@ -1,6 +1,7 @@
 """The oracle allows all that may happen, and nothing else. No server is involved."""
 
 import hashlib
+from contextlib import nullcontext
 
 import pytest
 from hypothesis import given
@@ -89,3 +90,16 @@ def test_a_read_during_a_write_of_the_same_bytes_may_show_the_time_of_either(ora
     oracle.observe([first := put(2)])
     oracle.observe([first._replace(step=Step(3, "alice", "s3:PutObject", **first.step.parameters)), size_is(2)])
     oracle.observe([size_is(2)._replace(reply=Reply({"LastModified": Moment(0, second), "ObjectSize": 2}))])
+
+
+@pytest.mark.parametrize("is_denied", [False, True])
+def test_a_policy_sees_the_wrong_parameters_of_an_invalid_request(oracle: Oracle, is_denied: bool) -> None:
+    """Only a caller who is not denied may learn that the source of a copy is missing."""
+    condition = {"Null": {"s3:x-amz-server-side-encryption": "false" if is_denied else "true"}}
+    denial = {"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::photos/*"}
+    policy = {"Version": "2012-10-17", "Statement": [{**denial, "Condition": condition}]}
+    oracle.observe([Observation(Step(2, "alice", "s3:PutBucketPolicy", Bucket="photos", Policy=policy), Reply({}))])
+    valid = {"Bucket": "photos", "Key": "a", "CopySource": {"Bucket": "photos", "Key": "absent"}}
+    copy = Step(3, "alice", "invalid:S3", name="CopyObject", valid=valid, wrong={"ServerSideEncryption": "ROT13"})
+    with pytest.raises(Mismatch) if is_denied else nullcontext():
+        oracle.observe([Observation(copy, Reply({}, "404 NoSuchKey"))])
