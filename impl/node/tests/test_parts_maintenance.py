@@ -4,7 +4,7 @@ import asyncio
 import hashlib
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import count
 from pathlib import Path
@@ -99,6 +99,7 @@ class Node:
             object_bytes_max=1 << 30,
         )
         topology, lister = seen_by("n1", GROUP, SLOTS), cast(Lister, NoUploads())
+        self.topology = topology
         self.collector = GarbageCollector(
             context_of(topology=topology, store=self.store, parts=self.parts, clock=self.clock),
             self.uploads,
@@ -361,6 +362,22 @@ def test_eviction_reaches_every_part_if_one_pass_cannot_hold_them_all(tmp_path: 
                 await node.evictor.run_pass()
             assert node.there() == set(by_slot[:4])
             assert next(node.evictor.collect()).samples[0].value == sum(len(body_of(path)) for path in by_slot[:4])
+
+    asyncio.run(scenario())
+
+
+def test_a_node_that_starts_outside_the_cluster_counts_its_old_parts_once_it_is_added(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        async with running(tmp_path) as before:
+            for path in PATHS:
+                await before.store.registers.apply(path, slot_of(path, SLOTS), _archived)
+            restarted = replace(before, parts=PartStore(SlotFiles(before.layout, before.disk)))
+            restarted.topology.stored_slots.clear()
+            await restarted.evictor.run_pass()
+            restarted.topology.stored_slots.extend(range(SLOTS))
+            await restarted.evictor.run_pass()
+            await restarted.parts.close()
+            assert restarted.there() == set()
 
     asyncio.run(scenario())
 

@@ -90,7 +90,7 @@ class PartEvictor(Collector):
         self._tracer = context.tracer
         self._clock = context.clock
         self._evicting = asyncio.Lock()
-        self._is_measured = False
+        self._measured_slots: set[int] = set()
         self._paused_until_s = 0.0
         self._first_batch = 0
         self._evicted = 0
@@ -100,7 +100,7 @@ class PartEvictor(Collector):
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of the evictor, for Prometheus."""
-        yield metrics.PARTS_BYTES.of(self._parts.used_bytes if self._is_measured else 0)
+        yield metrics.PARTS_BYTES.of(self._parts.used_bytes if self._measured_slots else 0)
         yield metrics.EVICTED_PARTS.of(self._evicted)
 
     async def run_pass_if_due(self) -> None:
@@ -118,9 +118,7 @@ class PartEvictor(Collector):
 
     async def run_pass(self) -> None:
         """If the parts exceed the limit, evict the least recently used that may go. Raises InternalError."""
-        for slots in () if self._is_measured else self._batches():
-            await self._parts.sizes(slots)
-        self._is_measured = True
+        await self._measure_new_slots()
         if self._parts.uploaded.needs_list:
             async with self._evicting:
                 await self._uploading(set())
@@ -148,6 +146,16 @@ class PartEvictor(Collector):
             async with self._evicting:
                 await self._evict_among(sizes, sum(sizes.values()), trusts_recent=False)
         return self._evicted > evicted
+
+    async def _measure_new_slots(self) -> None:
+        """Count the parts of the slots that this process has not listed yet.
+
+        A node has no slots while it is outside the cluster, but may still have parts from an earlier membership.
+        """
+        batches = [slots for slots in self._batches() if not self._measured_slots.issuperset(slots)]
+        for slots in batches:
+            await self._parts.sizes(slots)
+        self._measured_slots.update(*batches)
 
     def _is_transitioned(self, path: str, head: Head) -> bool:
         from_ms = evict_after_ms(head.attributes)
