@@ -19,6 +19,8 @@ from tracegen.systems.amberio.workload.prefill import STATE
 async def only_row_is_corrupt(site: IncidentSite) -> None:
     """An object whose only row is corrupt returns an error, and keeps its body, until it is written or deleted."""
     await site.put("intact", "rewritten", "deleted")
+    if site.cluster.origin is not None:
+        await site.until_shipped()
     node, holders = site.deployment.runtime("n1").node.locate("intact")[1].nodes[0], site.holders("rewritten")
     await site.operator.stop(node)
     site.deployment.corrupt_rows(node, "rewritten", "deleted")
