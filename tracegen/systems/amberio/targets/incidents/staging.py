@@ -9,7 +9,7 @@ from tracegen.core.cluster import ExistingObject, Response, RouteFaults
 from tracegen.systems.amberio.scripting import expect, texts, until
 from tracegen.systems.amberio.sim.origin import BucketFaults
 from tracegen.systems.amberio.targets.incidents.origin import FORGETTING
-from tracegen.systems.amberio.targets.incidents.site import FAST_POLL_S, LARGE, Incident, IncidentSite
+from tracegen.systems.amberio.targets.incidents.site import FAST_POLL_S, LARGE, RETRY_FOR_S, Incident, IncidentSite
 from tracegen.systems.amberio.targets.incidents.transfers import BUCKET, MODES, held, live, prepare
 from tracegen.systems.amberio.targets.incidents.uploads import begin_upload
 from tracegen.systems.amberio.workload.exchange import header
@@ -147,9 +147,13 @@ async def _disturbed(site: IncidentSite, *, kills: bool = True) -> AsyncIterator
     origin, is_over = site.origin, asyncio.Event()
 
     async def lose_uploads() -> None:
+        """Spare the uploads for half of the time for which a client retries: a write-through needs one to survive."""
+        clock = asyncio.get_running_loop().time
+        began_s = clock()
         while not is_over.is_set():
             await asyncio.sleep(site.rng.uniform(0, 1))
-            origin.fake_bucket.uploads.clear()
+            if (clock() - began_s) % RETRY_FOR_S < RETRY_FOR_S / 2:
+                origin.fake_bucket.uploads.clear()
 
     async def kill() -> None:
         await asyncio.sleep(site.rng.uniform(0, 2))
