@@ -169,9 +169,10 @@ class OriginBucket(Protocol):
         """The size of the parts in which a body of this size is uploaded."""
         ...
 
-    async def create_upload(self, key: str, label: "ObjectLabel") -> str:
+    async def create_upload(self, key: str, label: "ObjectLabel", sha256: str | None) -> str:
         """Begin a multipart upload and return its id. The caller must complete or abort it.
 
+        `sha256` is the digest of the whole body, if known. It is stored with the object, so that reads can be verified.
         Calls for the upload raise NotAtOrigin once it is over.
         """
         ...

@@ -108,7 +108,7 @@ class RemoteBucket:
             if is_last:
                 self._check_put(reading)
                 return await self._put_object(key, first, digest, label, condition)
-            label = label if sha256 is None else _labelled(label, sha256)
+            label = _labelled(label, sha256)
             async with self._uploading(key, label) as upload:
                 sent = await self._put_parts(key, upload, first, digest, parts, reading)
                 return await self._complete(key, upload, sent, condition, label, reading.size_bytes)
@@ -116,8 +116,9 @@ class RemoteBucket:
     def part_bytes(self, size_bytes: int) -> int:
         return max(self._limits.part_bytes, -(-size_bytes // PARTS_MAX))
 
-    async def create_upload(self, key: str, label: ObjectLabel) -> str:
+    async def create_upload(self, key: str, label: ObjectLabel, sha256: str | None = None) -> str:
         check_key(key)
+        label = _labelled(label, sha256)
         return await self._requests.ask("create_upload", partial(self._bucket.create_upload, key, label))
 
     async def upload_part(self, key: str, upload: str, number: int, body: bytes) -> UploadedPart:
@@ -393,7 +394,9 @@ async def cut(body: Body, part_bytes: int) -> AsyncGenerator[tuple[bytes, bool],
     yield bytes(buffer), True
 
 
-def _labelled(label: ObjectLabel, digest: str) -> ObjectLabel:
+def _labelled(label: ObjectLabel, digest: str | None) -> ObjectLabel:
+    if digest is None:
+        return label
     return msgspec.structs.replace(label, metadata={**label.metadata, DIGEST_NAME: digest})
 
 

@@ -427,7 +427,7 @@ def _object_in(key: str, response: Response) -> OriginObject:
         _etag(response),
         _ms(response["LastModified"]),
         response.get("ContentType", CONTENT_TYPE),
-        _metadata(response),
+        _metadata(response, int(size)),
         None,
         {
             name: response[field]
@@ -448,9 +448,12 @@ def _class(response: Response) -> str:
     return name if name != "STANDARD" and re.fullmatch(STORAGE_CLASS_FORM, name) else ""
 
 
-def _metadata(response: Response) -> dict[str, str]:
+def _metadata(response: Response, size_bytes: int) -> dict[str, str]:
     """Some tools keep the metadata of an object that they edit. If its ETag shows that, it is no longer ours."""
     metadata = dict(response.get("Metadata", {}))
+    labelled_size = metadata.get(WRITE, "").partition("-")[2]
+    if labelled_size.isdigit() and labelled_size != str(size_bytes):  # this shows an edit even without an MD5
+        metadata.pop(DIGEST_NAME, None)
     md5 = metadata.pop(MD5_NAME, "")
     if _etag(response).startswith(md5) or response.get("ServerSideEncryption", "AES256") != "AES256":
         return metadata

@@ -5,6 +5,7 @@ An upload is no object, so its parts may take any time, and come from any node. 
 """
 
 import asyncio
+import hashlib
 from collections.abc import AsyncGenerator, Callable, Coroutine
 from contextlib import aclosing, suppress
 from functools import partial
@@ -111,16 +112,24 @@ class Stager:
 
     async def _begin(self, tier: OriginTier, plan: StagedUpload, head: Head) -> StagedUpload | None:
         """Create and record an upload. Returns None if its write has one already."""
+        sha256 = None if is_version(plan.path) else await self._sha256(plan, head)  # a version's record has its digests
         event = self._context.tracer.emit(events.Stage(path=plan.path, generation=plan.generation))
         self._context.tracer.flush()
         label = await self._label(tier, plan.path, head, event)
-        created = await tier.origin_bucket.create_upload(_key_of(tier, plan), label)
+        created = await tier.origin_bucket.create_upload(_key_of(tier, plan), label, sha256)
         upload = replace(plan, id=created, event=event)
         with suppress(AmberioError):  # shipping must go on without records: it is what frees a full disk
             if not await self.records.create(upload):
                 await self.abort(upload)
                 return None
         return upload
+
+    async def _sha256(self, plan: StagedUpload, head: Head) -> str:
+        """Return the digest of the whole object. That takes a separate pass, as S3 wants metadata before any part."""
+        digest = hashlib.sha256()
+        for _, span in plan.missing():
+            await asyncio.to_thread(digest.update, await self.read(plan.path, head, span))
+        return digest.hexdigest()
 
     async def complete(self, tier: OriginTier, upload: StagedUpload, condition: OriginCondition) -> str:
         """Make the object, and return its etag. Raises as `OriginBucket.put`, and UploadLost."""

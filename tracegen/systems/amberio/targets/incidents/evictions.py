@@ -233,5 +233,5 @@ INCIDENTS: Final = {
     "evicted-body-is-tagged": Incident(evicted_body_is_tagged, THREE, EVICTING),
     "reader-hangs-up": Incident(reader_hangs_up, ONE, EVICTING),
     "import-is-read-in-ranges": Incident(import_is_read_in_ranges, ONE, IMPORTING, seeds=range(1, 7)),
-    "import-is-corrupt": Incident(import_is_corrupt, ONE, IMPORTING),
+    "import-is-corrupt": Incident(import_is_corrupt, ONE, IMPORTING, seeds=range(1, 5)),
 }

@@ -17,10 +17,12 @@ from impl.base.errors import (
     OriginThrottled,
     OriginUnavailable,
 )
+from impl.origin.bucket.labels import WRITE
 from impl.origin.bucket.remote import RemoteBucket
 from impl.origin.bucket.retries import OriginLimits
 from impl.origin.client.link import PROBE_EVERY_S
 from tracegen.backends.sim.loop import OWNER, SimLoop
+from tracegen.core.cluster import ExistingObject
 from tracegen.systems.amberio.sim.environment import SimClock
 from tracegen.systems.amberio.sim.origin import BucketFaults, SimBucket
 from tracegen.systems.amberio.sim.transport import open_bucket
@@ -319,3 +321,17 @@ def test_a_node_sends_no_more_requests_at_once_than_it_may() -> None:
         assert world.bucket.in_flight_most <= LIMITS.in_flight_max and world.bucket.in_flight == 0
 
     world.run(script())
+
+
+def test_an_object_that_was_edited_to_another_size_is_not_checked_against_the_digest_that_it_kept() -> None:
+    world = World()
+
+    async def script() -> bytes:
+        origin_bucket = world.origin_bucket()
+        digest = hashlib.sha256(LARGE).hexdigest()
+        await origin_bucket.put("a", LARGE, metadata={WRITE: f"0-{len(LARGE)}"}, sha256=digest)
+        shipped, _ = world.bucket.objects()["a"]
+        world.bucket.hold([ExistingObject("a", b"edited", "text/plain")], shipped.metadata)
+        return await read(origin_bucket, "a")
+
+    assert world.run(script()) == b"edited"
