@@ -37,8 +37,8 @@ async def only_row_is_corrupt(site: IncidentSite) -> None:
     await site.put("rewritten", at=node)
     if site.cluster.origin is not None:  # or it counts as never written, and stays in the origin
         await site.put("deleted")
+        await until("both conflicts are found", lambda: site.deployment.metric("quarantined") == 2)
         for path in ("rewritten", "deleted"):  # only the rows showed that the origin's objects are ours
-            await until("the conflict is found", lambda: site.deployment.metric("quarantined"))
             await site.client.must(200, "POST", f"{STATE}/keep-ours/{path}")
     await site.delete("deleted", at=node)
 
