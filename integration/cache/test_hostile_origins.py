@@ -167,14 +167,43 @@ def test_a_new_version_strips_no_property_of_a_foreign_object(
     assert bucket.origin.get("k") == b"ours"
 
 
-def test_taking_a_foreign_object_as_a_version_does_not_strip_it(nodes: Nodes, moto: Moto) -> None:
+def test_tags_that_were_unreadable_at_the_import_stay_with_the_older_version(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    bucket.origin.put("k", b"theirs", Tagging="a=b")
+    client = bucket.clients[0]
+    client.put_bucket_versioning(VersioningConfiguration={"Status": "Enabled"})
+    moto.trouble = lambda request: "deny" if "tagging" in request["QUERY_STRING"] else None
+    assert client.get("k") == b"theirs"
+    assert refusal(client.put, "k", b"ours") == (409, "ForeignObject")
+    moto.reset()
+    client.put("k", b"ours")
+    assert client.get_object_tagging(Key="k", VersionId="null")["TagSet"] == [{"Key": "a", "Value": "b"}]
+
+
+def test_a_new_version_strips_no_storage_class_that_was_set_after_the_import(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    bucket.origin.put("k", b"theirs")
+    client = bucket.clients[0]
+    client.put_bucket_versioning(VersioningConfiguration={"Status": "Enabled"})
+    assert client.get("k") == b"theirs"
+    bucket.origin.put("k", b"theirs", StorageClass="STANDARD_IA")
+    assert refusal(client.put, "k", b"ours") == (409, "ForeignObject")
+
+
+@pytest.mark.parametrize(
+    ("name", "field", "value"),
+    [("storage class", "StorageClass", "STANDARD_IA"), ("encryption", "ServerSideEncryption", "AES256")],
+)
+def test_taking_a_foreign_object_as_a_version_does_not_strip_it(
+    nodes: Nodes, moto: Moto, name: str, field: str, value: str
+) -> None:
     bucket = attached(nodes, moto, mode="write_through")
     bucket.clients[0].put_bucket_versioning(VersioningConfiguration={"Status": "Enabled"})
     bucket.clients[0].put("k", b"first")
-    bucket.origin.put("k", b"theirs", StorageClass="STANDARD_IA")
+    bucket.origin.put("k", b"theirs", **{field: value})
     assert refusal(bucket.clients[0].put, "k", b"second")[1] == "OriginConflict"
-    assert "storage class" in " ".join(nodes.amberio("origin", "take-theirs", f"{bucket.name}/k").err.split())
-    assert bucket.origin.head_object(Key="k")["StorageClass"] == "STANDARD_IA"
+    assert name in " ".join(nodes.amberio("origin", "take-theirs", f"{bucket.name}/k").err.split())
+    assert bucket.origin.head_object(Key="k")[field] == value
 
 
 def test_a_refused_restore_names_the_command_that_caches_a_foreign_object(nodes: Nodes, moto: Moto) -> None:

@@ -18,16 +18,17 @@ from werkzeug.serving import make_server
 from impl.origin.definition import SITE_START
 from integration.support.cluster import WAIT_S
 
-Fault = Literal["throttle", "fail", "lose", "refuse", "cut", "damage", "unsaid", "no-upload", "conflict"]
+Fault = Literal["throttle", "fail", "lose", "refuse", "cut", "damage", "unsaid", "no-upload", "conflict", "deny"]
 """What happens to a request: 503 SlowDown; 500; executed, but the connection cut; 403; the connection cut before
 anything; one bit of the answer's body flipped; a 200 with a 500 in its body, as S3 may answer when it completes an
-upload; 404 NoSuchUpload, for which moto has a 500; 412, whatever the condition."""
+upload; 404 NoSuchUpload, for which moto has a 500; 412, whatever the condition; 403 AccessDenied."""
 
 XML = "<?xml version='1.0' encoding='UTF-8'?><Error><Code>{code}</Code><Message>as the test wants</Message></Error>"
 RESPONSES = {
     "throttle": (503, "SlowDown"),
     "fail": (500, "InternalError"),
     "refuse": (403, "InvalidAccessKeyId"),
+    "deny": (403, "AccessDenied"),
     "no-upload": (404, "NoSuchUpload"),
     "conflict": (412, "PreconditionFailed"),
 }

@@ -52,14 +52,12 @@ from impl.origin.bucket.interface import (
 )
 from impl.origin.bucket.signatures import SIGNATURE_CHARS, has_rights
 from impl.origin.definition import UNPACKING
-from impl.origin.validation import TAGS_LOST, USER, valid_attributes, valid_content_type
+from impl.origin.validation import TAGS_LOST, USER
 from impl.protocol.tiering import EVICT_AFTER, Seen, write_of
 from impl.protocol.versions import ENTRY, has_history, is_register
 
 ENCRYPTED: Final = "amberio-encrypted"
 """The name of the metadata with the sizes of the plaintext and the ciphertext, and the etag that clients see."""
-ONLY_AT_ORIGIN: Final = STATE_START + "only-at-origin"
-"""The attribute of an imported foreign object that names the properties which a shipment of it would lose."""
 ENVELOPE_BYTES_MAX: Final = 512 * 1024
 _NUMBER: Final = re.compile("[0-9]{1,18}")
 _LABEL: Final = re.compile(r"(?P<size>[0-9]{1,18}) (?P<stored>[0-9]{1,18}) (?P<etag>[0-9a-f-]{1,64})")
@@ -120,23 +118,6 @@ def as_foreign(found: Imported, about: OriginObject) -> Imported:
     attributes = with_attribute(found.attributes, STORAGE_CLASS, about.storage_class)
     encryption = "" if ENCRYPTED in about.metadata else about.encryption
     return msgspec.structs.replace(found, attributes=with_attribute(attributes, ORIGIN_ENCRYPTION, encryption))
-
-
-def with_losses(found: Imported, about: OriginObject) -> Imported:
-    """Return the description of a foreign object with the attribute ONLY_AT_ORIGIN, if it has such properties.
-
-    Encryption is not among them: whether a shipment keeps it depends on the origin's settings at that time.
-    """
-    invalid = dict(found.attributes).keys() - dict(valid_attributes(found.attributes)).keys()
-    would_lose = {
-        "storage class": bool(about.storage_class),
-        "user metadata": any(name.startswith(USER) for name in invalid),
-        "headers": not invalid.isdisjoint(about.headers),
-        "content type": valid_content_type(about.content_type) != about.content_type,
-        "tags": about.has_tags and (TAGS in invalid or bool(attribute(found.attributes, TAGS_LOST))),
-    }
-    names = ", ".join((*(name for name, is_lost in would_lose.items() if is_lost), *about.unread))
-    return msgspec.structs.replace(found, attributes=with_attribute(found.attributes, ONLY_AT_ORIGIN, names))
 
 
 def as_shipped(found: Imported, about: OriginObject, record: records.Record | None) -> Imported:
@@ -205,7 +186,7 @@ KEPT: Final = {f"amberio-{name}": name for name in (*HEADERS, "x-amz-website-red
 """Metadata names for headers that S3's own fields do not take as they are, such as `Expires: 0`; percent-encoded."""
 _TAG: Final = "(?:[A-Za-z0-9_.~-]|%[0-9A-F]{2})+=(?:[A-Za-z0-9_.~-]|%[0-9A-F]{2})*"
 TAGS: Final = "x-amz-tagging"
-_DESCRIPTIVE: Final = (_IMPLIED - {FOREIGN, ENTRY}) | {PART_CHECKSUMS, TAGS_LOST, EVICT_AFTER, ONLY_AT_ORIGIN}
+_DESCRIPTIVE: Final = (_IMPLIED - {FOREIGN, ENTRY}) | {PART_CHECKSUMS, TAGS_LOST, EVICT_AFTER}
 RIGHTS: Final = {
     "amberio-acl": ("x-amz-acl", re.compile("public-read")),
     "amberio-tags": (TAGS, re.compile(f"{_TAG}(?:&{_TAG}){{0,9}}")),

@@ -12,7 +12,6 @@ from impl.base.errors import (
     AmberioError,
     ChecksumMismatch,
     Conflict,
-    ForeignObject,
     NeverWritten,
     NotAtOrigin,
     OriginConflict,
@@ -23,7 +22,6 @@ from impl.base.model import (
     WHOLE_OBJECT,
     Head,
     StreamedBody,
-    attribute,
     is_version,
     with_attribute,
 )
@@ -33,6 +31,7 @@ from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.reader import Reader
 from impl.node.parts.uploads import Uploads
 from impl.origin.bucket import labels
+from impl.origin.exclusive.foreign import require_no_loss
 from impl.origin.exclusive.importer import checked
 from impl.origin.exclusive.missing_bodies import replaced_meanwhile, report_lost_version
 from impl.origin.exclusive.refusals import OriginQuarantine
@@ -104,13 +103,11 @@ class Conflicts:
             return await self._run(path, head, deletion)
         tier = await self._resolver.holding(path, head)
         about = await tier.origin_bucket.head(tier.key_of(path))
-        theirs = labels.with_losses(await labels.imported(tier.origin_bucket, about.key, about), about)
-        if has_history(head) and (losses := attribute(theirs.attributes, labels.ONLY_AT_ORIGIN)):
-            raise ForeignObject(
-                f"{path!r} would become a version without properties that it has at the origin ({losses}); "
-                "remove them there, or copy the object to another key there and keep ours"
-            )
-        theirs = theirs if has_history(head) else labels.as_foreign(theirs, about)
+        theirs = await labels.imported(tier.origin_bucket, about.key, about)
+        if has_history(head):
+            await require_no_loss(tier, path, about, theirs, "copy the object to another key there and keep ours")
+        else:
+            theirs = labels.as_foreign(theirs, about)
         theirs = await checked(self._resolver.site, tier, path, about, theirs)
         change = (Put if has_history(head) else Import)(
             etag=theirs.etag,

@@ -249,8 +249,7 @@ async def described(tier: OriginTier, path: str, about: OriginObject, site: str)
             _, record, _ = await tier.read_record(tier.label_key(path, seen.record))
     found = await labels.imported(tier.origin_bucket, about.key, about)
     if not (seen.is_inherited or is_own):
-        found = labels.as_foreign(found, about)
-        return found if seen.labelled or labels.ENCRYPTED in about.metadata else labels.with_losses(found, about)
+        return labels.as_foreign(found, about)
     shipped = labels.as_shipped(found, about, record)
     if seen.is_inherited:
         return shipped

@@ -5,7 +5,6 @@ which this site and its predecessors have not written: it would lose its encrypt
 properties that the cluster cannot even see. So such an object is not restored, and its tags are changed in place.
 """
 
-import re
 from typing import Final, Protocol
 
 import msgspec
@@ -24,26 +23,26 @@ from impl.base.model import (
     ENVELOPE,
     NULL_VERSION,
     ORIGIN_ENCRYPTION,
+    ORIGIN_ETAG,
     Head,
     StreamedBody,
     WholeBody,
     attribute,
     is_version,
     version_path,
+    with_attribute,
 )
-from impl.config.tiers import KMS
 from impl.node.context import NodeContext
 from impl.node.interface import BodySource
 from impl.node.parts.uploads import Uploads, unless_replaced
 from impl.origin.bucket import labels
-from impl.origin.bucket.fence import FENCE_KEY
 from impl.origin.bucket.interface import OriginObject
 from impl.origin.exclusive.fetcher import Fetcher
+from impl.origin.exclusive.foreign import require_no_loss
 from impl.origin.exclusive.lookup import Lookup
 from impl.origin.exclusive.missing_bodies import replaced_meanwhile
 from impl.origin.exclusive.paged import Pieces
 from impl.origin.exclusive.resolver import Resolver
-from impl.origin.exclusive.tier import OriginTier
 from impl.origin.exclusive.writer import OriginWriter
 from impl.origin.validation import TAGS_LOST
 from impl.protocol.change import adds_version, holds, is_overwrite, recorded
@@ -52,7 +51,6 @@ from impl.protocol.origin_fields import OriginTerms
 from impl.protocol.versions import position_in, position_of
 
 BRING_BACK_ATTEMPTS: Final = 10
-_OF_ORIGINS_COPY: Final = (ORIGIN_ENCRYPTION, labels.ONLY_AT_ORIGIN)
 
 
 class BodyReader(Protocol):
@@ -152,7 +150,7 @@ class Restorer:
                 return change
             if not holds(change, head):  # or the next generation might be the one that it expects
                 return change
-            await self._require_no_loss(path, head)
+            head = await self._as_older_version(path, head)
             generation = await self.write_again(path, head, is_blind=is_overwrite(change) and head.is_unread)
             if generation is None:
                 continue
@@ -182,7 +180,7 @@ class Restorer:
             updated_at_ms=head.updated_at_ms,
             body=stored.body,
             parts=stored.parts,
-            attributes=tuple(pair for pair in head.attributes if pair[0] not in _OF_ORIGINS_COPY),
+            attributes=tuple(pair for pair in head.attributes if pair[0] != ORIGIN_ENCRYPTION),
             terms=OriginTerms(is_blind=is_blind),
         )
         chosen = await self._writer.run(path, change)
@@ -225,34 +223,27 @@ class Restorer:
         seen = labels.seen(about, self._context.site_name)
         return None if seen.labelled or seen.is_inherited else about
 
-    async def _require_no_loss(self, path: str, head: Head) -> None:
-        """Raise ForeignObject if this object would lose a property at the origin by becoming an older version."""
-        encryption, losses = (attribute(head.attributes, name) for name in _OF_ORIGINS_COPY)
-        if not (encryption or losses):
-            return
-        tier = (await self._resolver.route(path)).target
-        if tier is None or tier.id != head.origin or not tier.ships_imports(path):
-            return
-        if losses:
-            raise ForeignObject(
-                f"{path!r} would become an older version without properties that it has at the origin ({losses}); "
-                "suspend versioning to replace or delete the object"
-            )
-        await self._require_same_key(tier, path, encryption)
+    async def _as_older_version(self, path: str, head: Head) -> Head:
+        """Return the head to keep as an older version. A foreign object gets the tags that it now has at the origin.
 
-    async def _require_same_key(self, tier: OriginTier, path: str, encryption: str) -> None:
-        """Raise ForeignObject unless the objects that are shipped to this origin get the same encryption."""
-        mode, _, key_id = encryption.partition(" ")
-        own_mode, own_key_id = str(tier.origin.location.sse), tier.origin.location.sse_kms_key_id
-        if own_mode == "none":  # The fence shows the bucket's default encryption.
-            fence = await tier.find(tier.prefix + FENCE_KEY)
-            own_mode, _, own_key_id = (fence.encryption if fence else "").partition(" ")
-        is_same_key = own_mode == mode and own_key_id in (key_id, re.split("[:/]", key_id)[-1])
-        if not (is_same_key if mode.startswith(KMS) else own_mode):
-            raise ForeignObject(
-                f"{path!r} would become an older version without the encryption that it has at the origin; give the "
-                "origin the same --sse and --sse-kms-key-id, or suspend versioning to replace the object"
-            )
+        Raises ForeignObject if that version would lack a property that the object has there.
+        """
+        if not head.is_only_at_origin or attribute(head.attributes, ORIGIN_ETAG):  # Only Amberio's objects have it.
+            return head
+        tier = (await self._resolver.route(path)).target
+        if tier is None or tier.is_directory or tier.id != head.origin or not tier.ships_imports(path):
+            return head
+        about = await tier.find(tier.key_of(path))
+        if about is None or about.etag != head.origin_etag:
+            return head  # The read of the body, or the shipment, finds any conflict.
+        if labels.seen(about, self._context.site_name).labelled or labels.ENCRYPTED in about.metadata:
+            return head
+        found = await labels.imported(tier.origin_bucket, about.key, about)
+        await require_no_loss(tier, path, about, found, "suspend versioning to replace or delete the object")
+        if not about.has_tags:  # Not every origin reports whether an object has tags.
+            return head
+        attributes = with_attribute(head.attributes, labels.TAGS, attribute(found.attributes, labels.TAGS))
+        return replace(head, attributes=with_attribute(attributes, TAGS_LOST, ""))
 
     async def _with_body(self, path: str, head: Head) -> Head:
         """Return a head with the digests from its version's register. An import is verified by its ETag instead."""
