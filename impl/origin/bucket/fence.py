@@ -51,6 +51,10 @@ REMEMBERED: Final = (
     "the origin belonged to another site when this node last read its fence; send clients there, or run "
     "`amberio recover` if that site is lost"
 )
+PERMISSIONS: Final = (
+    "the origin's key needs s3:GetObject on the fence and s3:ListBucket on the bucket, without which S3 answers 403 "
+    "for a fence that does not exist yet"
+)
 
 log = structlog.get_logger(__name__)
 
@@ -304,9 +308,11 @@ class OriginFence:
         """Record whether a failed read of the fence was an outage, in which write-back may go on."""
         has_responded = isinstance(error, OriginCorrupted) or (isinstance(error, OriginRefused) and error.reply.status)
         if has_responded and self.is_unchecked:
+            is_denied = isinstance(error, OriginRefused) and error.reply.status == 403
+            reason = f"{error}; {PERMISSIONS}" if is_denied else str(error)
             if not self.read_failure:
-                log.warning("writes are refused until the origin's fence can be read", reason=str(error))
-            self.read_failure, self._is_unreachable = f"the fence cannot be read: {error}", False
+                log.warning("writes are refused until the origin's fence can be read", reason=reason)
+            self.read_failure, self._is_unreachable = f"the fence cannot be read: {reason}", False
         else:
             self.read_failure = ""
             self.trace.step(events.MissFence)

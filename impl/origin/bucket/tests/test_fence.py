@@ -1,0 +1,25 @@
+"""What an operator learns when the origin refuses to return the fence."""
+
+import asyncio
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from impl.base.errors import OriginRefused, OriginUnusable
+from impl.origin.bucket import fence
+from impl.origin.bucket.tests.rig import Clock
+from impl.tracing.tracer import NoTrace
+
+
+@pytest.mark.parametrize("status", [400, 403])
+def test_only_a_denied_read_of_the_fence_names_the_permissions(monkeypatch: pytest.MonkeyPatch, status: int) -> None:
+    error = OriginRefused("refused")
+    error.reply = Mock(status=status)
+    bucket = Mock(get=AsyncMock(side_effect=error))
+    inspection = fence.Inspection(Mock(counter=AsyncMock(return_value=0)), "key", lambda: 10, lambda: True, "n1")
+    unread = fence.OriginFence(bucket, "", AsyncMock(), Clock(), lease_s=1, inspection=inspection, tracer=NoTrace())
+    monkeypatch.setattr(fence, "log", log := Mock())
+    with pytest.raises(OriginUnusable):
+        asyncio.run(unread.await_inspection())
+    for text in (unread.read_failure, log.warning.call_args.kwargs["reason"]):
+        assert ("s3:GetObject" in text) == ("s3:ListBucket" in text) == (status == 403)
