@@ -403,6 +403,9 @@ def _discard_broken_trace(directory: Path, node_id: str, store: Store) -> None:
     records = store.records
     is_just_restored = records.is_restored and records.incarnation != records.last_incarnation + 1
     if is_just_restored or any(events for _, _, events in records.earlier_events()):
+        if segments_of(directory, node_id):
+            reason = "the cluster was restored" if is_just_restored else "a disk has returned with earlier events"
+            log.warning("deleting this node's traces; verification restarts", reason=reason, directory=str(directory))
         try:
             delete_all(directory, node_id)
         except OSError as error:
