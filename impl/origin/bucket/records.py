@@ -26,6 +26,7 @@ from impl.base.model import (
     INLINE_BODY_BYTES_MAX,
     NULL_VERSION,
     ORIGIN_ETAG,
+    ORIGIN_PARTS,
     ORIGIN_SHA256,
     VERSION_ID_MAX,
     Attributes,
@@ -41,7 +42,7 @@ Folder = Literal["versions", "bodies", "displaced", "deleted"]
 DEFAULT_ATTACHMENT: Final = "default"
 LABELS: Final = RESERVED + "labels/"
 RECORD_BYTES_MAX: Final = 4 * 1024 * 1024
-LOCAL: Final = frozenset((ORIGIN_ETAG, ORIGIN_SHA256, FOREIGN, versions.ENTRY))
+LOCAL: Final = frozenset((ORIGIN_ETAG, ORIGIN_PARTS, ORIGIN_SHA256, FOREIGN, versions.ENTRY))
 """The attributes that mean nothing to another site."""
 _NULL: Final = "-null"
 

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from impl.base.errors import LookupExpired, NotAtOrigin, NotReady, OriginCorrupted, OriginUnavailable
 from impl.base.model import (
     NULL_VERSION,
+    ORIGIN_PARTS,
     ORIGIN_SHA256,
     SYSTEM_START,
     Head,
@@ -291,8 +292,9 @@ def _making(version: Version, kind: type[Put]) -> Put | Mark:
 def _import_of(record: Record, body: bytes | None) -> Write:
     """The write that gives a record its register."""
     digest = record.digests[0][1] if len(record.digests) == 1 else ""
+    parts = msgspec.json.encode(record.digests).decode() if len(record.digests) > 1 else ""
     about = record.etag, record.size_bytes, record.content_type, record.updated_at_ms
-    attributes = with_attribute(record.attributes, ORIGIN_SHA256, digest)
+    attributes = with_attribute(with_attribute(record.attributes, ORIGIN_SHA256, digest), ORIGIN_PARTS, parts)
     version = Version(NULL_VERSION, record.marker, *about, body, (), attributes)
     return replace(
         _making(replace(version, marker=False), Import),

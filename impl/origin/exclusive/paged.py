@@ -9,8 +9,10 @@ from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from typing import Final
 
+import msgspec
+
 from impl.base.errors import ChecksumMismatch, NoQuorum, OriginCorrupted, ReplacedMeanwhile
-from impl.base.model import ORIGIN_SHA256, Head, PartRef, attribute
+from impl.base.model import ORIGIN_PARTS, ORIGIN_SHA256, Head, PartRef, attribute
 from impl.node.context import NodeContext
 from impl.node.parts.uploads import Uploads
 from impl.origin.exclusive.fetcher import Fetcher, body_of
@@ -88,6 +90,8 @@ def _whole_parts(head: Head, start: int, end: int) -> list[tuple[range, str]]:
     parts = head.parts
     if head.is_imported and (digest := attribute(head.attributes, ORIGIN_SHA256)):
         parts = (PartRef(digest, head.stored_bytes),)
+    elif head.is_imported and (listed := attribute(head.attributes, ORIGIN_PARTS)):
+        parts = tuple(PartRef(digest, size_bytes) for size_bytes, digest in msgspec.json.decode(listed))
     spans, offset = [], 0
     for ref in parts:
         if start <= offset < offset + ref.size_bytes <= end:
