@@ -73,15 +73,19 @@ class StoreProcess:
         for directory in (at for at in self.each if at not in self.full | self.failing):
             self.model.expect(holds(self.each[directory].engine.state()), f"{what} is acknowledged, and not on a disk")
 
-    def explain(self, error: AmberioError, path: str | None = None) -> None:
-        """An error must come from a fault, and for a call about one path, from a fault of that path."""
+    def explain(self, error: AmberioError, path: str | None = None, *, had_corrupt_rows: bool = False) -> None:
+        """An error must come from a fault, and for a call about one path, from a fault of that path.
+
+        `had_corrupt_rows` tells whether any row was corrupt when the call began. A query over many paths is not ordered
+        with the steps of each, so it may read a corrupt row that a step replaces before the query returns.
+        """
         disks = set(self.each) if path is None else {self.directory_of(path)}
         causes: dict[type[AmberioError], object] = {
             Overloaded: self.may_shed,
             DiskFull: disks & self.full,
             DiskFailed: disks & self.failing,
             InternalError: disks & self.failing,
-            NotReady: self.model.corrupt if path is None else path in self.model.corrupt,
+            NotReady: (had_corrupt_rows or self.model.corrupt) if path is None else path in self.model.corrupt,
         }
         is_explained = any(isinstance(error, kind) and cause for kind, cause in causes.items())
         self.model.expect(is_explained, f"no fault explains {error!r}")
@@ -90,10 +94,11 @@ class StoreProcess:
     @asynccontextmanager
     async def may_fail(self, path: str | None = None) -> AsyncIterator[None]:
         """Swallows an error, which a fault must explain."""
+        had_corrupt_rows = bool(self.model.corrupt)
         try:
             yield
         except AmberioError as error:
-            self.explain(error, path)
+            self.explain(error, path, had_corrupt_rows=had_corrupt_rows)
 
     @property
     def may_shed(self) -> bool:
