@@ -330,7 +330,9 @@ def _add_details(details: ReplayDetails, replay: Replay, replayed: Replayed) -> 
     details.expected_states += replayed.expected
     details.has_branched |= replayed.distinct > replayed.expected and not replayed.reasons
     details.collision = details.collision or replayed.collision
-    details.coverage |= replay.coverage.table()
+    for action, branches in replay.coverage.table().items():
+        # Two specs of one run may have actions with the same name.
+        details.coverage[f"{replay.manifest.name}.{action}" if action in details.coverage else action] = branches
     details.never_taken = never_taken(details.coverage)
 
 

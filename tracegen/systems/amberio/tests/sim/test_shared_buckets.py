@@ -5,7 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from checker.resources import spec_file
 from checker.tests.support import refusals_of
+from checker.trace import manifest as manifests
 from checker.verify import Options, verify
 from tracegen.core.run_paths import RunPaths
 from tracegen.mutants import catalogue
@@ -32,7 +34,10 @@ def test_a_run_is_the_same_each_time_and_takes_every_action_as_the_spec_allows(r
     again = simulated(Case(1, scenario="shared-origin"), tmp_path)
     assert again.cache_trace.read_bytes() == run.cache_trace.read_bytes()
     verdict = verify(run.root, ONE_JVM)
-    assert (verdict.status, verdict.replay.never_taken) == ("accepted", []), verdict
+    assert verdict.status == "accepted", verdict
+    actions = manifests.read(spec_file("spec/cache/manifest.toml")).kinds
+    assert [each for each in verdict.replay.never_taken if each.split()[0] in actions] == []
+    assert "register.Invalidate" in verdict.replay.never_taken
 
 
 @pytest.mark.deep

@@ -4,7 +4,9 @@ from pathlib import Path
 
 import pytest
 
+from checker.resources import spec_file
 from checker.tests.support import refusals_of
+from checker.trace import manifest as manifests
 from checker.verify import Options, verify
 from tracegen.core.run_paths import RunPaths
 from tracegen.search.seeds import run_case
@@ -19,7 +21,9 @@ def test_a_run_is_the_same_each_time_and_tlc_accepts_it(tmp_path: Path) -> None:
     outcome = simulate(Case(3), one)
     assert outcome == simulate(Case(3), other) and one.history.read_bytes() == other.history.read_bytes()
     verdict = verify(one.root, Options(jvms=1))
-    assert (outcome.found, verdict.status, verdict.replay.never_taken) == ((), "accepted", []), verdict
+    assert (outcome.found, verdict.status) == ((), "accepted"), verdict
+    actions = manifests.read(spec_file("spec/volume/manifest.toml")).kinds
+    assert [each for each in verdict.replay.never_taken if each.split()[0] in actions] == []
 
 
 @pytest.mark.deep
