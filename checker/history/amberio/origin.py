@@ -141,7 +141,8 @@ def contradictions(writes: Sequence[Arrival], events: Sequence[OriginEvent], key
         yield from _false_lineage(own, by_path[path])
     for path in sorted(arrived.keys() | invalidations.keys()):
         done = list(_done(arrived[path], ships[path]))
-        yield from (f"the origin went back: {path} {step}" for step in _removed_newer(done))
+        original = _original_etag(arrived[path])
+        yield from (f"the origin went back: {path} {step}" for step in _removed_newer(done, original))
         for invalidation in invalidations[path]:
             if not _is_explained(invalidation.was_archived, done, invalidation.was_archived in deletions[path]):
                 yield (
@@ -235,9 +236,17 @@ def _done(writes: Sequence[Arrival], ships: Sequence[OriginEvent]) -> Iterator[D
         yield generation, write.etag
 
 
-def _removed_newer(done: Sequence[Done]) -> Iterator[str]:
-    was, etag = 0, None
-    seen: set[tuple[int, str | None]] = set()
+def _original_etag(writes: Sequence[Arrival]) -> str | None:
+    """Return the ETag of the object from before the cluster, or None if there is no evidence of one.
+
+    That object has no line in the record, but the first write that the origin took names it in its condition.
+    """
+    return next((write.condition_etag for write in writes if not write.is_refused), None)
+
+
+def _removed_newer(done: Sequence[Done], original_etag: str | None) -> Iterator[str]:
+    was, etag = 0, original_etag
+    seen = {(was, etag)}
     for generation, now in done:
         is_older = now is None and etag is not None and 0 < generation < was
         if is_older and not any(earlier < generation and each == etag for earlier, each in seen):

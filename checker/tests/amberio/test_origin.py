@@ -97,6 +97,13 @@ def test_a_late_deletion_may_remove_only_what_has_the_bytes_that_it_saw() -> Non
     assert contradicted([*late[:2], put(THIRD, "e2"), delete("e2")], ALL) == []
 
 
+@pytest.mark.parametrize(("original", "steps"), [("e2", 0), ("other", 1)])
+def test_a_late_deletion_may_have_seen_an_object_from_before_the_cluster(original: str, steps: int) -> None:
+    refused, newer = ship(2, 2, "e2"), ship(4, 4, original)
+    writes = [put(refused, None, is_refused=True), put(newer, "e2"), delete("e2")]
+    assert len(contradicted(writes, [refused, GONE, newer])) == steps
+
+
 def test_an_invalidation_is_explained_by_a_late_older_write_or_a_newer_deletion_and_by_nothing_else() -> None:
     held = [put(FIRST, "e1"), put(SECOND, "e2")]
     assert contradicted([*held, put(FIRST, "e1")], [*ALL, invalidation(2)]) == []

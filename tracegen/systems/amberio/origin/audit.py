@@ -257,7 +257,8 @@ class Past:
 
 
 def _steps_back(changes: Sequence[OriginChange]) -> Iterator[str]:
-    seen: set[tuple[int, str | None]] = set()  # generations, with the etags of their bytes
+    # An object from before the cluster has no line, but the condition of the write that replaced it has its etag.
+    seen = {(0, changes[0].condition_etag)}  # generations, with the etags of their bytes
     for before, after in pairwise(changes):
         was, now = before.generation or 0, after.generation or 0
         seen.add((was, before.etag))

@@ -89,6 +89,16 @@ def test_a_late_write_may_take_bytes_that_came_again_for_those_that_it_saw() -> 
     assert changes((1, "one"), (3, "empty"), (2, "two")).steps_back() != []
 
 
+@pytest.mark.parametrize(("original", "steps"), [("empty", 0), ("other", 1)])
+def test_the_bytes_that_came_again_may_be_those_of_an_object_from_before_the_cluster(original: str, steps: int) -> None:
+    changes = [
+        OriginChange(0, "run/k", 2, None, "etag_is", "empty", is_refused=True),
+        OriginChange(1, "run/k", 3, "empty", "etag_is", original),
+        OriginChange(2, "run/k", 2, "two", "etag_is", "empty"),
+    ]
+    assert len(Past(changes, "", 0.0).steps_back()) == steps
+
+
 def op(
     kind: OperationKind, invoke_s: float, return_s: float | None, generation: int, path: str = "run/k"
 ) -> ObjectOperation:
