@@ -3,6 +3,7 @@
 import asyncio
 
 from tracegen.systems.amberio.model.patterns import ANY, Including, OneOf, Unordered
+from tracegen.systems.amberio.model.rules.recovery import is_at_origin
 from tracegen.systems.amberio.model.state import INLINE_BYTES_MAX
 from tracegen.systems.amberio.scripting import expect
 from tracegen.systems.amberio.sequences.actions.operator import ModelOperator
@@ -35,11 +36,19 @@ async def check_status(operator: ModelOperator, draining: str = "") -> None:
 
 
 async def check_codes(operator: ModelOperator) -> None:
-    """The bodies in a bucket whose code has changed are converted."""
-    for name, code in operator.state.codes.items():
-        shards = None if code in ("none", f"replication {operator.state.factor}") else Including({"code": code})
-        copies = OneOf((None, Including({"shards": shards})))  # a logged bucket has none
-        for key, versions in operator.state.buckets[name].objects.items() if name in operator.state.buckets else ():
+    """Check that the bodies in a bucket whose code has changed are converted.
+
+    An evicted body has nothing on the nodes to convert. Its copy at the origin must be verified instead.
+    """
+    state = operator.state
+    evicted = Including({"shards": None, "origin": Including({"state": "verified", "is_needed": True})})
+    for name, code in state.codes.items():
+        if (bucket := state.buckets.get(name)) is None:
+            continue
+        shards = None if code in ("none", f"replication {state.factor}") else Including({"code": code})
+        converted = OneOf((None, Including({"shards": shards})))  # a logged bucket has no copies
+        copies = OneOf((converted, evicted)) if is_at_origin(state, bucket) else converted
+        for key, versions in bucket.objects.items():
             if any(len(each.body) > INLINE_BYTES_MAX and not (each.parts or each.is_imported) for each in versions):
                 await operator.poll("admin:GetObjectDurability", {"copies": copies}, path=f"{name}/{key}")
 

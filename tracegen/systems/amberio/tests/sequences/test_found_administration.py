@@ -1,5 +1,7 @@
 """Sequences that showed bugs in quotas, volumes and the admin API."""
 
+import pytest
+
 from tracegen.systems.amberio.model.steps import Content, Step
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.run import replay
@@ -56,6 +58,20 @@ def test_the_durability_of_an_object_shows_the_shards_of_a_version_that_has_left
         Step(3, "alice", "s3:PutObject", Bucket="photos", Key="a", Body=Content(1, 70_000)),
         *(Step(number, "alice", "s3:DeleteObject", Bucket="photos", Key="a") for number in range(4, 13)),
         Step(13, "root", "operator:Recode", bucket="photos", code="rs 2+1"),
+    )
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("eviction", ["evicted_bodies", "evicted_bodies,forgotten_registers"])
+def test_a_body_that_only_the_origin_has_needs_no_conversion(eviction: str) -> None:
+    replay(
+        Setup.named(54, 3, f"erasure,exclusive_origins,{eviction}"),
+        Step(1, "alice", "s3:CreateBucket", Bucket="photos"),
+        Step(2, "root", "operator:Recode", bucket="photos", code="replication 3"),
+        Step(3, "alice", "s3:PutObject", Bucket="photos", Key="a", Body=Content(1, 70_000)),
+        Step(4, "root", "operator:AttachExclusive", bucket="photos", url="s3://sites/a/", mode="write_through"),
+        Step(5, "root", "operator:FlushExclusive", bucket="photos", finalizes=True, then="EvictCache"),
+        Step(6, "root", "operator:Recode", bucket="photos", code="rs 2+1"),
     )
 
 
