@@ -350,7 +350,9 @@ class Ledger:
             with suppress(AmberioError):  # it is reported as it was
                 origin = await self._at_origin(entry.path, await self._external.replace_copy(entry.path))
         if origin is not None:
-            entry = replace(entry, origin=replace(origin, is_needed=not whole))
+            # The tombstone of a register that was just evicted lacks nothing, but it does not have the body either.
+            is_needed = all(copies[node].is_tombstone for node in whole)
+            entry = replace(entry, origin=replace(origin, is_needed=is_needed))
             if origin.state == "verified":
                 return entry
         lacking = tuple(node for node in entry.verified if node not in whole)

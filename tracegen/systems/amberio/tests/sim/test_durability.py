@@ -2,13 +2,15 @@
 
 import asyncio
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
 
-from impl.node.membership.calls import DiskCopies, RowCopies
+from impl.base.model import Ballot
+from impl.node.membership.calls import DiskCopies, RowCopies, RowCopy
 from impl.node.membership.inventory import Inventory
-from impl.node.membership.ledger import CHECKS_MAX, LedgerEntry, OriginCopy, StripeHealth, Survives, combined
+from impl.node.membership.ledger import CHECKS_MAX, Ledger, LedgerEntry, OriginCopy, StripeHealth, Survives, combined
 from impl.origin.exclusive.restorer import Restorer
 from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.scripting import until
@@ -83,3 +85,10 @@ def test_the_entry_of_an_object_shows_the_worst_damage_of_any_version() -> None:
     assert combined(head, version) == LedgerEntry(
         "a", 0, nodes[:2], ("n3",), weak, OriginCopy("damaged", "gone", is_needed=True), DiskCopies(1, 2)
     )
+
+
+def test_the_origin_is_needed_if_a_register_is_evicted_while_its_copy_there_is_verified() -> None:
+    ledger = AsyncMock(_copies=lambda *_: {"n1": RowCopy(Ballot(2, "n1"), True, 0, ())})
+    ledger._at_origin.return_value, ledger._holding.return_value = OriginCopy("verified"), ("n1",)
+    entry = asyncio.run(Ledger._with_origin(ledger, LedgerEntry("a", 0, ("n1",), ()), 1, repairs=False))
+    assert entry.origin is not None and entry.origin.is_needed
