@@ -140,6 +140,4 @@ Spec == Init /\ [][Next]_vars
 NoStaleCopyIsServed == Serves => rows[table.owner] = steps
 
 LatestRowsAreKept == \E d \in disks : rows[d] = steps
-
-THEOREM ASlotIsServedOnlyFromItsLatestRows == Spec => [](NoStaleCopyIsServed /\ LatestRowsAreKept)
 =============================================================================

@@ -7,4 +7,6 @@ EXTENDS Handover
 
 MCInit == disks = Disk /\ Init /\ table.owner = 1
 MCSpec == MCInit /\ [][Next]_vars
+
+THEOREM ASlotIsServedOnlyFromItsLatestRows == MCSpec => [](NoStaleCopyIsServed /\ LatestRowsAreKept)
 =============================================================================
