@@ -251,7 +251,7 @@ class _Verification:
                 self._replay_also(other, tool, jvms)
 
     def _for_node_traces(self, named: Manifest) -> Manifest:
-        """Return an installed extension of a manifest if the nodes' traces have its events, or else that manifest."""
+        """Return `named`, or the manifest that extends it if the traces need that, as after a change of members."""
         file = recognised_manifest(self._run_dir, ())
         return self._manifest(file) if file and manifests.extends(file, named.path) else named
 

@@ -78,7 +78,7 @@ def _write(run_paths: RunPaths, part: TracePart) -> dict[str, Any]:
 
 
 def _replace_files(run_paths: RunPaths, files: Mapping[str, bytes]) -> None:
-    """Files that stay are overwritten in place, so that they keep the owner that a container's node needs."""
+    """Make `files` the run's only traces. Existing files keep their owner, so a node in a container can write them."""
     for file in list(run_paths.traces.glob("*.ndjson")):
         if file.name not in files:
             file.unlink()

@@ -67,7 +67,7 @@ async def _await_safety(operator: ModelOperator) -> str:
 
 
 async def _recover(operator: ModelOperator, url: str, count: int, killed_after_s: float) -> None:
-    """Replace all machines, and recover onto `count` of them, or onto as many as founded the site."""
+    """Empty all machines, and recover the site onto `count` nodes. If `count` is 0, the founding nodes are used."""
     deployment, nodes = operator.deployment, members_after(operator.state, count)
     await deployment.lose_site()
     if count:
