@@ -156,8 +156,7 @@ class Liveness:
 
     def tick(self) -> list[IndirectProbe]:
         """Raise suspicion with time; returns which nodes to probe, and through whom."""
-        if self._has_failed_disk() and not self._view.is_degraded(self._hello.node):
-            self._view.announce_degraded()
+        self._view.announce_degraded(self._has_failed_disk())
         return self._view.tick(self._clock.monotonic_s())
 
 

@@ -112,9 +112,11 @@ class LivenessView:
             incarnation, count = self._own.age
             self._own = msgspec.structs.replace(self._own, age=(incarnation, count + 1), drains=drains)
 
-    def announce_degraded(self) -> None:
-        """Announce a failed disk. It stays out of service until the node's next start."""
-        self._own = msgspec.structs.replace(self._own, age=(self._own.age[0], self._own.age[1] + 1), is_degraded=True)
+    def announce_degraded(self, is_degraded: bool) -> None:
+        """Announce whether this node has a failed disk, unless its own rumour already says so."""
+        if is_degraded != self._own.is_degraded:
+            incarnation, count = self._own.age
+            self._own = msgspec.structs.replace(self._own, age=(incarnation, count + 1), is_degraded=is_degraded)
 
     def merge(self, rumours: Iterable[Rumour], now_s: float) -> bool:
         """Merge another node's rumours; True if one was wrong about this node, which must refute it now."""

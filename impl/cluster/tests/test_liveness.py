@@ -60,6 +60,15 @@ def test_a_node_with_a_failed_disk_leaves_background_work_to_others_unless_they_
     assert other.first_live(NAMES) == "n1"
 
 
+def test_a_node_takes_background_work_again_once_its_failed_disk_is_replaced() -> None:
+    clock, is_failed = ByHand(), iter((True, False))
+    own, other = Liveness(Sender("n1", 1), NAMES[1:], clock, has_failed_disk=is_failed.__next__), of("n2", clock)
+    for expected in ("n2", "n1"):
+        own.tick()
+        other.receive(own.pulse())
+        assert other.first_live(NAMES) == expected
+
+
 def test_a_node_that_is_reported_down_refutes_it_at_once() -> None:
     clock = ByHand()
     own, other = of("n1", clock), of("n2", clock)
