@@ -10,12 +10,16 @@ from typing import Final
 
 FLOOR_SHARE: Final = 0.7
 WEIGHTS: Final[Mapping[str, float]] = {
-    **{"model": 22, "incidents": 26, "model-cluster": 12, "cluster": 10, "cache": 6},
-    **dict.fromkeys(("faults", "glitches", "lookups", "erasure", "brief-membership", "store", "behaviours"), 3),
+    **{"model": 50, "incidents": 25, "model-cluster": 15, "cache": 6},
+    **dict.fromkeys(("cluster", "faults", "lookups", "erasure", "brief-membership"), 3),
 }
-"""The weights by which FLOOR_SHARE of the time is divided. Any other target has 1."""
-FIRST_RUN_S: Final[Mapping[str, float]] = {"store": 0.3, "crash": 10, "bit-rot": 5}
-USUAL_RUN_S: Final = 2.0
+"""The weights by which FLOOR_SHARE of the time is divided. Any other target has 1.
+
+The sequences and the incidents have most of the weight, because they alone reach most of the server's code. The many
+targets with a concurrent load all test the same protocol, so together they count as about one.
+"""
+FIRST_RUN_S: Final[Mapping[str, float]] = {"store": 0.3, "crash": 10, "bit-rot": 5, "membership": 10}
+USUAL_RUN_S: Final = 4.0
 """The expected cost of a target's first run, unless FIRST_RUN_S has it."""
 MEMORY: Final = 0.7
 """The factor by which each run of a target reduces the influence of its earlier runs."""
