@@ -23,14 +23,23 @@ from tracegen.systems.amberio.checking import own_cpu_s
 from tracegen.systems.amberio.sequences.directed import DirectedGenerator, directed_setup
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.generator import Generator
-from tracegen.systems.amberio.sequences.goals import EXCEPTIONS, SUCCEEDS, Goal, all_goals, reached_by
+from tracegen.systems.amberio.sequences.goals import EXCEPTIONS, SUCCEEDS, Goal, all_goals, reached_by, setup_for
 from tracegen.systems.amberio.sequences.run import run_sequence
 from tracegen.systems.amberio.targets.case import Case, findings
 from tracegen.systems.amberio.targets.model import setup_of
 from tracegen.systems.loading import default_scenario, load
 
 OUTPUT: Final = Path("build/reach").absolute()
-SEEDS: Final = {"model": 10, "cluster": 3, "erasure": 4, "store": 5, "log-tier": 1, "volumes": 1}
+SEEDS: Final = {
+    "model": 10,
+    "cluster": 3,
+    "brief-membership": 2,
+    "cache": 1,
+    "erasure": 4,
+    "store": 5,
+    "log-tier": 1,
+    "volumes": 1,
+}
 """How many seeds of each target come first."""
 OTHER_APIS: Final = [
     Setup.named(seed, 1, features)
@@ -43,8 +52,8 @@ ON_PROCESSES: Final[Mapping[str, tuple[Callable[[Path], Any], Mapping[str, str]]
     "redis": (redis_server, {"nodes": "1", "features": "select,disk_backups,restarts,key_rotation", "steps": "200"}),
 }
 """For what the simulator replaces: sockets, files, commands, worker processes, and each registry."""
-ROUND: Final = 2
-"""So many runs are directed at the same goals. Only the first round counts statements, which triples its time."""
+MEASURED_ROUNDS: Final = 2
+"""The number of directed sequences on one node that also count statements, which triples their time."""
 SHARE_MIN: Final = 0.8
 PACKAGE_SHARE_MIN: Final = 0.6
 SHOWN_MAX: Final = 30
@@ -61,11 +70,12 @@ class Tally(NamedTuple):
         return Tally(self.reached | other.reached, self.failures + other.failures, self.cpu_s + other.cpu_s)
 
 
-def main(jobs: int = 2, cpu_minutes: float = 20) -> None:
+def main(jobs: int = 2, max_runs: int = 120) -> None:
     """Print what the harness reaches. Exits with 1 if that is less than required, or if a run fails."""
     shutil.rmtree(OUTPUT, ignore_errors=True)
     OUTPUT.mkdir(parents=True)
     wanted = set().union(*all_goals().values()).difference(*EXCEPTIONS.values())
+    on_one_node = {goal for goal in wanted if (setup := setup_for(goal)) and setup.nodes == 1}  # far cheaper to run
     cases = [Case(seed, target) for target, count in SEEDS.items() for seed in range(1, count + 1)]
     tally, runs = Tally(), 0
 
@@ -75,17 +85,20 @@ def main(jobs: int = 2, cpu_minutes: float = 20) -> None:
             tally, runs = tally.plus(result), runs + 1
             progress.notify(f"{runs} runs, {len(wanted - tally.reached)} goals left, {len(tally.failures)} failures")
 
-    def next_round() -> list[Callable[[], Tally]]:
-        return [partial(_directed, wanted - tally.reached, runs + at) for at in range(ROUND)]
+    def next_round(*groups: Set[Goal]) -> list[Callable[[], Tally]]:
+        missing = filter(None, (group - tally.reached for group in groups))
+        return [partial(_directed, goals, seed) for seed, goals in enumerate(missing, runs)]
 
     with Progress("reach") as progress:
         with statements.measuring(OUTPUT), ProcessPoolExecutor(jobs, get_context("spawn")) as pool:
             run_all(pool, [partial(_on_processes, name) for name in ON_PROCESSES])
             run_all(pool, [partial(_simulated, case) for case in cases])
-            run_all(pool, [*next_round(), *(partial(_every_operation, setup) for setup in OTHER_APIS)])
+            run_all(pool, [partial(_every_operation, setup) for setup in OTHER_APIS])
+            for _ in range(MEASURED_ROUNDS):
+                run_all(pool, next_round(on_one_node))
         with ProcessPoolExecutor(jobs, get_context("spawn")) as pool:
-            while wanted - tally.reached and tally.cpu_s < 60 * cpu_minutes:
-                run_all(pool, next_round())
+            while wanted - tally.reached and runs < max_runs:
+                run_all(pool, next_round(wanted - on_one_node, on_one_node))
     are_met = [_report_goals(tally.reached), _report_statements(), not tally.failures]
     print(*tally.failures, f"{runs} runs in {tally.cpu_s / 60:.1f} CPU-minutes; {len(tally.failures)} failed", sep="\n")
     raise typer.Exit(0 if all(are_met) else 1)

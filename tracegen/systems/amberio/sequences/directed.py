@@ -4,35 +4,60 @@ import random
 from collections.abc import Callable, Iterable, Iterator, Set
 from contextlib import suppress
 from dataclasses import replace
+from itertools import chain
 from typing import Final
 
 from tracegen.systems.amberio.model.oracle import predict
 from tracegen.systems.amberio.model.state import State
-from tracegen.systems.amberio.sequences.draws.draw import Draw, Prerequisite
+from tracegen.systems.amberio.sequences.draws.draw import DRAWS, Draw, Prerequisite
 from tracegen.systems.amberio.sequences.features import FEATURES, Setup
 from tracegen.systems.amberio.sequences.generator import Generator, Steps
-from tracegen.systems.amberio.sequences.goals import DENIALS, DENIED, SUCCEEDS, Goal, configured, setup_for
+from tracegen.systems.amberio.sequences.goals import DENIALS, DENIED, SUCCEEDS, Goal, configured, goals_of, setup_for
 
 ROUNDS: Final = 4
 UNDIRECTED_STEPS: Final = 40
-"""At the start of each round."""
+"""The number of ordinary steps with which each round begins. A cluster divides it by its number of nodes."""
+REHEARSALS: Final = 4
 DRAWS_FOR_AN_OPERATION: Final = 40
 DRAWS_FOR_ERRORS: Final = 150
 DRAWS_FOR_FEATURES: Final = 600
 
 
 def directed_setup(missing: Set[Goal], seed: int) -> Setup:
-    """A setup that permits many of these goals. It has a cluster only if the first of them needs one."""
+    """Return a setup in which a directed sequence is likely to reach many of the missing goals.
+
+    A setup that permits a goal may still prevent it. For example, a site cannot be lost before it has an origin.
+    Several setups are therefore rehearsed on the model alone, which costs far less than a run.
+    """
+    candidates = (_permitting_setup(missing, seed * REHEARSALS + number) for number in range(REHEARSALS))
+    return max(candidates, key=lambda setup: (len(_rehearse(setup, missing)), -len(setup.features)))
+
+
+def _permitting_setup(missing: Set[Goal], seed: int) -> Setup:
+    """Draw a setup that permits many of the goals. It has a cluster only if the first goal drawn needs one."""
     rng = random.Random(seed)
     first, *others = rng.sample(sorted(missing), len(missing))
     chosen, best = set(first), setup_for(first)
     assert best is not None
-    # an operation may need more than its own feature
-    drawn = [(name,) for name, feature in FEATURES.items() if rng.random() < feature.share]
+    extras_share = rng.random()  # an operation may need more than its own feature
+    drawn = [(name,) for name, feature in FEATURES.items() if rng.random() < extras_share * feature.share]
     for names in (*others, *drawn):
         if not chosen.issuperset(names) and (wider := setup_for(chosen.union(names))) and wider.nodes == best.nodes:
             chosen, best = chosen.union(names), wider
     return replace(best, seed=seed)
+
+
+def _rehearse(setup: Setup, missing: Set[Goal]) -> Set[Goal]:
+    """Return the missing goals that a directed sequence reaches if each step has the outcome that the model expects."""
+    generator, states, outcomes = DirectedGenerator(setup, missing), [setup.initial_state()], []
+    for step in chain.from_iterable(generator.seeded_sequence(lambda: states[-1])):
+        error = ""
+        if step.api != "fault":
+            prediction = predict(states[-1], step)
+            states.append(prediction.state or states[-1])
+            error = "" if prediction.state else min(prediction.errors)
+        outcomes.append((step, error))
+    return missing & set(goals_of(setup, outcomes, generator.used))
 
 
 class DirectedGenerator(Generator):
@@ -51,7 +76,7 @@ class DirectedGenerator(Generator):
     def sequence(self, state: Callable[[], State], rng: random.Random) -> Iterator[Steps]:
         actions = rng.sample(self._actions, len(self._actions))
         for number in range(1, ROUNDS + 1):
-            for _ in range(UNDIRECTED_STEPS):
+            for _ in range(UNDIRECTED_STEPS // self._setup.nodes):
                 yield self.steps(state(), rng)
             of_operations = sorted(goal for goal in self._missing if goal.second not in FEATURES)
             for goal in rng.sample(of_operations, len(of_operations)):
@@ -59,6 +84,8 @@ class DirectedGenerator(Generator):
             for _ in range(DRAWS_FOR_FEATURES):
                 with suppress(Prerequisite):
                     yield from self._try(self.any_operation(rng), state, rng) if self._unused else ()
+            for feature in sorted(self._unused):
+                yield from self._use(feature, state, rng)
             for _ in range(DRAWS_FOR_ERRORS if self._known_errors else 0):
                 with suppress(Prerequisite):
                     yield from self._try_for_error(self.any_operation(rng), state(), rng)
@@ -76,6 +103,14 @@ class DirectedGenerator(Generator):
                     self._missing.add(needed := Goal(str(first), SUCCEEDS))
                     yield from self._reach(needed, state, rng)
 
+    def _use(self, feature: str, state: Callable[[], State], rng: random.Random) -> Iterator[Steps]:
+        """Try the operations of a feature, and of the features that it needs, until a step uses the feature."""
+        operations = [name for name in self.operations if DRAWS[name].feature in (feature, *FEATURES[feature].needs)]
+        for _ in range(DRAWS_FOR_AN_OPERATION):
+            if operations and feature in self._unused:
+                with suppress(Prerequisite):
+                    yield from self._try(rng.choice(operations), state, rng)
+
     def _try_for_error(self, operation: str, state: State, rng: random.Random) -> Iterator[Steps]:
         """Draw one request, and take it if it must fail with just one error, which is new. Raises Prerequisite."""
         step = self.draw_step(draw := Draw(rng, state), operation)
@@ -91,13 +126,18 @@ class DirectedGenerator(Generator):
         step = self.draw_step(draw := Draw(rng, state()), operation)
         prediction = None if step.api == "fault" else predict(draw.state, step)
         if not prediction or step.api == "invalid" or (prediction.state and not draw.must_fail):
-            goal, features = Goal(operation, SUCCEEDS), draw.used & self._unused
+            goal = Goal(operation, SUCCEEDS)
         elif not prediction.state and DENIALS.issuperset(prediction.errors):
-            goal, features = Goal(operation, DENIED), set()
+            goal = Goal(operation, DENIED)
         else:
             return
+        self.used[step.number] = draw.used
+        steps = self._with_last_writes(draw.state, rng, step)
+        features = self.used[steps[-1].number] & self._unused if goal.second == SUCCEEDS else set()
         if goal in self._missing or features:
             self._missing.discard(goal)
             self._unused -= features
-            self.used[step.number] = draw.used
-            yield self._with_last_writes(draw.state, rng, step)
+            yield steps
+        else:
+            for each in steps:
+                del self.used[each.number]

@@ -65,8 +65,7 @@ class Driver:
         self.requests = Requests(setup, deployment, context.recorder)
         self.taken: list[Step] = []
         self._context = context
-        shape, features = setup.shape, frozenset(setup.features)
-        self._oracle = Oracle(State(features, shape.founders, founders=shape.founders, factor=shape.factor))
+        self._oracle = Oracle(setup.initial_state())
         self._background: dict[str, asyncio.Task[None]] = {}
         self._long_waits = 0
         self._last_write: Observation | None = None

@@ -13,7 +13,7 @@ from tracegen.systems.amberio.model.identities import ISSUERS
 from tracegen.systems.amberio.model.lakehouse import WAREHOUSE
 from tracegen.systems.amberio.model.rules.browsers import WEBSITES
 from tracegen.systems.amberio.model.rules.deliveries import STORE, WEBHOOK
-from tracegen.systems.amberio.model.state import HISTORY_DAYS, LOGGED, MASTER_KEYS, PART_BYTES_MIN, origin_mode
+from tracegen.systems.amberio.model.state import HISTORY_DAYS, LOGGED, MASTER_KEYS, PART_BYTES_MIN, State, origin_mode
 from tracegen.systems.amberio.model.steps import DAY_S, ROOT
 from tracegen.systems.amberio.node_config import KEYS_FILE, NO_SECTIONS, REQUEST_S, Sections, merged
 from tracegen.systems.amberio.scenario import NO_ORIGIN, ClusterShape, OriginShape
@@ -234,6 +234,11 @@ class Setup:
             if name in self.features and fits:
                 kept.append(name)
         return replace(self, features=tuple(kept))
+
+    def initial_state(self) -> State:
+        """Return the state of the reference model before the first step."""
+        shape = self.shape
+        return State(frozenset(self.features), shape.founders, founders=shape.founders, factor=shape.factor)
 
     @property
     def sets_clocks(self) -> bool:

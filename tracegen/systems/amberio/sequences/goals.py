@@ -9,6 +9,7 @@ from impl.api.s3.operations import OPERATIONS
 from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio.client.admin import endpoints
 from tracegen.systems.amberio.model.rules.buckets import NEVER_SET
+from tracegen.systems.amberio.model.steps import Step
 from tracegen.systems.amberio.sequences.actions.table import ACTIONS, SCRIPTS
 from tracegen.systems.amberio.sequences.draws.draw import DRAWS
 from tracegen.systems.amberio.sequences.features import FEATURES, Setup
@@ -39,6 +40,9 @@ class Goal(NamedTuple):
 EXCEPTIONS: Final[Mapping[str, list[Goal]]] = {
     "only real nodes run TLC; a run on processes requires this": [Goal("admin:GetVerificationReport", SUCCEEDS)],
     "a directory has no outage": [Goal("operator:PutDuringOutage", "directory_archive")],
+    "the model does not predict tables whose bucket is hidden": [
+        Goal(f"operator:{name}", "logged_tables") for name in ("SetLoggedBuckets", "GiveUpLog")
+    ],
     "no user has a password": [Goal(f"iam:{verb}LoginProfile", SUCCEEDS) for verb in ("Get", "Delete")],
     "no bucket can have such a configuration": [
         Goal(f"s3:{verb}Bucket{name}", SUCCEEDS) for verb in ("Get", "Delete") for name in NEVER_SET
@@ -60,17 +64,24 @@ def all_goals() -> dict[str, list[Goal]]:
 
 
 def reached_by(result: SequenceResult, used_by: Mapping[int, set[str]]) -> Iterator[Goal]:
-    """A feature counts if it is configured, or once a step that uses it has succeeded."""
-    used = configured(result.setup)
-    for step, reply, *_ in result.observed:
-        if not reply.error or step.api == "invalid":  # which is meant to fail
+    """Yield the goals that a finished run has reached. See `goals_of`."""
+    return goals_of(result.setup, ((each.step, each.reply.error) for each in result.observed), used_by)
+
+
+def goals_of(setup: Setup, outcomes: Iterable[tuple[Step, str]], used_by: Mapping[int, set[str]]) -> Iterator[Goal]:
+    """Yield the goals that a sequence of steps reaches, possibly with repetitions.
+
+    A feature counts if it is configured, or once a step that uses it has succeeded.
+
+    Args:
+        outcomes: Each step with its error, which is "" if the step succeeded.
+        used_by: The features that each step uses, by the step's number.
+    """
+    used = configured(setup)
+    for step, error in outcomes:
+        if not error or step.api == "invalid":  # which is meant to fail
             used |= used_by.get(step.number, set())
-        if not reply.error:
-            yield Goal(step.operation, SUCCEEDS)
-        elif reply.error in DENIALS:
-            yield Goal(step.operation, DENIED)
-        else:
-            yield Goal(step.operation, reply.error)
+        yield Goal(step.operation, DENIED if error in DENIALS else error or SUCCEEDS)
         if step.api == "operator":
             yield from (Goal(step.operation, feature) for feature in used)
     yield from map(Goal._make, combinations(sorted(used), 2))
