@@ -61,7 +61,7 @@ async def body_of_version_is_lost(site: IncidentSite) -> None:
     ids += await _put(site, 1, body)
     await asyncio.sleep(1.0)
     site.lose_body(PATH)
-    later = await _put(site, VERSIONS)
+    later = await _put(site, 2 * VERSIONS)  # the first flush waits for the lost body, and may miss a short deadline
     await asyncio.sleep(A_WHILE_S)
     expect("whether the head still has it", ids[-1] in (await _head(site)).version_ids, False)
     del site.bodies[PATH]
