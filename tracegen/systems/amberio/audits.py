@@ -253,4 +253,5 @@ def _faults_during(operation: ObjectOperation, injections: Sequence[Fault], wait
     """The kinds of faults that hit a node that the operation used, unless it has had `wait_max_s` to catch up."""
     since_us = operation.invoke_us - wait_max_s * 1e6
     asked = set(operation.tried or (operation.node,))
-    return {each.kind for each in injections if (each.end_us or 0) >= since_us and asked & set(each.nodes)}
+    begun = (each for each in injections if operation.return_us is None or each.start_us <= operation.return_us)
+    return {each.kind for each in begun if (each.end_us or 0) >= since_us and asked & set(each.nodes)}

@@ -52,6 +52,12 @@ def test_an_operation_at_a_healthy_node_must_neither_fail_nor_take_long() -> Non
         assert expected in line
 
 
+def test_a_fault_does_not_excuse_an_operation_that_ended_before_it() -> None:
+    pause = Fault(name="pause", kind="pause", nodes=("n1",), start_us=6 * SECOND_US, end_us=9 * SECOND_US)
+    assert noticed([put("n1", 3.0)], [pause], 2.0)
+    assert not noticed([put("n1", 5.0), put("n1", None)], [pause], 2.0)
+
+
 @pytest.mark.deep
 def test_clients_notice_no_replica_that_hangs_unless_an_upload_waits_for_it(tmp_path: Path) -> None:
     seed = HANGING_EVERY - 1
