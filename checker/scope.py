@@ -1,12 +1,23 @@
-"""The scope of a verdict: which TLC gave it, what was checked, and what was not. All reports show the same lines."""
+"""The scope of a verdict: which TLC gave it, what was checked, and what was not."""
 
 from collections.abc import Iterator, Sequence
 from typing import Final
 
 import msgspec
+from msgspec.structs import force_setattr
 
 LISTED_MAX: Final = 20  # names in one line; the JSON has all
 _HOW: Final = "`checker tlc install`, or --tlc-jar"
+
+
+class Detail(str):
+    """A note that does not limit what a verdict proves, such as how the replay was divided.
+
+    The summary prints every plain note as a limit, and a `Detail` only with `--verbose`. A note that nobody has
+    classified, such as one from a user's model, is therefore never hidden.
+    """
+
+    __slots__ = ()
 
 
 class Defect(msgspec.Struct, frozen=True):
@@ -31,6 +42,12 @@ class Release(msgspec.Struct, frozen=True):
         for each in self.defects:
             if not each.neutralised_by:
                 yield f"WARNING: in this TLC, {each.effect} (tlaplus issue {each.issue}); {each.remedy}: {_HOW}"
+
+    def limits(self) -> Iterator[str]:
+        """Yield a sentence for each defect that is not neutralised."""
+        for each in self.defects:
+            if not each.neutralised_by:
+                yield f"this TLC has a bug that can falsify the verdict ({each.effect}); {each.remedy}: {_HOW}"
 
 
 class Unconstrained(msgspec.Struct, frozen=True):
@@ -58,6 +75,19 @@ class SpecScope(msgspec.Struct, frozen=True):
     not_checked: dict[str, str]
     covers_specification: bool
     unconstrained: Unconstrained = Unconstrained()
+    details: tuple[str, ...] = ()
+    """The keys of `not_checked` whose reason was given as a `Detail`."""
+
+    def __post_init__(self) -> None:
+        details = (name for name, reason in self.not_checked.items() if isinstance(reason, Detail))
+        force_setattr(self, "details", (*self.details, *details))
+        force_setattr(self, "not_checked", {name: str(reason) for name, reason in self.not_checked.items()})
+
+    def limits(self) -> Iterator[str]:
+        """Yield a sentence for each part of the spec that was not checked, except for the details."""
+        for name, reason in self.not_checked.items():
+            if name not in self.details:
+                yield f'in the spec "{self.name}", TLC did not check {name} ({reason})'
 
     def lines(self) -> Iterator[str]:
         """One line for each list that is not empty."""
@@ -86,11 +116,28 @@ class Scope(msgspec.Struct, frozen=True):
         parts: list[Release | SpecScope] = [*self.tlc, *self.specs]
         return [line for part in parts for line in part.lines()]
 
-    def claim(self, spec: str) -> str:
-        """What it means that a run was accepted."""
+    def limits(self) -> Iterator[str]:
+        """Yield a sentence for each gap in what TLC has checked. Fields and variables are counted, not listed."""
+        parts: list[Release | SpecScope] = [*self.tlc, *self.specs]
+        yield from (limit for part in parts for limit in part.limits())
+        gaps = [each.unconstrained for each in self.specs]
+        counts = {
+            "logged field": sum(len(each.unread_fields + each.ineffective_fields) for each in gaps),
+            "spec variable": sum(len(each.variables) for each in gaps),
+        }
+        if left_out := [counted(count, noun) for noun, count in counts.items() if count]:
+            yield f"the comparison of events with the spec leaves out {' and '.join(left_out)}"
+
+    def claim(self, specs: str) -> str:
+        """Return what a replay without a refusal proves. `specs` names the specs, in words."""
         if self.specs and all(each.covers_specification for each in self.specs):
-            return f"what happened is a behaviour of {spec}"
-        return f"each event is allowed by its action in {spec}"
+            return f"the run is a behaviour of {specs}"
+        return f"each event is allowed by its action in {specs}"
+
+
+def counted(count: int, noun: str, plural: str = "") -> str:
+    """Return a number with its noun, such as "1 trace" or "1,200 traces"."""
+    return f"{count:,} {noun if count == 1 else plural or noun + 's'}"
 
 
 def _listed(names: Sequence[str]) -> str:

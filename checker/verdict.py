@@ -15,7 +15,7 @@ from msgspec.structs import force_setattr, replace
 
 from checker.errors import CannotCheck
 from checker.operations import Operation
-from checker.scope import Scope
+from checker.scope import Detail, Scope
 
 SCHEMA: Final = 1
 VERDICT_FILE: Final = "verdict.json"
@@ -127,8 +127,11 @@ class Check(msgspec.Struct, frozen=True):
     outcomes: dict[str, int] = {}
     keys: dict[str, Status] = {}
     status: Status = "unchecked"
+    details: list[str] = []
+    """The `notes` that were given as a `Detail`. Every other note is a limit of the verdict."""
 
     def __post_init__(self) -> None:
+        _record_details(self)
         counts = Counter(anomaly.name for anomaly in self.anomalies) | Counter(self.anomaly_counts)
         force_setattr(self, "anomaly_counts", dict(counts))
         force_setattr(self, "status", "refused" if counts else "unchecked" if self.reasons else "accepted")
@@ -141,6 +144,7 @@ class Check(msgspec.Struct, frozen=True):
             anomaly_counts=Counter(self.anomaly_counts) + Counter(other.anomaly_counts),
             reasons=self.reasons + other.reasons,
             notes=self.notes + other.notes,
+            details=self.details + other.details,
             observations=self.observations + other.observations,
         )
 
@@ -188,8 +192,11 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     scope: Scope = msgspec.field(default_factory=Scope)
     stages: dict[str, float] = {}
     schema: int = SCHEMA
+    details: list[str] = []
+    """The `notes` that were given as a `Detail`. Every other note is a limit of the verdict."""
 
     def __post_init__(self) -> None:
+        _record_details(self)
         found = {check.status for check in self.required}
         status = "refused" if "refused" in found else "accepted" if found == {"accepted"} else "unchecked"
         force_setattr(self, "status", status)
@@ -224,6 +231,13 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     def reasons(self) -> list[str]:
         """What prevented required checks."""
         return list(dict.fromkeys(reason for check in self.required for reason in check.reasons))
+
+    @property
+    def limits(self) -> list[str]:
+        """The limits of what this verdict proves: every note that is not a detail, and the gaps in the scope."""
+        parts: list[Verdict | Check] = [self, *self.checks]
+        notes = (note for part in parts for note in part.notes if note not in part.details)
+        return list(dict.fromkeys((*notes, *self.scope.limits())))
 
     @property
     def refused_by(self) -> tuple[str, ...]:
@@ -262,3 +276,10 @@ def read_verdict(file: Path) -> Verdict:
         return msgspec.json.decode(file.read_bytes(), type=Verdict)
     except (OSError, msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise CannotCheck(f"{file}: {error}") from error
+
+
+def _record_details(owner: Check | Verdict) -> None:
+    """Copy each note of the type `Detail` to `details`, so that the distinction survives in JSON."""
+    if details := [str(note) for note in owner.notes if isinstance(note, Detail)]:
+        force_setattr(owner, "details", owner.details + details)
+        force_setattr(owner, "notes", list(map(str, owner.notes)))

@@ -22,7 +22,7 @@ from checker.replay.coverage import never_taken
 from checker.replay.explain import EXPLAINED_MAX, RefusedKey, explain
 from checker.replay.replay import Replay, Replayed
 from checker.run_file import RunFile, earlier_parts, manifest_of, recognised_manifest, unstopped
-from checker.scope import Scope
+from checker.scope import Detail, Scope
 from checker.session import Session
 from checker.tla import tlc
 from checker.trace import manifest as manifests
@@ -35,7 +35,7 @@ from checker.untrusted import require_regular_files
 from checker.verdict import HISTORY, RUN, TRACE, Anomaly, Check, ReplayDetails, Verdict, run_check
 
 NOTHING_TO_CHECK: Final = "so there is nothing to check"
-REAL_TIME: Final = (
+REAL_TIME: Final = Detail(
     "the order of events is causal, from the traces; real time between clients is checked on their histories alone"
 )
 
@@ -80,7 +80,7 @@ def verify(run_dir: Path, options: Options, notify: Callable[[str], None] = lamb
     for part in () if options.resume or options.checkpoint else earlier_parts(run_dir):
         earlier = _verify_part(part, options, notify)
         note = f"the part {part.relative_to(run_dir)} is included in this verdict; by itself it is {earlier.status}"
-        verdict = verdict.extended(*earlier.checks, notes=[note])
+        verdict = verdict.extended(*earlier.checks, notes=[Detail(note)])
     return verdict
 
 
@@ -221,7 +221,8 @@ class _Verification:
 
     def _check_history(self, manifest: Manifest, traces: Traces) -> None:
         if manifest.history is None:
-            self._notes.append("the manifest names no check of clients' histories, so none was made")
+            note = "the manifest names no check of clients' histories, so none was made"
+            self._notes.append(Detail(note) if self._run_file.history_checked_by else note)
             return
         run = TracedRun(self._run_dir, manifest, traces)
         model = str(manifest.path.parent / manifest.history if manifest.history.endswith(".py") else manifest.history)
@@ -342,7 +343,9 @@ def _add_scope(scope: Scope, replay: Replay, replayed: Replayed) -> None:
         return  # nothing was checked for certain
     found = unconstrained.find(replay, is_accepted=not (replayed.refused or replay.broken_rules))
     checks = replay.driver.checks
-    skipped = {} if replay.manifest.vary_fields else {"the effect of each field": "vary_fields is false"}
+    skipped: dict[str, str] = (
+        {} if replay.manifest.vary_fields else {"the effect of each field": Detail("vary_fields is false")}
+    )
     if replay.traces.states:
         skipped["the initial states of resumed keys"] = "they are from the checkpoint"
         checks = msgspec.structs.replace(checks, covers_specification=False)
@@ -356,7 +359,9 @@ def _refusals(replay: Replay, replayed: Replayed, in_full: int, notes: list[str]
     if not keys:
         return []
     if 0 < in_full < len(keys):
-        notes.append(f"{len(keys)} traces were refused; the first {in_full} are explained in full, the others briefly")
+        notes.append(
+            Detail(f"{len(keys)} traces were refused; the first {in_full} are explained in full, the others briefly")
+        )
     refused = []
     for key in keys:
         broken, place = replay.broken_rules.get(key), replayed.refused.get(key)

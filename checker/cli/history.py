@@ -12,7 +12,7 @@ from typing import Annotated, Final
 import typer
 from msgspec.structs import replace
 
-from checker.cli.options import AsJson
+from checker.cli.options import AsJson, Verbose
 from checker.errors import CannotCheck
 from checker.history import Model, TracedRun, check_history
 from checker.history.catalog import BUILT_IN, find_model, model_names
@@ -57,6 +57,7 @@ def history_command(
         ),
     ] = None,
     as_json: AsJson = False,
+    is_verbose: Verbose = False,
 ) -> None:
     """Check what clients saw against a consistency model.
 
@@ -80,10 +81,10 @@ def history_command(
             echo_json(replace(verdict, run=str(run)) if runs[1:] else verdict)
         elif runs[1:]:
             echo(f"{run}: {'; '.join((result(verdict.check(HISTORY)), *verdict.reasons[:1]))}")
+            if folder:
+                echo(f"report: {folder / REPORT_FILE}")
         else:
-            echo_verdict(verdict, history)
-        if folder and not as_json:
-            echo(f"report: {folder / REPORT_FILE}")
+            echo_verdict(verdict, history, report=folder / REPORT_FILE if folder else None, is_verbose=is_verbose)
     if runs[1:] and not as_json:
         hint = "; name one alone to see why" if statuses["refused"] and not out else ""
         echo(f"{len(runs):,} histories: {', '.join(f'{count:,} {name}' for name, count in statuses.items())}{hint}")

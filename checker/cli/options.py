@@ -6,6 +6,9 @@ from typing import Annotated
 import typer
 
 AsJson = Annotated[bool, typer.Option("--json", help="Print JSON and nothing else.")]
+Verbose = Annotated[
+    bool, typer.Option("--verbose", "-v", help="Also print the details, such as timings and the scope of each check.")
+]
 TlcJar = Annotated[
     Path | None, typer.Option("--tlc-jar", help="The tla2tools.jar to use.", show_default="see checker tlc")
 ]

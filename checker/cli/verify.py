@@ -5,10 +5,10 @@ from typing import Annotated
 
 import typer
 
-from checker.cli.options import AsJson, Libraries, ManifestFile, Timeout, TlcJar
+from checker.cli.options import AsJson, Libraries, ManifestFile, Timeout, TlcJar, Verbose
 from checker.errors import CannotCheck
 from checker.progress import Progress
-from checker.report import as_junit, echo_verdict, write_reports
+from checker.report import REPORT_FILE, as_junit, echo_verdict, write_reports
 from checker.terminal import echo, echo_json
 from checker.trace.load import is_trace_folder
 from checker.verify import Options, verify
@@ -23,6 +23,7 @@ def verify_command(
         Path | None, typer.Option("--out", help="Where verdict.json and the report go.", show_default="the run's")
     ] = None,
     as_json: AsJson = False,
+    is_verbose: Verbose = False,
     junit: Annotated[Path | None, typer.Option("--junit", help="Write the JUnit report here, too.")] = None,
     tlc_jar: TlcJar = None,
     libraries: Libraries = None,
@@ -68,18 +69,20 @@ def verify_command(
     )
     with Progress("verify") as progress:
         verdict = verify(run, options, progress.notify)
-    exit_code = verdict.exit_code
+    exit_code, evidence = verdict.exit_code, None
     try:
         if junit is not None:
             junit.parent.mkdir(parents=True, exist_ok=True)
             junit.write_bytes(as_junit(verdict))
         if out is not None or (run.is_dir() and not more_dirs and not is_trace_folder(run)):
-            write_reports(verdict, run, out, more_dirs=more_dirs)
+            evidence = write_reports(verdict, run, out, more_dirs=more_dirs)
     except (CannotCheck, OSError) as error:
         echo(f"could not write the reports: {error}", err=True)
         exit_code = exit_code or 2
     if as_json:
         echo_json(verdict)
+    elif evidence:
+        echo_verdict(verdict, evidence.history, evidence.run, (out or run) / REPORT_FILE, is_verbose=is_verbose)
     else:
-        echo_verdict(verdict, with_coverage=True)
+        echo_verdict(verdict, is_verbose=is_verbose)
     raise typer.Exit(exit_code)

@@ -17,6 +17,7 @@ import msgspec
 
 from checker.history.model import Model
 from checker.operations import Operation
+from checker.scope import Detail
 from checker.verdict import RUN, Anomaly, Check
 
 RequestKind = Literal["read", "write", "zero", "trim", "flush"]
@@ -137,7 +138,7 @@ def promise_checks(history: Sequence[BlockRequest], guarantees: Collection[Guara
     failed = len(history) - completed.total()
     counts = ", ".join(f"{count:,} {kind}" for kind, count in sorted(completed.items()))
     reasons = [f"{failed} of {len(history)} requests failed"] if failed > completed.total() else []
-    note = f"completed: {counts or 'nothing'}; failed or cut off: {failed:,}"
+    note = Detail(f"completed: {counts or 'nothing'}; failed or cut off: {failed:,}")
     return [*checks, Check(RUN, reasons=reasons, notes=[note])]
 
 

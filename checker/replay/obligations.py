@@ -7,7 +7,7 @@ from textwrap import dedent
 from typing import Final
 
 from checker.errors import CannotCheck
-from checker.scope import SpecScope
+from checker.scope import Detail, SpecScope
 from checker.tla import temporal, tlc_config
 from checker.tla.implication import Goal, free_actions
 from checker.tla.tla_formula import one_line
@@ -88,7 +88,7 @@ def of_mapping(manifest: Manifest, spec: Spec, source: Source) -> Obligations:
         covered, omitted = _scope_of_property(name, parts)
         checked += covered
         not_checked |= omitted
-    not_checked["deadlock"] = _NEEDS_MODEL
+    not_checked["deadlock"] = Detail(_NEEDS_MODEL)  # no trace can show one
     for name in spec.constants:
         if name not in source.constants:
             not_checked[f"the definition of {name}"] = _REPLACED
@@ -112,7 +112,8 @@ def of_trace_module(manifest: Manifest, source: Source, config: str) -> SpecScop
     shown = (name for name, gap in gaps.items() if not gap)
     checked = (_ACTIONS, *shown, *tlc_config.names(config, "INVARIANT"), *safety)
     not_checked = {name: gap for name, gap in gaps.items() if gap}
-    not_checked |= {name: _NEEDS_MODEL for name in (*properties, "deadlock") if name not in safety}
+    not_checked |= {name: _NEEDS_MODEL for name in properties if name not in safety}
+    not_checked["deadlock"] = Detail(_NEEDS_MODEL)
     return SpecScope(manifest.name, checked, not_checked, not any(gaps.values()))
 
 

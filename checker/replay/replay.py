@@ -24,7 +24,7 @@ from checker.replay import canary
 from checker.replay.coverage import Coverage
 from checker.replay.driver import STEP, Driver, driver_of
 from checker.replay.trace_data import data_module
-from checker.scope import Release
+from checker.scope import Detail, Release
 from checker.tla import tlc, tlc_config
 from checker.trace.behaviours import Segment, segments_of
 from checker.trace.causes import BrokenRule, CauseRules
@@ -162,7 +162,7 @@ class Replay:
             segment = self._segments[number]
             replayed.refused.setdefault(segment.key, None if place is None else segment.offset + place)
         if any(segment.offset for segment in self._segments):
-            replayed.notes.append(f"replayed in {len(self._segments):,} segments, cut at snapshots")
+            replayed.notes.append(Detail(f"replayed in {len(self._segments):,} segments, cut at snapshots"))
         for key, place in replayed.refused.items():
             if place is not None:
                 rest = self._behaviours[key][place:]
@@ -173,7 +173,9 @@ class Replay:
         replayed.expected = self._expected(replayed)
         extra = replayed.distinct - replayed.expected
         if extra > 0 and self.manifest.branching:
-            replayed.notes.append(f"{extra:,} states are steps within events, or alternatives that the trace left open")
+            replayed.notes.append(
+                Detail(f"{extra:,} states are steps within events, or alternatives that the trace left open")
+            )
         elif extra and not replayed.reasons:
             replayed.reasons.append(
                 f"TLC found {replayed.distinct:,} distinct states where {replayed.expected:,} must be: not every event "
@@ -310,7 +312,9 @@ class Replay:
             events += len(self._segments[segment].indices)
             if events > LOCATED_EVENTS_MAX and located:
                 replayed.notes.append(
-                    f"{len(self._refused)} traces were refused; the event was located in the first {len(located)}"
+                    Detail(
+                        f"{len(self._refused)} traces were refused; the event was located in the first {len(located)}"
+                    )
                 )
                 break
             located.append(segment)

@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from checker.operations import History
-from checker.report.evidence import gather
+from checker.report.evidence import Evidence, gather
 from checker.report.page import as_html
 from checker.report.summary import as_junit, as_text, echo_verdict
 from checker.untrusted import replace_file, require_regular_files
@@ -28,7 +28,7 @@ def write_reports(
     folder: Path | None = None,
     history: History | None = None,
     more_dirs: Sequence[Path] = (),
-) -> None:
+) -> Evidence:
     """Write verdict.json, junit.xml and report.html into the run's directory, or into a folder, which is created.
 
     Pass the run's history if it has been read already. Raises CannotCheck if the run is not safe to read, and OSError.
@@ -39,4 +39,6 @@ def write_reports(
     replace_file(folder / JUNIT_FILE, as_junit(verdict))
     for directory in (run, *more_dirs):
         require_regular_files(directory)
-    replace_file(folder / REPORT_FILE, as_html(verdict, gather(run, history, more_dirs)).encode())
+    evidence = gather(run, history, more_dirs)
+    replace_file(folder / REPORT_FILE, as_html(verdict, evidence).encode())
+    return evidence

@@ -1,6 +1,5 @@
 """Fills the template of the HTML report. Its header should be understood in ten seconds."""
 
-from collections import Counter
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from functools import partial
@@ -13,12 +12,17 @@ from checker.report import summary
 from checker.report.evidence import Evidence
 from checker.report.timeline import Timeline, draw_refusal, interval
 from checker.terminal import one_line
-from checker.verdict import Verdict
+from checker.verdict import RUN, TRACE, Verdict
 
 if TYPE_CHECKING:
     from jinja2 import Environment
 
 SHOWN_MAX: Final = 20  # anomalies of one check
+PROMISES: Final = {
+    TRACE: "The spec allows every event that the nodes recorded.",
+    RUN: "The run tested what it was meant to, nothing else went wrong, and its records agree.",
+}
+"""The meaning of the checks that state no promise of their own."""
 
 
 class Figure(NamedTuple):
@@ -60,6 +64,7 @@ def as_html(verdict: Verdict, evidence: Evidence) -> str:
             interval=interval,
             number="{:,}".format,
             ALL=ALL,
+            PROMISES=PROMISES,
             SHOWN_MAX=SHOWN_MAX,
         )
     )
@@ -70,19 +75,16 @@ def _in_words(model: str, operation: Operation) -> str:
 
 
 def _figures(verdict: Verdict, history: History) -> Iterator[Figure]:
-    statuses = Counter(check.status for check in verdict.checks)
-    yield Figure("checks", str(statuses.total()), ", ".join(f"{count} {name}" for name, count in statuses.items()))
     if history.operations:
-        yield Figure("operations", f"{len(history.operations):,}", describe_outcomes(history.operations))
-    effective, injected = sum(fault.took_effect for fault in history.faults), len(history.faults)
-    yield Figure("faults that took effect", str(effective), f"of {injected}", "" if effective == injected else "unsure")
-    replay, refused = verdict.replay, len(verdict.refused_events)
-    if not replay.spec:
-        return
-    is_explained = replay.distinct_states == replay.expected_states or replay.has_branched or refused
-    states_tone, canary_tone = "" if is_explained else "unsure", "unsure" if replay.canary is False else ""
-    yield Figure("traces refused", f"{refused:,}", f"of {replay.traces:,}", "bad" if refused else "good")
-    yield Figure("events replayed", f"{verdict.events:,}")
-    yield Figure("states found", f"{replay.distinct_states:,}", summary.expectation(replay), states_tone)
-    yield Figure("canary", summary.CANARY[replay.canary], "a falsified trace, which TLC must refuse", canary_tone)
-    yield Figure("collision chance", replay.collision or "unknown")
+        yield Figure(
+            "operations sent by clients", f"{len(history.operations):,}", describe_outcomes(history.operations)
+        )
+    if history.faults:
+        effective, injected = sum(fault.took_effect for fault in history.faults), len(history.faults)
+        tone = "" if effective == injected else "unsure"
+        yield Figure("faults that took effect", str(effective), f"of {injected} injected", tone)
+    if verdict.events:
+        yield Figure("events recorded by nodes", f"{verdict.events:,}")
+    if verdict.status != "unchecked":
+        anomalies = sum(sum(check.anomaly_counts.values()) for check in verdict.required)
+        yield Figure("anomalies found", f"{anomalies:,}", tone="bad" if anomalies else "good")

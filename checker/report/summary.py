@@ -3,52 +3,98 @@
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from textwrap import indent, shorten
+from pathlib import Path
+from textwrap import fill, indent, shorten
 from typing import Final
 from xml.etree import ElementTree
+
+from msgspec.structs import replace
 
 from checker.history.catalog import describe
 from checker.operations import Fault, History, Operation, describe_outcomes
 from checker.replay.coverage import ALL
 from checker.report.timeline import caller, faults_during, interval
+from checker.run_file import RunFile
+from checker.scope import counted
 from checker.terminal import Terminal, printable
-from checker.verdict import VERDICT_FILE, Anomaly, Check, ReplayDetails, Verdict
+from checker.verdict import HISTORY, RUN, TRACE, VERDICT_FILE, Anomaly, Check, ReplayDetails, Status, Verdict
 
 LISTED_MAX: Final = 50  # anomalies of one check
 ERROR_GROUPS_MAX: Final = 6
 DETAIL_CHARACTERS_MAX: Final = 160
-CANARY: Final = {True: "refused", False: "NOT REFUSED", None: "not reached"}
+FAULTS_LISTED_MAX: Final = 6
+LABEL_COLUMNS: Final = 11
+OUTCOMES: Final[Mapping[Status, str]] = {"accepted": "held", "refused": "BROKEN", "unchecked": "not checked"}
+"""The words for the status of one check. They differ from the verdict's, so that nobody confuses the two."""
+_STATUSES: Final[Mapping[Status, str]] = {"accepted": "accepted", "refused": "REFUSED", "unchecked": "unchecked"}
+_HEADINGS: Final = {"accepted": "ACCEPTED", "refused": "REFUSED", "unchecked": "COULD NOT CHECK"}
+_SUBJECTS: Final = {TRACE: "the nodes' traces", HISTORY: "the clients' history", RUN: "the run itself"}
+_BACKENDS: Final = {"process": " as local processes", "docker": " in containers", "sim": " in the simulator"}
+_SELF_TESTS: Final = {True: "refused, as it must be", False: "NOT REFUSED", None: "not reached"}
 _STYLES: Final = {"accepted": "green", "refused": "red", "unchecked": "yellow"}
 _VARYING: Final = re.compile(r"\b(?![45]\d\d\b)\w*\d\w*")
 """Words with digits, such as keys, ports and ids; but not the error statuses of HTTP."""
 
 
-def as_text(verdict: Verdict, history: History | None = None, *, with_coverage: bool = False) -> str:
-    """The details first, so that the checks stay on the screen. With a history, its faults and errors are shown."""
-    faults = history.faults if history else ()
-    width = max((len(check.name) for check in verdict.checks), default=0)
-    heading = {"accepted": "accepted", "refused": "REFUSED", "unchecked": "COULD NOT CHECK"}[verdict.status]
-    lines = [
-        *(f"{name}: {value}" for name, value in verdict.about.items()),
-        *(_history_lines(history) if history else ()),
-        *(f"\n{text}\n" for check in verdict.checks if (text := _anomalies(check, faults))),
-        *(f"could not check: {reason}" for reason in verdict.reasons),
-        *(f"note: {note}" for note in notes(verdict)),
-        *(_coverage_lines(verdict.replay) if with_coverage else ()),
-        *_replay_lines(verdict),
-        *verdict.scope.lines(),
-        *(f"{check.name:{width}}  {result(check)}" for check in verdict.checks),
-        ": ".join(filter(None, (verdict.run, heading, conclusion(verdict)))),
+def as_text(
+    verdict: Verdict,
+    history: History | None = None,
+    run: RunFile | None = None,
+    report: Path | None = None,
+    *,
+    is_verbose: bool = False,
+    columns: int | None = None,
+) -> str:
+    """Return the explanation of each anomaly, followed by a summary of labelled lines that ends with the verdict.
+
+    Args:
+        history: The clients' operations and the injected faults. Without it, the summary omits both.
+        run: The content of run.json, which says what was run.
+        report: The path of the HTML report, if one was written.
+        is_verbose: Whether to begin with the details: timings, coverage, the version of TLC and lists of fields.
+        columns: The width at which the summary is wrapped, or None for whole lines.
+    """
+    rows = {
+        **_run_rows(verdict, run or RunFile()),
+        **(_history_rows(history) if history else {}),
+        "checked": "\n".join(checked(verdict)),
+        "limits": "\n".join(limits(verdict)),
+        "report": str(report or ""),
+    }
+    summary = [summary_line(label, text, columns) for label, text in rows.items() if text]
+    paragraphs = [
+        "\n".join(_verbose_lines(verdict, history)) if is_verbose else "",
+        *(_anomalies(check, history.faults if history else ()) for check in verdict.checks),
+        "\n".join(_promise_lines(verdict)),
+        "\n".join(f"could not check: {reason}" for reason in verdict.reasons),
+        "\n".join([*summary, summary_line("verdict", f"{_HEADINGS[verdict.status]}: {conclusion(verdict)}")]),
     ]
-    return printable("\n".join(lines))
+    return printable("\n\n".join(filter(None, paragraphs)))
 
 
-def echo_verdict(verdict: Verdict, history: History | None = None, *, with_coverage: bool = False) -> None:
-    """Print `as_text`, with the last line in the colour of the status."""
-    details, _, last = as_text(verdict, history, with_coverage=with_coverage).rpartition("\n")
+def echo_verdict(
+    verdict: Verdict,
+    history: History | None = None,
+    run: RunFile | None = None,
+    report: Path | None = None,
+    *,
+    is_verbose: bool = False,
+) -> None:
+    """Print the result of `as_text`. On a terminal, the summary is wrapped and the verdict is coloured."""
     terminal = Terminal(stderr=False, markup=False)
-    terminal.print(details, emoji=False)
+    columns = terminal.width if terminal.is_terminal else None
+    above, _, last = as_text(verdict, history, run, report, is_verbose=is_verbose, columns=columns).rpartition("\n")
+    terminal.print(above, emoji=False)
     terminal.print(last, style=_STYLES[verdict.status], emoji=False)
+
+
+def summary_line(label: str, text: str, columns: int | None = None) -> str:
+    """Return a label with its text beside it. The text may have several lines, and is wrapped if `columns` is given."""
+    lines = text.split("\n")
+    if columns:
+        width = max(columns - LABEL_COLUMNS, 1)
+        lines = [fill(line, width, break_long_words=False, break_on_hyphens=False) for line in lines]
+    return label.ljust(LABEL_COLUMNS) + "\n".join(lines).replace("\n", "\n" + " " * LABEL_COLUMNS)
 
 
 def as_junit(verdict: Verdict) -> bytes:
@@ -68,18 +114,49 @@ def as_junit(verdict: Verdict) -> bytes:
 
 
 def conclusion(verdict: Verdict) -> str:
-    """What the status means, in a few words."""
+    """Return the reason for a verdict's status in a few words, such as "3 anomalies in the nodes' traces"."""
     if verdict.status == "accepted":
-        return verdict.scope.claim(verdict.replay.spec) if verdict.replay.spec else "no anomaly was found"
-    found = [f"{sum(verdict.check(name).anomaly_counts.values()):,} in {name}" for name in verdict.refused_by]
-    return f"anomalies: {', '.join(found)}" if found else "there is no verdict on this run"
+        return "every check passed" if verdict.required == verdict.checks else "every required check passed"
+    found = [f"{_found(verdict.check(name))} in {_SUBJECTS.get(name, name)}" for name in verdict.refused_by]
+    return ", ".join(found) or "there is no verdict on this run"
 
 
-def result(check: Check) -> str:
+def checked(verdict: Verdict) -> Iterator[str]:
+    """Yield a sentence each on the traces, the history and any further checks, if they have reached a result."""
+    trace, history = verdict.check(TRACE), verdict.check(HISTORY)
+    if trace.status != "unchecked" and verdict.replay.spec:
+        specs, events = spec_names(verdict.replay), counted(verdict.events, "event")
+        if verdict.status == "accepted":
+            yield _sentence(f"{verdict.scope.claim(specs)}: TLC replayed {events}")
+        else:
+            yield f"TLC checked {events} against {specs}, and found {_found(trace)}."
+    if history.status != "unchecked":
+        model = f'the consistency model "{history.model}"' if history.model else "its consistency model"
+        yield f"The clients' history {'violates' if history.anomaly_counts else 'satisfies'} {model}."
+    elif decided := sum(status != "unchecked" for status in history.keys.values()):
+        yield f"The clients' history was checked for {decided:,} of {counted(len(history.keys), 'key')}."
+    if outcomes := Counter(OUTCOMES[check.status].lower() for check in _promises(verdict)):
+        yield f"{counted(outcomes.total(), 'promise')}: {_counted(outcomes)}."
+
+
+def limits(verdict: Verdict) -> Iterator[str]:
+    """Yield a sentence for each limit of what a verdict proves."""
+    yield from map(_sentence, verdict.limits)
+    if ignored := [check.name for check in verdict.checks if not check.is_required and check.status != "accepted"]:
+        yield f"These promises were not seen to hold, and do not count for the verdict: {', '.join(ignored)}."
+
+
+def spec_names(replay: ReplayDetails) -> str:
+    """Return the specs of a replay in words, such as `the TLA+ specs "cache" and "pages"`."""
+    *others, last = (f'"{name}"' for name in replay.spec.split(" and "))
+    return f"the TLA+ specs {', '.join(others)} and {last}" if others else f"the TLA+ spec {last}"
+
+
+def result(check: Check, words: Mapping[Status, str] = _STATUSES) -> str:
     """The status of a check and its numbers, in one line."""
-    keys = Counter(str(status) for key, status in check.keys.items() if key)
+    keys = Counter(words[status].lower() for key, status in check.keys.items() if key)
     parts = (
-        f"REFUSED: {_counted(check.anomaly_counts)}" if check.status == "refused" else check.status,
+        words[check.status] + (f": {_counted(check.anomaly_counts)}" if check.anomaly_counts else ""),
         *(() if check.is_required else check.reasons),
         check.observations and f"observations: {check.observations:,}",
         check.outcomes and f"model: {check.model}",
@@ -88,15 +165,17 @@ def result(check: Check) -> str:
     return "; ".join(str(part) for part in parts if part)
 
 
-def notes(verdict: Verdict) -> list[str]:
-    """The notes of a verdict and of its checks."""
-    return [*verdict.notes, *(note for check in verdict.checks for note in check.notes)]
-
-
-def expectation(replay: ReplayDetails) -> str:
-    """What follows the number of distinct states."""
-    count = f"{replay.expected_states:,}"
-    return f"(at least {count} expected)" if replay.has_branched else f"of {count} expected"
+def details(verdict: Verdict) -> Iterator[str]:
+    """Yield the lines that an expert needs to audit a verdict: the counts of states, the self-test and the scope."""
+    yield from (f"note: {note}" for note in verdict.details)
+    yield from (f"note: {note}" for check in verdict.checks for note in check.details)
+    replay = verdict.replay
+    if replay.expected_states:
+        expected = f"{'at least ' if replay.has_branched else ''}{replay.expected_states:,} expected"
+        yield f"TLC found {replay.distinct_states:,} distinct states ({expected}) in {counted(replay.traces, 'trace')}"
+        yield f"self-test: a trace that was corrupted on purpose was {_SELF_TESTS[replay.canary]}"
+        yield f"probability that TLC took two different states for the same: {replay.collision or 'unknown'}"
+    yield from verdict.scope.lines()
 
 
 def frequent_errors(operations: Iterable[Operation]) -> list[tuple[int, str]]:
@@ -112,10 +191,55 @@ def frequent_errors(operations: Iterable[Operation]) -> list[tuple[int, str]]:
     return [(len(errors), errors[0]) for errors in sorted(groups.values(), key=len, reverse=True)[:ERROR_GROUPS_MAX]]
 
 
-def _history_lines(history: History) -> Iterator[str]:
-    yield f"operations: {describe_outcomes(history.operations)}"
-    yield from (f"{count:8,}  {example}" for count, example in frequent_errors(history.operations))
-    for fault in history.faults:
+def _run_rows(verdict: Verdict, run: RunFile) -> dict[str, str]:
+    parts = (
+        f"scenario {run.scenario}" if run.scenario else verdict.run,
+        "" if run.seed is None else f"seed {run.seed}",
+        counted(len(run.nodes), "node") + _BACKENDS.get(run.backend, "") if run.nodes else "",
+        f"{round(run.duration_s, 1):g} s of load" if run.duration_s else "",
+    )
+    return {
+        "run": ", ".join(filter(None, parts)),
+        "setup": ", ".join(f"{name}={value}" for name, value in verdict.about.items() if value),
+        "mutants": f"{', '.join(run.mutants)}: broken on purpose" if run.mutants else "",
+    }
+
+
+def _history_rows(history: History) -> dict[str, str]:
+    if not history.operations and not history.faults:
+        return {}
+    names = list(map(str, history.faults))
+    if len(set(names)) > FAULTS_LISTED_MAX:
+        names = [str(replace(fault, nodes=(), links=())) for fault in history.faults]
+    faults = (name if count == 1 else f"{name} ({count:,} times)" for name, count in Counter(names).items())
+    return {
+        "faults": ", ".join(faults) or "none recorded",
+        "operations": describe_outcomes(history.operations),
+        "errors": "; ".join(f"{count:,} {example}" for count, example in frequent_errors(history.operations)),
+    }
+
+
+def _promises(verdict: Verdict) -> list[Check]:
+    """Return the checks other than the usual three, such as those of a conformance test."""
+    return [check for check in verdict.checks if check.name not in _SUBJECTS]
+
+
+def _promise_lines(verdict: Verdict) -> Iterator[str]:
+    width = max((len(check.name) for check in _promises(verdict)), default=0)
+    return (f"{check.name:{width}}  {result(check, OUTCOMES)}" for check in _promises(verdict))
+
+
+def _verbose_lines(verdict: Verdict, history: History | None) -> Iterator[str]:
+    yield from _fault_lines(history.faults if history else ())
+    yield from _coverage_lines(verdict.replay)
+    yield from details(verdict)
+    yield from (f"check {each.name}: {result(each, OUTCOMES)}" for each in verdict.checks if each.name in _SUBJECTS)
+    if verdict.stages:
+        yield "seconds: " + "  ".join(f"{name} {seconds:.1f}" for name, seconds in verdict.stages.items())
+
+
+def _fault_lines(faults: Sequence[Fault]) -> Iterator[str]:
+    for fault in faults:
         during = "" if fault.overlapping is None else f", during {fault.overlapping:,} operations"
         detail = shorten(fault.detail, DETAIL_CHARACTERS_MAX, placeholder=" …")
         yield f"fault: {fault}, {interval(fault.start_us, fault.end_us, digits=1)}{during}: {detail}".removesuffix(": ")
@@ -151,22 +275,20 @@ def _anomaly(anomaly: Anomaly, model: str, faults: Sequence[Fault]) -> str:
 def _coverage_lines(replay: ReplayDetails) -> Iterator[str]:
     width = max(map(len, ["action", *replay.coverage]))
     if replay.coverage:
-        yield f"{'action':{width}}  accepted  never taken"
+        yield f"{'action':{width}}    events  never taken"
     for action, branches in replay.coverage.items():
         missing = [branch for branch, count in branches.items() if count == 0] if branches[ALL] else ["all of it"]
         yield "  ".join((f"{action:{width}}", f"{branches[ALL]:8,}", *missing))
 
 
-def _replay_lines(verdict: Verdict) -> Iterator[str]:
-    replay = verdict.replay
-    if replay.expected_states:
-        yield (
-            f"{verdict.events:,} events in {replay.traces:,} traces; {replay.distinct_states:,} distinct states "
-            f"{expectation(replay)}; canary {CANARY[replay.canary]}; "
-            f"chance of a collision {replay.collision or 'unknown'}"
-        )
-    if verdict.stages:
-        yield "seconds: " + "  ".join(f"{name} {seconds:.1f}" for name, seconds in verdict.stages.items())
+def _found(check: Check) -> str:
+    return counted(sum(check.anomaly_counts.values()), "anomaly", "anomalies")
+
+
+def _sentence(text: str) -> str:
+    """Add a full stop, and capitalise the first word unless it looks like a name, such as `n1` or `run.json`."""
+    is_word = text.partition(" ")[0].isalpha()
+    return (text[0].upper() + text[1:] if is_word else text).removesuffix(".") + "."
 
 
 def _counted(counts: Mapping[str, int]) -> str:

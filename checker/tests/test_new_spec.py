@@ -75,7 +75,7 @@ def test_the_first_run_is_accepted(tmp_path: Path) -> None:
 def test_common_idioms_are_understood_and_properties_carried_over(tmp_path: Path) -> None:
     for name, text in IDIOMS.items():
         (tmp_path / name).write_text(text)
-    result = CliRunner().invoke(app, new_spec(tmp_path / "Idioms.tla", tmp_path / "out"))
+    result = CliRunner().invoke(app, [*new_spec(tmp_path / "Idioms.tla", tmp_path / "out"), "--verbose"])
     assert result.exit_code == 0, result.output
     assert "Init, Next, Grows" in result.stdout and "not checked: Ends" in result.stdout
 
@@ -84,7 +84,7 @@ def test_common_idioms_are_understood_and_properties_carried_over(tmp_path: Path
 def test_an_invariant_that_the_spec_can_violate_is_kept_and_the_first_run_avoids_that(tmp_path: Path) -> None:
     (tmp_path / "Countdown.tla").write_text(COUNTDOWN.replace("====", "NotOver == seq > 0\n===="))
     (tmp_path / "Countdown.cfg").write_text("SPECIFICATION Spec INVARIANT NotOver CONSTANT unused = unused")
-    result = CliRunner().invoke(app, new_spec(tmp_path / "Countdown.tla", tmp_path / "out"))
+    result = CliRunner().invoke(app, [*new_spec(tmp_path / "Countdown.tla", tmp_path / "out"), "--verbose"])
     assert result.exit_code == 0 and "Start, Step, NotOver" in result.stdout
     assert "Countdown itself can violate NotOver" in (tmp_path / "out/manifest.toml").read_text()
 
@@ -112,7 +112,7 @@ def test_a_trace_with_only_parameters_is_checked_including_those_that_next_compu
     lines = (json.dumps({"node": "a", "incarnation": 1, "cause": [], **event}) + "\n" for event in events)
     (tmp_path / "traces").mkdir()
     (tmp_path / "traces" / "a.1.ndjson").write_text("".join(lines))
-    result = CliRunner().invoke(app, ["verify", str(tmp_path), "--manifest", str(cache_manifest)])
+    result = CliRunner().invoke(app, ["verify", str(tmp_path), "--manifest", str(cache_manifest), "--verbose"])
     assert result.exit_code == exit_code, result.output
     assert "not compared with any field: known\n" in result.stdout and "distinct states (at least" in result.stdout
 

@@ -18,6 +18,7 @@ from checker.verdict import (
     Conjunct,
     RefusedEvent,
     ReplayDetails,
+    Setup,
     ShownEvent,
     Verdict,
 )
@@ -82,6 +83,13 @@ def test_a_report_fetches_nothing(run: LockRun) -> None:
 def test_the_first_word_is_the_verdict(run: LockRun, verdict: Verdict, word: str) -> None:
     heading = re.search(r"<h1[^>]*>(.*?)</h1>", written(run, verdict), re.S)
     assert heading is not None and word.lower() in heading[1].lower()
+
+
+def test_the_timeline_follows_the_verdict_and_its_limits_and_empty_options_are_left_out(run: LockRun) -> None:
+    setup = Setup("", {"given": "1", "empty": ""}, 1, {})
+    header, rest = written(run, replace(verdict_of(), setup=setup, notes=["healing is off"])).split("</header>")
+    assert "Healing is off." in header and rest.lstrip().startswith('<h2 id="timeline">')
+    assert "given=1" in rest and "empty=" not in rest
 
 
 def test_the_report_gives_the_reason_why_a_run_is_unchecked(run: LockRun) -> None:

@@ -9,6 +9,7 @@ from typing import Annotated
 
 import typer
 
+from checker.cli.options import Verbose
 from checker.history.blocks import Guarantee
 from tracegen.cli.options import AsJson, Runs
 from tracegen.cli.run import checked_run, exit_with
@@ -40,6 +41,7 @@ def block_command(
     ] = BlockPlan.timeout_s,
     runs: Runs = Path("runs"),
     as_json: AsJson = False,
+    is_verbose: Verbose = False,
 ) -> None:
     """Test a block device under faults. This destroys its data.
 
@@ -54,7 +56,7 @@ def block_command(
         raise HarnessError(f"this overwrites the first {4 * blocks} KiB of the device; confirm with --overwrite")
     plan, run_paths = BlockPlan(rounds, requests, depth, blocks, seed, timeout, claim or ()), new_run(runs, "block")
     system = BlockServer(plan, connect, partial(_crash, crash, run_paths, timeout) if crash else None, server)
-    exit_with(checked_run(system, system.scenario, run_paths), as_json)
+    exit_with(checked_run(system, system.scenario, run_paths), as_json, is_verbose)
 
 
 def _connector(nbd: Sequence[str], iscsi: Sequence[str]) -> Connect:

@@ -10,10 +10,13 @@ from typing import Annotated, Any, Final, NoReturn
 
 import typer
 
+from checker.cli.options import Verbose
 from checker.errors import CannotCheck
 from checker.history import read_history
 from checker.progress import Notify, Progress
 from checker.report import echo_verdict
+from checker.report.summary import summary_line
+from checker.run_file import RunFile
 from checker.terminal import echo, echo_json
 from checker.verdict import ACCEPTED, REFUSED, UNCHECKED, Verdict
 from tracegen.cli.options import (
@@ -64,6 +67,7 @@ def run_command(
     mutant: Mutants = None,
     checks: Annotated[bool, typer.Option("--check/--no-check", help="Check the run, or only record it.")] = True,
     as_json: AsJson = False,
+    is_verbose: Verbose = False,
     faults: Annotated[
         str | None, _rotation_option(f"With commas: {', '.join(PRESETS)}, its own; or none.", "those it declares")
     ] = None,
@@ -112,23 +116,27 @@ def run_command(
         raise HarnessError(f"--out {out}: already exists; name a directory that does not exist")
     run_paths = RunPaths(out) if out else new_run(runs, f"{found.name}-{found.seed}")
     if checks:
-        exit_with(checked_run(loaded, found, run_paths, backend=backend, keep=keep), as_json)
+        exit_with(checked_run(loaded, found, run_paths, backend=backend, keep=keep), as_json, is_verbose)
     with _running(loaded, found) as notify:
         report = run_interruptibly(record(loaded, found, run_paths, backend=backend, keep=keep, notify=notify))
     if as_json:
         echo_json(report)
     else:
         echo("\n".join([*describe_run(report), *describe_record(report, read_history(run_paths.root))]))
-        echo("\n".join(describe_times(report.stages, run_paths)))
+        if is_verbose:
+            echo(describe_times(report.stages))
+        echo(summary_line("run", str(run_paths.root)))
     raise typer.Exit(UNCHECKED if report.inadequate else REFUSED if report.problems else ACCEPTED)
 
 
-def demo_command(backend: Backend = "process", seed: Seed = None, runs: Runs = RUNS, keep: Keep = False) -> None:
+def demo_command(
+    backend: Backend = "process", seed: Seed = None, runs: Runs = RUNS, keep: Keep = False, is_verbose: Verbose = False
+) -> None:
     """Break a three-node cluster, and have TLC check the run.
 
     Example: tracegen demo
     """
-    run_command("demo", backend=backend, seed=seed, runs=runs, keep=keep)
+    run_command("demo", backend=backend, seed=seed, runs=runs, keep=keep, is_verbose=is_verbose)
 
 
 def new_system_command(
@@ -171,16 +179,17 @@ def checked_run(
         )
 
 
-def exit_with(verdict: Verdict, as_json: bool) -> NoReturn:
+def exit_with(verdict: Verdict, as_json: bool, is_verbose: bool) -> NoReturn:
     """Print the verdict of a run, and exit with its code."""
     if as_json:
         echo_json(verdict)
     else:
         run_paths = RunPaths(Path(verdict.run))
-        report = read_report(run_paths)
-        echo("\n".join(describe_run(report)))
-        echo_verdict(verdict, read_history(run_paths.root))
-        echo("\n".join(describe_times(report.stages | {"check": verdict.stages["total"]}, run_paths)))
+        if is_verbose:
+            report = read_report(run_paths)
+            echo("\n".join([*describe_run(report), describe_times(report.stages | {"check": verdict.stages["total"]})]))
+        history, run_file = read_history(run_paths.root), RunFile.read(run_paths.root)
+        echo_verdict(verdict, history, run_file, run_paths.html, is_verbose=is_verbose)
     raise typer.Exit(verdict.exit_code)
 
 

@@ -14,6 +14,7 @@ import typer
 from botocore.credentials import Credentials
 from botocore.exceptions import BotoCoreError, ClientError
 
+from checker.cli.options import Verbose
 from checker.errors import CannotCheck
 from checker.report import as_junit
 from checker.tla import tlc
@@ -72,6 +73,7 @@ def s3_command(
     runs: Runs = RUNS,
     junit: Annotated[Path | None, typer.Option(help="Write the JUnit report here, too.")] = None,
     as_json: AsJson = False,
+    is_verbose: Verbose = False,
 ) -> None:
     """Test the consistency guarantees of an S3 endpoint.
 
@@ -105,7 +107,7 @@ def s3_command(
             junit.write_bytes(as_junit(verdict))
     except (HarnessError, CannotCheck, OSError, BotoCoreError, ClientError) as error:
         raise HarnessError(redacted(str(error), {})) from None
-    exit_with(verdict, as_json)
+    exit_with(verdict, as_json, is_verbose)
 
 
 def _target(urls: Sequence[str], bucket: str | None, region: str, keys: str | None) -> S3Target:

@@ -10,6 +10,7 @@ import typer
 
 from checker.progress import Progress
 from checker.report import as_text
+from checker.report.summary import summary_line
 from checker.terminal import echo
 from checker.verdict import ACCEPTED, RUN
 from tracegen.cli.options import Options, SystemName, Trusted, parse_options
@@ -17,7 +18,7 @@ from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import System
 from tracegen.runner.checking import verify
-from tracegen.runner.report import read_report, summary_line
+from tracegen.runner.report import read_report
 from tracegen.search.replay import system_of
 from tracegen.search.shrink import rerunning
 from tracegen.search.shrink.recorded import require_trusted

@@ -86,7 +86,8 @@ async def _check_events(system: System, run_paths: RunPaths) -> Verdict:
         for file in run_paths.traces.iterdir():  # a manifest with `[log]` looks for its files here
             (view.root / file.name).symlink_to(file.relative_to(run_paths.root))
         with view.run.open("xb") as described:
-            described.write(msgspec.json.encode({"id": run_paths.root.name, "manifest": manifest, "traces_only": True}))
+            fields = {"id": run_paths.root.name, "manifest": manifest, "traces_only": True}
+            described.write(msgspec.json.encode(fields | {"history_checked_by": "the workload's model"}))
         return await verify(view, "--manifest", manifest)
     except HarnessError as error:
         return Verdict(checks=[Check(TRACE, reasons=[redacted(str(error), system.options)])])

@@ -10,6 +10,7 @@ import msgspec
 
 from checker.history import Fault, History
 from checker.operations import describe_outcomes
+from checker.report.summary import summary_line
 from tracegen.core.errors import HarnessError, redacted
 from tracegen.core.run_paths import RunPaths
 
@@ -17,7 +18,6 @@ OPERATIONS_MIN: Final = 50
 OVERLAPPING_MIN: Final = 50
 """The minimum number of operations during a fault. Where thousands of small runs count together, one is enough."""
 SCHEMA: Final = 1
-WIDTH: Final = 11
 PROBLEMS_SHOWN: Final = 5
 
 
@@ -156,18 +156,7 @@ def describe_record(report: RunReport, history: History) -> list[str]:
     ]
 
 
-def describe_times(stages: Mapping[str, float], run_paths: RunPaths) -> list[str]:
-    """How long each stage took, and where to find the report."""
+def describe_times(stages: Mapping[str, float]) -> str:
+    """Return a labelled line with the duration of each stage. `stages` has seconds by name."""
     times = ", ".join(f"{name} {seconds:.1f} s" for name, seconds in stages.items())
-    where = (
-        summary_line("report", str(run_paths.html))
-        if run_paths.html.exists()
-        else summary_line("run", str(run_paths.root))
-    )
-    return [summary_line("time", f"{times}; {sum(stages.values()):.1f} s in all"), where]
-
-
-def summary_line(title: str, text: str) -> str:
-    """A titled line of a summary; the text may have several lines."""
-    indented = text.replace("\n", "\n" + " " * WIDTH)
-    return f"{title:{WIDTH}}{indented}"
+    return summary_line("time", f"{times}; {sum(stages.values()):.1f} s in all")

@@ -34,6 +34,7 @@ from checker.history.blocks import Guarantee
 from checker.history.model import Model, TracedRun
 from checker.operations import HISTORY_FILE, Operation
 from checker.run_file import RunFile, unstopped
+from checker.scope import Detail
 from checker.verdict import HISTORY, Anomaly, Check, run_check
 
 ANOMALIES_PER_PATH_MAX: Final = 8
@@ -150,7 +151,7 @@ def limitations(operations: Sequence[ObjectOperation], responses: ResponseEvents
         yield f"{nameless:,} of {returned:,} responses name no node, so they were not looked for in the traces"
     errors = sum(each.outcome == "failed" and not served.needs_event(each) for each in operations if each.node)
     if errors:
-        yield f"{errors:,} of {returned:,} responses are errors that need no event, so none was looked for"
+        yield Detail(f"{errors:,} of {returned:,} responses are errors that need no event, so none was looked for")
     without_id = sum(operation.is_write and not operation.is_id_traced for operation in operations)
     if without_id:
         yield (

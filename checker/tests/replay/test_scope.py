@@ -192,7 +192,7 @@ def test_every_report_lists_what_nothing_constrains(tmp_path: Path, monkeypatch:
     fields = {"m": {"by": "a", "step": 1}, "passed": 0, "same": 0, "index": 1, "declared": 0, "undeclared": 0}
     log = write_log(tmp_path, [{"event": "Add", "n": n, **fields} for n in (1, 2)])
     options = ["--manifest", tally(tmp_path, event=event), "--out", tmp_path, "--junit", tmp_path / "junit.xml"]
-    result = CliRunner().invoke(app, ["verify", str(log), *map(str, options)])
+    result = CliRunner().invoke(app, ["verify", str(log), "--verbose", *map(str, options)])
     scope = msgspec.convert(json.loads((tmp_path / "verdict.json").read_text())["scope"], Scope)
     assert result.exit_code == 0 and scope.lines()[0].startswith("TLC 2")
     assert scope.specs[0].unconstrained == Unconstrained(

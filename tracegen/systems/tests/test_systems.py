@@ -99,7 +99,7 @@ class Sloppy(ToySystem):
 """)
     arguments = ("--clients", "1", "--faults", "pause", "--seconds", "0", "--fault-seconds", "0.1")
     summary = tracegen("run", "--system", "sloppy.py", *arguments).stdout
-    for line in ("3  unknown: KeyError: 'k2' (sloppy.py:", "1  failed: HTTP 503", "1  failed: HTTP 507"):
+    for line in ("3 unknown: KeyError: 'k2' (sloppy.py:", "1 failed: HTTP 503", "1 failed: HTTP 507"):
         assert line in summary
 
 
