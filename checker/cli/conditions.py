@@ -28,7 +28,9 @@ class ScenarioRow(NamedTuple):
 
 
 def conditions_command(
-    runs: Annotated[list[Path], typer.Argument(help="Run directories: traces/*.ndjson in each.")],
+    runs: Annotated[
+        list[Path], typer.Argument(metavar="RUN", help="The directories of the runs, each with traces/*.ndjson.")
+    ],
     manifest: ManifestFile = None,
     timeout_s: Timeout = 900.0,
     as_json: AsJson = False,

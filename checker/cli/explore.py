@@ -19,11 +19,15 @@ from checker.trace import manifest as manifests
 
 
 def explore_command(
-    run: Annotated[Path, typer.Argument(help="The run directory: traces/*.ndjson.")],
+    run: Annotated[Path, typer.Argument(help="The directory of the run, with traces/*.ndjson.")],
     manifest: ManifestFile = None,
-    states: Annotated[int, typer.Option(min=1, help="Roughly how many distinct states in all.")] = 100_000,
-    ends: Annotated[int, typer.Option(min=1, help="The most end states to start from, drawn at random.")] = 20,
-    seed: Annotated[int, typer.Option(help="The seed for drawing end states.")] = 0,
+    states: Annotated[
+        int, typer.Option(min=1, metavar="N", help="Stop the search after about this many distinct states.")
+    ] = 100_000,
+    ends: Annotated[
+        int, typer.Option(min=1, metavar="N", help="Start from at most this many end states, drawn at random.")
+    ] = 20,
+    seed: Annotated[int, typer.Option(metavar="N", help="Draw the end states with this seed.")] = 0,
     workers: Workers = None,
     timeout_s: Timeout = 900.0,
     as_json: AsJson = False,

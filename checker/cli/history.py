@@ -35,24 +35,30 @@ QUICK_SHARE: Final = 0.1
 
 def history_command(
     runs: Annotated[
-        list[Path], typer.Argument(metavar="RUN_OR_FILE...", help="Histories, or the directories of their runs.")
+        list[Path],
+        typer.Argument(metavar="RUN_OR_FILE", help="The history files to check, or the directories of their runs."),
     ],
     model_name: Annotated[
         str | None,
         typer.Option(
             "--model",
-            help=f"A Python file, an installed model, or one of {', '.join(BUILT_IN)}.",
+            metavar="MODEL",
+            help=f"Check against this model: a Python file, an installed model, or one of {', '.join(BUILT_IN)}.",
             show_default="that of the run's verdict or manifest",
         ),
     ] = None,
     deadline_s: Annotated[
-        float, typer.Option("--deadline", min=0, help="Seconds to read and check each history, at most.")
+        float,
+        typer.Option(
+            "--deadline", min=0, metavar="SECONDS", help="Spend at most this long on reading and checking each history."
+        ),
     ] = 60.0,
     out: Annotated[
         Path | None,
         typer.Option(
             "--out",
-            help="Where to write verdict.json, junit.xml and report.html; for several histories, a folder for each.",
+            metavar="DIR",
+            help="Write verdict.json, junit.xml and report.html here. Several histories get a folder each.",
             show_default="RUN/rechecked; for a file, nowhere",
         ),
     ] = None,

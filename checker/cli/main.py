@@ -62,7 +62,10 @@ GROUPS: Final[Groups] = {
         "explore": "checker.cli.explore:explore_command",
     },
 }
-SUMMARY: Final = "Check whether what a system really did is a behaviour of its spec."
+SUMMARY: Final = """Check whether what a system really did is a behaviour of its spec.
+
+Example: checker verify runs/demo-1
+"""
 
 app = program("checker", SUMMARY, GROUPS, EXIT_CODES, (CannotCheck, OSError), "could not check: {}".format)
 

@@ -39,23 +39,27 @@ BEHAVIOUR_STATES = 12  # how many of a counterexample's last states are printed
 
 def model_command(
     module: Annotated[
-        Path | None, typer.Argument(help="A .tla file, or a folder with .cfg files; instead of --spec.")
+        Path | None, typer.Argument(help="The .tla file, or the folder with .cfg files, to check instead of --spec.")
     ] = None,
     config: Annotated[
-        Path | None, typer.Option(help="The TLC configuration of MODULE.", show_default="MODULE.cfg")
+        Path | None,
+        typer.Option(metavar="FILE", help="Check MODULE with this TLC configuration.", show_default="MODULE.cfg"),
     ] = None,
     library: Libraries = None,
     translate: Annotated[
         bool, typer.Option("--translate", help="Translate PlusCal even if the module has a translation.")
     ] = False,
-    reports: Annotated[Path, typer.Option(help="Where to write an HTML page for each counterexample.")] = REPORTS,
-    deep: Annotated[bool, typer.Option("--deep", help="Check the deep models too: minutes.")] = False,
-    spec: Annotated[str, typer.Option(help="Which spec: the name of its folder.")] = "register",
+    reports: Annotated[
+        Path, typer.Option(metavar="DIR", help="Write an HTML page for each counterexample into this directory.")
+    ] = REPORTS,
+    deep: Annotated[bool, typer.Option("--deep", help="Also check the deep models, which take minutes.")] = False,
+    spec: Annotated[str, typer.Option(metavar="NAME", help="Check the spec in the folder of this name.")] = "register",
     specs: Annotated[
-        Path, typer.Option(help="The directory with a folder for each spec.", show_default="spec")
+        Path, typer.Option(metavar="DIR", help="Look for the folders of specs in this directory.", show_default="spec")
     ] = SPECS,
     only: Annotated[
-        list[str] | None, typer.Option("--only", help="Check only the model or spec mutant of this name (repeatable).")
+        list[str] | None,
+        typer.Option("--only", metavar="NAME", help="Check only the model or spec mutant of this name."),
     ] = None,
     workers: Workers = None,
     timeout_s: Timeout = 900.0,

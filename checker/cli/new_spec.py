@@ -20,12 +20,25 @@ from checker.tla import tlc
 
 def new_spec_command(
     module: Annotated[Path, typer.Argument(help="The spec: a .tla file. It is not changed.")],
-    out: Annotated[Path | None, typer.Option(help="The folder to write.", show_default="MODULE-trace")] = None,
+    out: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="DIR",
+            help="Write the files into this directory, which must be new or empty.",
+            show_default="MODULE-trace",
+        ),
+    ] = None,
     config: Annotated[
-        Path | None, typer.Option(help="A TLC configuration: constants and checks.", show_default="MODULE.cfg")
+        Path | None,
+        typer.Option(
+            metavar="FILE",
+            help="Take the constants and the properties from this TLC configuration.",
+            show_default="MODULE.cfg",
+        ),
     ] = None,
     constant: Annotated[
-        list[str] | None, typer.Option(metavar="NAME=VALUE", help="A constant's value, in TLA+; may be repeated.")
+        list[str] | None,
+        typer.Option(metavar="NAME=VALUE", help="Give a constant of the spec this value, written in TLA+."),
     ] = None,
     library: Libraries = None,
     tlc_jar: TlcJar = None,

@@ -10,13 +10,33 @@ Verbose = Annotated[
     bool, typer.Option("--verbose", "-v", help="Also print the details, such as timings and the scope of each check.")
 ]
 TlcJar = Annotated[
-    Path | None, typer.Option("--tlc-jar", help="The tla2tools.jar to use.", show_default="see checker tlc")
+    Path | None,
+    typer.Option(
+        "--tlc-jar",
+        metavar="FILE",
+        help="Run TLC from this tla2tools.jar.",
+        show_default="the one that `checker tlc` shows",
+    ),
 ]
-Timeout = Annotated[float, typer.Option("--timeout", min=1, help="Time limit for each TLC, in seconds.")]
-Workers = Annotated[int | None, typer.Option("--workers", min=1, help="TLC's workers.", show_default="one a core")]
+Timeout = Annotated[
+    float, typer.Option("--timeout", min=1, metavar="SECONDS", help="Stop each run of TLC after this time.")
+]
+Workers = Annotated[
+    int | None,
+    typer.Option(
+        "--workers", min=1, metavar="N", help="Run TLC with this many worker threads.", show_default="one for each core"
+    ),
+]
 Libraries = Annotated[
-    list[Path] | None, typer.Option("--library", help="A folder or jar with TLA+ modules (repeatable).")
+    list[Path] | None,
+    typer.Option("--library", metavar="PATH", help="Also look for TLA+ modules in this folder or jar."),
 ]
 ManifestFile = Annotated[
-    Path | None, typer.Option("--manifest", help="The spec's manifest.", show_default="the run's, or that in ./spec")
+    Path | None,
+    typer.Option(
+        "--manifest",
+        metavar="FILE",
+        help="Use this manifest, the file that maps events to the actions of a spec.",
+        show_default="the run's, or that in ./spec",
+    ),
 ]

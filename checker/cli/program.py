@@ -4,16 +4,16 @@ A command's module is imported only when that command is named, and this module 
 """
 
 import ast
-import inspect
 import pkgutil
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from functools import wraps
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Annotated, Any, Final, NamedTuple
 
 import typer
-from typer.core import TyperGroup
+
+from checker.cli.help import HelpRow, PlainCommand, PlainGroup, exit_codes_paragraph
 
 Groups = Mapping[str, Mapping[str, str]]
 """Commands by heading and name, each as `module:function`."""
@@ -28,7 +28,7 @@ class ExitCodes(NamedTuple):
     failed: str
 
     def __str__(self) -> str:
-        return f"Exit codes: {'; '.join(f'{code} {meaning}' for code, meaning in enumerate(self) if meaning)}."
+        return exit_codes_paragraph(self)
 
 
 def program(
@@ -42,24 +42,25 @@ def program(
     """A command line. An `expected` error ends a command with its description and exit code 2, and no stack trace."""
     locations = {title: location for commands in groups.values() for title, location in commands.items()}
 
-    class Commands(TyperGroup):
+    class Commands(PlainGroup):
         def get_command(self, ctx: Any, cmd_name: str) -> Any:
             if cmd_name not in locations:
                 return None
             return _command(cmd_name, locations[cmd_name], exit_codes[cmd_name], expected, describe)
 
-        def format_help(self, ctx: Any, formatter: Any) -> None:
-            self.rich_markup_mode = None  # rich takes longer to import than all the rest
-            super().format_help(ctx, formatter)
-
-        def format_commands(self, ctx: Any, formatter: Any) -> None:
-            width = max(map(len, locations))
+        def command_rows(self) -> Iterator[HelpRow]:
             for heading, commands in groups.items():
-                with formatter.section(heading):
-                    formatter.write_dl([(title.ljust(width), _summary(each)) for title, each in commands.items()])
+                yield from ((heading, title, _summary(location)) for title, location in commands.items())
 
     settings = {"help_option_names": ["-h", "--help"]}
-    app = typer.Typer(cls=Commands, no_args_is_help=True, add_completion=False, help=summary, context_settings=settings)
+    app = typer.Typer(
+        cls=Commands,
+        no_args_is_help=True,
+        add_completion=False,
+        help=summary,
+        context_settings=settings,
+        rich_markup_mode=None,
+    )
 
     def print_version(is_wanted: bool) -> None:
         if is_wanted:
@@ -106,7 +107,7 @@ def _command(
             raise typer.Exit(_FAILED) from None
 
     single = typer.Typer(add_completion=False)
-    single.command(title, help=_help(command), epilog=str(exit_codes))(run)
+    single.command(title, cls=PlainCommand, epilog=str(exit_codes))(run)
     return typer.main.get_command(single)
 
 
@@ -118,9 +119,3 @@ def _summary(location: str) -> str:
     statements = ast.parse(Path(spec.origin).read_bytes()).body
     found = next(each for each in statements if isinstance(each, ast.FunctionDef) and each.name == function)
     return (ast.get_docstring(found) or "").partition("\n")[0]
-
-
-def _help(command: Callable[..., None]) -> str:
-    """The docstring, with line breaks only between paragraphs and examples."""
-    paragraphs = (inspect.getdoc(command) or "").split("\n\n")
-    return "\n\n".join(each.lstrip("\b\n") if "Example:" in each else each.replace("\n", " ") for each in paragraphs)

@@ -39,22 +39,39 @@ class Status(msgspec.Struct, frozen=True):
 
 
 def tlc_command(
-    action: Annotated[Literal["status", "install", "uninstall"], typer.Argument(help="What to do.")] = "status",
+    action: Annotated[
+        Literal["status", "install", "uninstall"],
+        typer.Argument(help="The action to take: status, install or uninstall."),
+    ] = "status",
     release: Annotated[
-        str, typer.Option(help="The tag of a release of tlaplus/tlaplus.", rich_help_panel=_INSTALL)
+        str, typer.Option(metavar="TAG", help="Install this release of tlaplus/tlaplus.", rich_help_panel=_INSTALL)
     ] = installation.TOOLS_RELEASE,
     sha256: Annotated[
         str | None,
-        typer.Option("--sha256", help="The checksum that tla2tools.jar must have.", rich_help_panel=_INSTALL),
+        typer.Option(
+            "--sha256", metavar="HEX", help="Require this checksum of tla2tools.jar.", rich_help_panel=_INSTALL
+        ),
     ] = None,
     community_release: Annotated[
-        str, typer.Option(help="The tag of a release of tlaplus/CommunityModules.", rich_help_panel=_INSTALL)
+        str,
+        typer.Option(metavar="TAG", help="Install this release of tlaplus/CommunityModules.", rich_help_panel=_INSTALL),
     ] = installation.LATEST,
     community_sha256: Annotated[
-        str | None, typer.Option("--community-sha256", help="The checksum of their jar.", rich_help_panel=_INSTALL)
+        str | None,
+        typer.Option(
+            "--community-sha256",
+            metavar="HEX",
+            help="Require this checksum of the Community Modules' jar.",
+            rich_help_panel=_INSTALL,
+        ),
     ] = None,
     api_url: Annotated[
-        str, typer.Option(help="GitHub's API, or a mirror of it.", rich_help_panel=_INSTALL)
+        str,
+        typer.Option(
+            metavar="URL",
+            help="Look up releases at this address of GitHub's API, or of a mirror.",
+            rich_help_panel=_INSTALL,
+        ),
     ] = installation.API_URL,
     tlc_jar: TlcJar = None,
     as_json: AsJson = False,

@@ -16,34 +16,57 @@ from checker.verify import Options, verify
 
 def verify_command(
     directories: Annotated[
-        list[Path], typer.Argument(metavar="DIR...", help="A run directory, the trace folders of all nodes, or a log.")
+        list[Path], typer.Argument(metavar="DIR", help="A run directory, the trace folders of all nodes, or a log.")
     ],
     manifest: ManifestFile = None,
     out: Annotated[
-        Path | None, typer.Option("--out", help="Where verdict.json and the report go.", show_default="the run's")
+        Path | None,
+        typer.Option(
+            "--out",
+            metavar="DIR",
+            help="Write verdict.json, junit.xml and report.html into this directory.",
+            show_default="the run's directory",
+        ),
     ] = None,
     as_json: AsJson = False,
     is_verbose: Verbose = False,
-    junit: Annotated[Path | None, typer.Option("--junit", help="Write the JUnit report here, too.")] = None,
+    junit: Annotated[
+        Path | None, typer.Option("--junit", metavar="FILE", help="Also write the JUnit report to this file.")
+    ] = None,
     tlc_jar: TlcJar = None,
     libraries: Libraries = None,
     seed_order: Annotated[
-        int | None, typer.Option("--seed-order", help="Replay a random linear extension of the causal order.")
-    ] = None,
-    jvms: Annotated[int | None, typer.Option(min=1, help="JVMs at a time.", show_default="one a core")] = None,
-    cluster: Annotated[
-        str | None,
+        int | None,
         typer.Option(
-            metavar="ADDRESS", help="Have TLC run on the Dask cluster of this scheduler: tcp://10.0.0.5:8786."
+            "--seed-order", metavar="SEED", help="Replay concurrent events in a random order, drawn with this seed."
         ),
     ] = None,
+    jvms: Annotated[
+        int | None,
+        typer.Option(
+            min=1, metavar="N", help="Run at most this many TLC processes at a time.", show_default="one for each core"
+        ),
+    ] = None,
+    cluster: Annotated[
+        str | None,
+        typer.Option(metavar="ADDRESS", help="Run TLC on the Dask cluster of this scheduler."),
+    ] = None,
     timeout_s: Timeout = 900.0,
-    since_ms: Annotated[int | None, typer.Option(help="Replay only keys with an event from this time_ms on.")] = None,
+    since_ms: Annotated[
+        int | None,
+        typer.Option(
+            metavar="TIME_MS", help="Replay only the keys that have an event with this time_ms or a later one."
+        ),
+    ] = None,
     checkpoint: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="The run is a piece of a longer one: write its checkpoint.")
+        Path | None,
+        typer.Option(
+            metavar="FILE", help="Treat the run as a piece of a longer one, and save its final state here for --resume."
+        ),
     ] = None,
     resume: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="Continue from the checkpoint of the piece before.")
+        Path | None,
+        typer.Option(metavar="FILE", help="Continue from the state that --checkpoint saved for the previous piece."),
     ] = None,
 ) -> None:
     """Check a run's traces and history against a spec.

@@ -35,20 +35,30 @@ from checker.trace.manifest import Manifest
 
 
 def weaken_command(
-    runs: Annotated[list[Path], typer.Argument(help="Run directories, with valid traces and corrupted ones.")],
+    runs: Annotated[
+        list[Path], typer.Argument(metavar="RUN", help="The directories of runs with valid traces and corrupted ones.")
+    ],
     manifest: ManifestFile = None,
     only: Annotated[
-        list[str] | None, typer.Option("--only", help="Only weakenings with this text in their name (repeatable).")
+        list[str] | None,
+        typer.Option("--only", metavar="TEXT", help="Try only the weakenings with this text in their name."),
     ] = None,
-    sample: Annotated[int | None, typer.Option(min=1, help="Try only this many, drawn at random.")] = None,
-    seed: Annotated[int, typer.Option(help="The seed for drawing the sample.")] = 0,
+    sample: Annotated[
+        int | None, typer.Option(min=1, metavar="N", help="Try only this many weakenings, drawn at random.")
+    ] = None,
+    seed: Annotated[int, typer.Option(metavar="N", help="Draw the weakenings of --sample with this seed.")] = 0,
     each: Annotated[
-        bool, typer.Option("--each", help="Also run the models on weakenings that the corpus caught; slower.")
+        bool, typer.Option("--each", help="Also run the models on weakenings that the runs have already caught.")
     ] = False,
     model_states: Annotated[
-        int, typer.Option(min=0, help="Try only the models with at most this many states.")
+        int, typer.Option(min=0, metavar="N", help="Try only the models with at most this many states.")
     ] = MODEL_STATES_MAX,
-    jobs: Annotated[int | None, typer.Option(min=1, help="TLCs at a time.", show_default="one a core")] = None,
+    jobs: Annotated[
+        int | None,
+        typer.Option(
+            min=1, metavar="N", help="Run at most this many TLC processes at a time.", show_default="one for each core"
+        ),
+    ] = None,
     timeout_s: Timeout = 300.0,
     as_json: AsJson = False,
     tlc_jar: TlcJar = None,

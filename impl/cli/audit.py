@@ -13,9 +13,14 @@ from impl.cli.program import warn
 from impl.cli.session import Session
 from impl.services.admin.audit_log import PAGE_MAX
 
-Kind = Annotated[str | None, typer.Option(metavar="change|denial|object", help="Only events of this kind.")]
-Search = Annotated[str | None, typer.Option(metavar="TEXT", help="Only events that contain this text.")]
-Since = Annotated[int | None, typer.Option(parser=parse_duration, metavar="AGE", help="Only the last 15m, 2h, 7d.")]
+Kind = Annotated[
+    str | None, typer.Option(metavar="KIND", help="Show only events of this kind: change, denial or object.")
+]
+Search = Annotated[str | None, typer.Option(metavar="TEXT", help="Show only events that contain this text.")]
+Since = Annotated[
+    int | None,
+    typer.Option(parser=parse_duration, metavar="AGE", help="Show only events up to this age, such as 15m, 2h or 7d."),
+]
 
 app = group("Read who changed what, and who was denied.")
 
@@ -26,7 +31,7 @@ def list_events(
     kind: Kind = None,
     search: Search = None,
     since: Since = None,
-    limit: Annotated[int, typer.Option(min=1, max=PAGE_MAX, metavar="N", help="How many.")] = 50,
+    limit: Annotated[int, typer.Option(min=1, max=PAGE_MAX, metavar="N", help="Show at most this many events.")] = 50,
 ) -> None:
     """Show the newest events of all nodes. Exits with 1 if those of a node are missing."""
     page = session.admin("GET", "/audit", kind=kind, search=search, since_ms=_ago_ms(since), limit=limit)

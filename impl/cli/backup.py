@@ -18,7 +18,7 @@ from impl.host.progress import progress
 from impl.services.admin import node_backup
 from impl.storage.layout import NEEDS_ORIGIN
 
-File = Annotated[Path, typer.Argument(help="The backup.")]
+File = Annotated[Path, typer.Argument(help="The file of the backup.")]
 Copy = Callable[[NodeSettings, Path, node_backup.OnFile], None]
 
 backup_app = group("Back up a node, or the cluster's configuration.")
@@ -31,7 +31,9 @@ def back_up_node(
     file: File,
     config: Config,
     node: LocalNode = None,
-    all_stopped: Annotated[bool, typer.Option("--all-stopped", help="No node runs until all are copied.")] = False,
+    all_stopped: Annotated[
+        bool, typer.Option("--all-stopped", help="Confirm that all nodes stay stopped until each is copied.")
+    ] = False,
     as_json: AsJson = False,
 ) -> None:
     """Copy all disks of a stopped node into a file. Run it on the node's machine."""
@@ -81,7 +83,9 @@ def back_up_configuration(session: Session, file: File) -> None:
 def restore_configuration(
     session: Session,
     file: File,
-    replace: Annotated[bool, typer.Option("--replace", help="Also undo changes; REVOKED KEYS WORK AGAIN.")] = False,
+    replace: Annotated[
+        bool, typer.Option("--replace", help="Also undo changes since the backup. REVOKED KEYS WORK AGAIN.")
+    ] = False,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would be done.")] = False,
 ) -> None:
     """Create what the backup has and the cluster lacks. Needs a root key. Exits with 1 if something still differs."""

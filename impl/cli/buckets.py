@@ -43,7 +43,11 @@ def delete(session: Session, bucket: Name) -> None:
 
 @command(app, "buckets usage", "buckets usage photos")
 def usage(
-    session: Session, buckets: Annotated[list[str] | None, typer.Argument(help="Default: all visible buckets.")] = None
+    session: Session,
+    buckets: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="BUCKET", help="The buckets to measure. Default: all that you can see."),
+    ] = None,
 ) -> None:
     """Count objects and bytes, before replication. The size includes old versions and unfinished uploads."""
     found, rows = {}, []
@@ -60,8 +64,14 @@ def usage(
 def quota(
     session: Session,
     bucket: Name,
-    bytes_max: Annotated[int | None, typer.Option("--size", parser=parse_size, metavar="SIZE", help="As 500G.")] = None,
-    objects: Annotated[int | None, typer.Option(min=0, metavar="N", help="Each version counts.")] = None,
+    bytes_max: Annotated[
+        int | None,
+        typer.Option("--size", parser=parse_size, metavar="SIZE", help="Limit the bucket to this size, such as 500G."),
+    ] = None,
+    objects: Annotated[
+        int | None,
+        typer.Option(min=0, metavar="N", help="Limit the bucket to this many objects. Each version counts as one."),
+    ] = None,
     none: Annotated[bool, typer.Option("--none", help="Remove the quota.")] = False,
 ) -> None:
     """Replace a bucket's quota. Writes beyond it are refused; nothing is deleted."""
@@ -81,9 +91,9 @@ def _quota(quota: Mapping[str, int | None]) -> str:
 def lifecycle(
     session: Session,
     bucket: Annotated[str, typer.Argument(help="The bucket's name.")],
-    in_days: Annotated[int, typer.Option(min=0, help="Show what is due this many days from now.")] = 0,
+    in_days: Annotated[int, typer.Option(min=0, metavar="N", help="Show what is due this many days from now.")] = 0,
     disabled: Annotated[bool, typer.Option("--disabled", help="Count rules that are disabled, too.")] = False,
-    limit: Annotated[int, typer.Option(min=1, help="Stop after this many steps.")] = 1000,
+    limit: Annotated[int, typer.Option(min=1, metavar="N", help="Show at most this many lifecycle actions.")] = 1000,
 ) -> None:
     """Show what lifecycle rules would delete or move, and why. Nothing is changed."""
     steps, after = [], None

@@ -148,7 +148,12 @@ def reload(session: Session) -> None:
 @command(app, "cluster restart")
 def restart(
     session: Session,
-    pause: Annotated[float, typer.Option(min=0, metavar="SECONDS", help="For load balancers to see a node.")] = 5.0,
+    pause: Annotated[
+        float,
+        typer.Option(
+            min=0, metavar="SECONDS", help="Pause this long after each restart, so that load balancers see the node."
+        ),
+    ] = 5.0,
     wait: Wait = WAIT_S,
 ) -> None:
     """Restart all nodes, one at a time, and each only while the cluster is healthy.
@@ -176,7 +181,9 @@ def restart(
 def heal(
     session: Session,
     wait: Wait = 3600.0,
-    verify: Annotated[bool, typer.Option(help="Then read every copy, and replace those that are damaged.")] = True,
+    verify: Annotated[
+        bool, typer.Option(help="After healing, read every copy and replace those that are damaged.")
+    ] = True,
 ) -> None:
     """Run anti-entropy on all nodes now. Exits with 1 unless all copies are there."""
     nodes, is_whole = reports(session)

@@ -17,22 +17,27 @@ import botocore.session
 import typer
 from botocore.exceptions import BotoCoreError, ClientError
 
+from impl.cli.help import PlainCommand, PlainGroup
 from impl.cli.http import CommandError
-from impl.cli.program import epilog, unwrapped
+from impl.cli.program import epilog
 from impl.cli.session import Session
 from impl.host.progress import progress
 
 Function = TypeVar("Function", bound=Callable[..., None])
-AsJson = Annotated[bool, typer.Option("--json", help="Print JSON, for programs.")]
+AsJson = Annotated[bool, typer.Option("--json", help="Print JSON and nothing else.")]
 _SECONDS: Final = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
 _VARIABLES: Final = ["AMBERIO_ENDPOINT", "AWS_ENDPOINT_URL"]
-Endpoint = Annotated[str | None, typer.Option(metavar="URL", envvar=_VARIABLES, help="Any node.")]
-Profile = Annotated[str | None, typer.Option(metavar="NAME", help="A profile of the AWS CLI.")]
+Endpoint = Annotated[
+    str | None, typer.Option(metavar="URL", envvar=_VARIABLES, help="Connect to the cluster at this URL of any node.")
+]
+Profile = Annotated[
+    str | None, typer.Option(metavar="NAME", help="Sign requests with the key in this profile of the AWS CLI.")
+]
 
 
 def group(about: str | None = None) -> typer.Typer:
     """A group of commands. Without `about`, it must get one command, which takes its place."""
-    app = typer.Typer(help=about, add_completion=False, no_args_is_help=about is not None)
+    app = typer.Typer(cls=PlainGroup, help=about, add_completion=False, no_args_is_help=about is not None)
     if about is not None:
         app.callback()(lambda: None)  # or Typer would dissolve a group of one
     return app
@@ -53,10 +58,10 @@ def command(app: typer.Typer, *examples: str, name: str | None = None) -> Callab
 
     def declare(function: Function) -> Function:
         is_client = "session" in inspect.signature(function).parameters
-        about = unwrapped(function)
+        about = inspect.getdoc(function) or ""
         summary = re.split(r"(?<=[.?])\s", about)[0]
         verb = name or function.__name__.partition("_")[0]
-        add = app.command(verb, help=about, short_help=summary, epilog=epilog(examples))
+        add = app.command(verb, cls=PlainCommand, help=about, short_help=summary, epilog=epilog(examples))
         add(_with_session(function) if is_client else function)
         return function
 

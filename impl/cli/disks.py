@@ -20,7 +20,9 @@ from impl.host.progress import progress
 WAIT_S: Final = 7 * 86_400.0
 
 Number = Annotated[int, typer.Argument(metavar="DISK", min=1, help="The disk's number, from `disk list`.")]
-Wait = Annotated[float, typer.Option(metavar="SECONDS", help="How long to wait for the end; the work goes on anyway.")]
+Wait = Annotated[
+    float, typer.Option(metavar="SECONDS", help="Wait at most this long. The node continues the work afterwards.")
+]
 NoWait = Annotated[bool, typer.Option("--no-wait", help="Return once the work has begun.")]
 
 app = group("List, add, drain and replace the disks of a node.")
@@ -58,7 +60,12 @@ def add(
     session: Session,
     node: NodeId,
     path: Annotated[str, typer.Argument(help="An empty or new directory on the node, by its absolute path.")],
-    weight: Annotated[float, typer.Option(help="Its share of the node's data, relative to the other disks.")] = 1.0,
+    weight: Annotated[
+        float,
+        typer.Option(
+            metavar="NUMBER", help="Give the disk this share of the node's data, relative to the other disks."
+        ),
+    ] = 1.0,
     wait: Wait = WAIT_S,
     no_wait: NoWait = False,
 ) -> None:
@@ -75,7 +82,9 @@ def drain(
     session: Session,
     node: NodeId,
     disk: Number,
-    force: Annotated[bool, typer.Option("--force", help="Even if space or redundancy is lacking.")] = False,
+    force: Annotated[
+        bool, typer.Option("--force", help="Drain the disk even if space or redundancy is lacking.")
+    ] = False,
     wait: Wait = WAIT_S,
     no_wait: NoWait = False,
 ) -> None:

@@ -22,7 +22,9 @@ app = group()
 @command(app, "durability", "durability photos/cat.jpg")
 def durability(
     session: Session,
-    path: Annotated[str | None, typer.Argument(help="One object, as bucket/key.")] = None,
+    path: Annotated[
+        str | None, typer.Argument(metavar="BUCKET/KEY", help="The only object to verify. Default: all data.")
+    ] = None,
     wait: Wait = 86_400.0,
 ) -> None:
     """Verify every copy of all data. Reports how many losses it survives.

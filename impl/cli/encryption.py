@@ -41,7 +41,10 @@ def rotate(
 
 
 @command(app, "encryption abandon 5f0c9a1e7b3d2468")
-def abandon(session: Session, key_id: Annotated[str, typer.Argument(help="As `status` shows it.")]) -> None:
+def abandon(
+    session: Session,
+    key_id: Annotated[str, typer.Argument(help="The id of the lost key, as `amberio encryption status` shows it.")],
+) -> None:
     """Continue without a lost key. What it encrypted stays unreadable until it is configured again."""
     _show(session, session.admin("DELETE", f"/encryption/keys/{quote(key_id, safe='')}"))
 

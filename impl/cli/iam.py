@@ -23,7 +23,7 @@ PolicyName = Annotated[str, typer.Argument(help="The policy's name.")]
 RoleName = Annotated[str, typer.Argument(help="The role's name.")]
 TenantName = Annotated[str, typer.Argument(help="The tenant's name.")]
 KeyId = Annotated[str, typer.Argument(help="The id of the access key.")]
-Owner = Annotated[str | None, typer.Argument(help="By default yourself, or the tenant.")]
+Owner = Annotated[str | None, typer.Argument(help="The user who owns the keys. Default: yourself, or the tenant.")]
 groups_app = subgroup(app, "groups", "Groups: users who share policies.")
 policies_app = subgroup(app, "policies", "Managed policies, and who has them.")
 roles_app = subgroup(app, "roles", "Roles: permissions that trusted callers assume temporarily.")
@@ -52,13 +52,17 @@ def explain(
 @command(app, "iam simulate s3:GetObject photos/cat.jpg --user ann --context aws:SourceIp=192.0.2.7")
 def simulate(
     session: Session,
-    action: Annotated[str, typer.Argument(help="Such as s3:GetObject.")],
-    resource: Annotated[str, typer.Argument(help="BUCKET or BUCKET/KEY in the same account, or an ARN.")] = "*",
+    action: Annotated[str, typer.Argument(help="The action to test, such as s3:GetObject.")],
+    resource: Annotated[
+        str, typer.Argument(help="The resource to test: BUCKET or BUCKET/KEY in the same account, or an ARN.")
+    ] = "*",
     *,
     user: ForUser = None,
     group: ForGroup = None,
     role: ForRole = None,
-    context: Annotated[list[str] | None, typer.Option(metavar="KEY=VALUE", help="A condition key.")] = None,
+    context: Annotated[
+        list[str] | None, typer.Option(metavar="KEY=VALUE", help="Give a condition key this value in the request.")
+    ] = None,
     tenant: Tenant = None,
 ) -> None:
     """Say whether a request would be allowed, and by which statement. The bucket's policy counts, ACLs do not."""
@@ -100,7 +104,9 @@ def list_users(session: Session, tenant: Tenant = None) -> None:
 def create_user(
     session: Session,
     name: UserName,
-    boundary: Annotated[str | None, typer.Option(metavar="POLICY", help="Its permissions boundary.")] = None,
+    boundary: Annotated[
+        str | None, typer.Option(metavar="POLICY", help="Use this policy as the user's permissions boundary.")
+    ] = None,
     tenant: Tenant = None,
 ) -> None:
     """Create a user, with no keys or permissions."""
@@ -316,9 +322,11 @@ def create_role(
     session: Session,
     name: RoleName,
     *,
-    trust: Annotated[Path | None, typer.Option(metavar="FILE", help="A trust policy.")] = None,
-    trust_user: Annotated[list[str] | None, typer.Option(metavar="NAME", help="A user who may assume it.")] = None,
-    hours: Annotated[int, typer.Option(help="The longest session.")] = 1,
+    trust: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Read the role's trust policy from this file.")
+    ] = None,
+    trust_user: Annotated[list[str] | None, typer.Option(metavar="NAME", help="Let this user assume the role.")] = None,
+    hours: Annotated[int, typer.Option(metavar="N", help="Limit the role's sessions to this many hours.")] = 1,
     tenant: Tenant = None,
 ) -> None:
     """Create a role with no permissions."""
@@ -341,8 +349,8 @@ def show_role(session: Session, name: RoleName, tenant: Tenant = None) -> None:
 @command(roles_app, "iam roles assume auditor --minutes 30")
 def assume_role(
     session: Session,
-    role: Annotated[str, typer.Argument(help="Its name, or its ARN.")],
-    minutes: Annotated[int, typer.Option(help="How long the session lasts.")] = 60,
+    role: Annotated[str, typer.Argument(help="The role's name or ARN.")],
+    minutes: Annotated[int, typer.Option(metavar="N", help="Let the session last this many minutes.")] = 60,
     policy: Annotated[Path | None, typer.Option(metavar="FILE", help="Limit the session to this policy.")] = None,
 ) -> None:
     """Print temporary credentials for a shell."""
@@ -376,7 +384,7 @@ def create_tenant(
     session: Session,
     name: TenantName,
     accept_grants: Annotated[
-        bool, typer.Option("--accept-grants", help="Even if buckets or policies name it already.")
+        bool, typer.Option("--accept-grants", help="Create the tenant even if buckets or policies already name it.")
     ] = False,
 ) -> None:
     """Create a tenant, and print its first key, which may do everything in its account."""

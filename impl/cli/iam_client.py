@@ -12,11 +12,15 @@ from impl.cli.http import CommandError
 from impl.cli.output import table
 from impl.cli.session import Session
 
-Tenant = Annotated[str | None, typer.Option(metavar="NAME", help="Act in this tenant's account; for operators.")]
-Force = Annotated[bool, typer.Option("--force", help="First remove everything it owns.")]
-ForUser = Annotated[str | None, typer.Option(metavar="NAME", help="A user.")]
-ForGroup = Annotated[str | None, typer.Option(metavar="NAME", help="A group.")]
-ForRole = Annotated[str | None, typer.Option(metavar="NAME", help="A role.")]
+Tenant = Annotated[
+    str | None, typer.Option(metavar="NAME", help="Act in this tenant's account, as an operator of the cluster.")
+]
+Force = Annotated[
+    bool, typer.Option("--force", help="First remove the identity's policies, keys and group memberships.")
+]
+ForUser = Annotated[str | None, typer.Option(metavar="NAME", help="Apply the command to this user.")]
+ForGroup = Annotated[str | None, typer.Option(metavar="NAME", help="Apply the command to this group.")]
+ForRole = Annotated[str | None, typer.Option(metavar="NAME", help="Apply the command to this role.")]
 
 
 class Iam:

@@ -24,8 +24,15 @@ def list_limits(session: Session) -> None:
 def set_limit(
     session: Session,
     subject: Subject,
-    requests: Annotated[float | None, typer.Option(metavar="N", help="Requests a second.")] = None,
-    bandwidth: Annotated[int | None, typer.Option(parser=parse_size, metavar="SIZE", help="Bytes a second.")] = None,
+    requests: Annotated[
+        float | None, typer.Option(metavar="N", help="Admit this many requests per second on each node.")
+    ] = None,
+    bandwidth: Annotated[
+        int | None,
+        typer.Option(
+            parser=parse_size, metavar="SIZE", help="Admit this many bytes per second on each node, such as 50M."
+        ),
+    ] = None,
 ) -> None:
     """Replace a limit. Each node admits this much, and answers 503 SlowDown beyond."""
     if requests is None and bandwidth is None:

@@ -21,11 +21,27 @@ def _finite(weight: float | None) -> float | None:
 
 
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Only show what would move.")]
-Address = Annotated[str | None, typer.Option(metavar="HOST:PORT", help="Its advertise_addr; a new node needs one.")]
-PeerAddress = Annotated[str | None, typer.Option(metavar="HOST:PORT", help="Its port for nodes, if it has one.")]
-Rack = Annotated[str | None, typer.Option(help="Its failure domain; a new node has its own.")]
+Address = Annotated[
+    str | None,
+    typer.Option(metavar="HOST:PORT", help="Reach the node at this address, its advertise_addr. A new node needs one."),
+]
+PeerAddress = Annotated[
+    str | None,
+    typer.Option(
+        metavar="HOST:PORT", help="Send traffic between nodes to this address, if the node has a separate one."
+    ),
+]
+Rack = Annotated[
+    str | None,
+    typer.Option(metavar="NAME", help="Put the node in this failure domain. By default, a new node has its own."),
+]
 Weight = Annotated[
-    float | None, typer.Option(callback=_finite, help="Its share of the slots, relative to others; a new node has 1.")
+    float | None,
+    typer.Option(
+        callback=_finite,
+        metavar="NUMBER",
+        help="Give the node this share of the data, relative to others. A new node has 1.",
+    ),
 ]
 
 _OUT = ("dead", "removed")
@@ -67,7 +83,8 @@ def status(session: Session) -> None:
 
 @command(app, "members wait")
 def wait(
-    session: Session, timeout: Annotated[float, typer.Option(metavar="SECONDS", help="When to give up.")] = 86_400.0
+    session: Session,
+    timeout: Annotated[float, typer.Option(metavar="SECONDS", help="Give up waiting after this time.")] = 86_400.0,
 ) -> None:
     """Wait until all slots have moved, and their new copies are verified."""
 
@@ -113,11 +130,11 @@ def dead(session: Session, node: NodeId, dry_run: DryRun = False) -> None:
 def replace(
     session: Session,
     node: NodeId,
-    new: Annotated[str, typer.Argument(help="The id of the node that takes its place.")],
+    new: Annotated[str, typer.Argument(help="The id of the new node.")],
     *,
     address: Address = None,
     peer_address: PeerAddress = None,
-    is_dead: Annotated[bool, typer.Option("--dead", help="The old node is permanently lost.")] = False,
+    is_dead: Annotated[bool, typer.Option("--dead", help="Declare that the old node is permanently lost.")] = False,
     dry_run: DryRun = False,
 ) -> None:
     """Remove a node, and add one with its rack, weight and slots, in one change."""
@@ -140,8 +157,11 @@ def set_node(
 @command(app, "members factor 5")
 def factor(
     session: Session,
-    replicas: Annotated[int, typer.Argument(help="Copies of each object.")],
-    write_quorum: Annotated[int | None, typer.Option(help="Copies per acknowledged write; a majority.")] = None,
+    replicas: Annotated[int, typer.Argument(help="The number of copies of each object.")],
+    write_quorum: Annotated[
+        int | None,
+        typer.Option(metavar="N", help="Acknowledge a write once it has this many copies. Default: a majority."),
+    ] = None,
     dry_run: DryRun = False,
 ) -> None:
     """Change the replication factor, or the write quorum."""
@@ -151,7 +171,9 @@ def factor(
 
 
 @command(app, "members limit 20M")
-def limit(session: Session, rate: Annotated[str, typer.Argument(help="Bytes per second, such as 20M.")]) -> None:
+def limit(
+    session: Session, rate: Annotated[str, typer.Argument(help="The limit in bytes per second, such as 20M.")]
+) -> None:
     """Limit how fast each node copies and verifies."""
     _pace(session, f"each node copies up to {size(parse_size(rate))}/s", bytes_per_s=parse_size(rate))
 
@@ -169,7 +191,10 @@ def resume(session: Session) -> None:
 
 
 @command(app, "members dead-after 30m", "members dead-after off", name="dead-after")
-def dead_after(session: Session, time: Annotated[str, typer.Argument(help="Such as 30m, or off.")]) -> None:
+def dead_after(
+    session: Session,
+    time: Annotated[str, typer.Argument(help="The time that a node may be down, such as 30m, or off.")],
+) -> None:
     """Have a node declared dead once it has been down for this long, if enough others are up to take its slots."""
     after_s = 0 if time == "off" else parse_duration(time)
     _pace(session, f"a node that is down is {f'dead after {time}' if after_s else 'waited for'}", dead_after_s=after_s)

@@ -23,7 +23,7 @@ POLL_S: Final = 0.3
 WAIT_S: Final = 300.0
 
 NodeId = Annotated[str, typer.Argument(help="The node's id.")]
-Wait = Annotated[float, typer.Option(metavar="SECONDS", help="How long to wait for a node.")]
+Wait = Annotated[float, typer.Option(metavar="SECONDS", help="Wait at most this long for a node to finish.")]
 
 app = group("List, drain and restart nodes; show their logs.")
 

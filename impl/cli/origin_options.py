@@ -22,8 +22,6 @@ from impl.origin.definition import AccessKey, Origin
 from impl.origin.options import OPTIONS, Option
 
 SOURCES: Final = "nodes, anonymous, env, profile:NAME, file:PATH, or - for standard input"
-SWITCHES: Final = "Switches"
-"""The heading in the help for options that have two names."""
 _ASSIGNMENT: Final = re.compile(
     r"""(?:^|[{,])\s*(?:export )?"?(?:aws_)?(access_?key_?id|secret_?access_?key|session_?token)"?[ \t]*[=:][ \t]*"""
     r"""(?:"([^"\n]*)"|'([^'\n]*)'|(?!null\b)(\S*))""",
@@ -72,7 +70,7 @@ def _parameter(name: str, option: Option) -> inspect.Parameter:
         "text": Annotated[str | None, declare(metavar="NAME")],
         "url": Annotated[str | None, declare(metavar="URL")],
         "choice": Annotated[str | None, declare(metavar="NAME", parser=choose)],
-        "boolean": Annotated[bool | None, declare(rich_help_panel=SWITCHES)],
+        "boolean": Annotated[bool | None, declare()],
         "duration": Annotated[float | None, declare(metavar="DURATION", parser=_parse_seconds)],
         "rate": Annotated[int | None, declare(metavar="SIZE", parser=parse_size)],
         "rules": Annotated[list[str] | None, declare(metavar="PREFIX=MODE")],

@@ -1,4 +1,4 @@
-"""`amberio origin`: attach buckets to origins, and steer what the cluster caches of them."""
+"""`amberio origin`: attach buckets to origins, and manage what the cluster caches of them."""
 
 import time
 from collections.abc import Iterable, Iterator
@@ -34,23 +34,29 @@ def _parse_bucket(text: str) -> str:
 
 Bucket = Annotated[str, typer.Argument(parser=_parse_bucket, help="A bucket of this cluster.")]
 AnyOrigin = Annotated[str, typer.Argument(parser=_parse_bucket, help="A bucket, or '*' for the default origin.")]
-RefusedPath = Annotated[str, typer.Argument(help="BUCKET/KEY, as `amberio origin status` lists it.")]
+RefusedPath = Annotated[
+    str, typer.Argument(metavar="BUCKET/KEY", help="The object, as `amberio origin status` lists it.")
+]
 Keys = Annotated[str, typer.Argument(metavar="BUCKET[/PREFIX]", help="The keys that begin with this prefix, or all.")]
-ObjectPath = Annotated[str, typer.Argument(help="BUCKET/KEY; if it ends with a slash, all objects below.")]
-ConflictPath = Annotated[str, typer.Argument(help="BUCKET/KEY, as `amberio origin conflicts` lists it.")]
+ObjectPath = Annotated[
+    str,
+    typer.Argument(metavar="BUCKET/KEY", help="The object. A path that ends with a slash means all objects below it."),
+]
+ConflictPath = Annotated[
+    str, typer.Argument(metavar="BUCKET/KEY", help="The object, as `amberio origin conflicts` lists it.")
+]
 Credentials = Annotated[
-    str | None, typer.Option(metavar="SOURCE", help=f"Where the origin's key is: {options.SOURCES}.")
+    str | None,
+    typer.Option(metavar="SOURCE", help=f"Take the origin's access key from this source: {options.SOURCES}."),
 ]
 Wait = Annotated[
     bool,
-    typer.Option(
-        rich_help_panel=options.SWITCHES, help="Wait until the objects of an exclusive bucket are transferred."
-    ),
+    typer.Option(help="Wait until the objects of an exclusive bucket are transferred."),
 ]
 RESOLVING = "to resolve a conflict: amberio origin keep-ours PATH, or take-theirs PATH; a refusal: retry, or drop"
 POLL_S: Final = 1.0
 
-app = group("Attach buckets to cloud buckets, and steer their cache.")
+app = group("Attach buckets to cloud buckets, and manage their cache.")
 
 
 @command(
@@ -92,7 +98,8 @@ def change(
     bucket: Bucket,
     *,
     url: Annotated[
-        str | None, typer.Option("--url", metavar="URL", help="Another origin: s3://... or file:///...")
+        str | None,
+        typer.Option("--url", metavar="URL", help="Change to the origin at s3://BUCKET[/PREFIX] or file:///DIR."),
     ] = None,
     credentials: Credentials = None,
     fields: options.Fields,
@@ -114,7 +121,12 @@ def change(
 def detach(
     session: Session,
     bucket: Bucket,
-    objects: Annotated[Detachment, typer.Option(help="What becomes of the objects of an exclusive bucket.")] = "fetch",
+    objects: Annotated[
+        Detachment,
+        typer.Option(
+            metavar="ACTION", help="Choose what happens to an exclusive bucket's objects: fetch, leave or abandon."
+        ),
+    ] = "fetch",
     wait: Wait = True,
 ) -> None:
     """Detach a bucket from its origin, which keeps its objects. A shared bucket is then empty.

@@ -11,6 +11,7 @@ from typing import Annotated, Final
 
 import typer
 
+from impl.cli.help import exit_codes_paragraph
 from impl.config.settings import Settings
 from impl.host.printable import printable
 from impl.host.progress import progress_hidden
@@ -54,15 +55,29 @@ NODE_EXIT_CODES: Final = ("stopped, or initialised", "failed while running: see 
 
 Config = Annotated[
     Path,
-    typer.Option("--config", "--conf", metavar="FILE", readable=False, help="The cluster's configuration (YAML)."),
+    typer.Option(
+        "--config",
+        "--conf",
+        metavar="FILE",
+        readable=False,
+        help="Read the cluster's configuration from this YAML file.",
+    ),
 ]
-LocalNode = Annotated[str | None, typer.Option(metavar="ID", help="Which node; optional in a cluster of one.")]
-NodeCount = Annotated[int | None, typer.Option(min=1, max=9, metavar="N", help="How many; 1 by default.")]
+LocalNode = Annotated[
+    str | None, typer.Option(metavar="ID", help="Select this node of the configuration. A cluster of one needs no id.")
+]
+NodeCount = Annotated[
+    int | None, typer.Option(min=1, max=9, metavar="N", help="Run this many nodes on this machine. Default: 1.")
+]
 HttpWorkers = Annotated[
-    int | None, typer.Option(min=1, max=64, metavar="N", help="Processes for a node's S3 clients; 1 by default.")
+    int | None,
+    typer.Option(min=1, max=64, metavar="N", help="Serve each node's S3 clients with this many processes. Default: 1."),
 ]
-Host = Annotated[str | None, typer.Option(help="Where to listen; 127.0.0.1 by default.")]
-Port = Annotated[int | None, typer.Option(help="The first node's; by default the first free one from 8080.")]
+Host = Annotated[str | None, typer.Option(metavar="ADDRESS", help="Listen on this address. Default: 127.0.0.1.")]
+Port = Annotated[
+    int | None,
+    typer.Option(metavar="NUMBER", help="Give the first node this port. Default: the first free one from 8080."),
+]
 
 
 def load_settings(context: typer.Context, file: Path) -> Settings:
@@ -76,13 +91,7 @@ def load_settings(context: typer.Context, file: Path) -> Settings:
 
 def epilog(examples: Sequence[str], exit_codes: Sequence[str] = EXIT_CODES) -> str:
     """The end of a command's help."""
-    codes = "; ".join(f"{code} {meaning}" for code, meaning in enumerate(exit_codes))
-    return "\n\n".join([*(f"Example: amberio {example}" for example in examples), f"Exit codes: {codes}."])
-
-
-def unwrapped(function: object) -> str:
-    """A function's docstring with each paragraph on one line, so that its help is wrapped to the terminal."""
-    return "\n\n".join(" ".join(paragraph.split()) for paragraph in (function.__doc__ or "").split("\n\n"))
+    return "\n\n".join([*(f"Example: amberio {example}" for example in examples), exit_codes_paragraph(exit_codes)])
 
 
 def warn(*lines: str) -> None:

@@ -76,11 +76,17 @@ def _run_pass(session: Session, url: str, out: Path | None, on_stage: Callable[[
 @command(app, "verify", "verify --minutes 60 --out runs/today")
 def verify(
     session: Session,
-    minutes: Annotated[float, typer.Option(min=0, metavar="N", help="Check the paths used in this time.")] = 10.0,
-    out: Annotated[Path | None, typer.Option(metavar="DIR", help="Keep the traces and the HTML report.")] = None,
+    minutes: Annotated[
+        float, typer.Option(min=0, metavar="N", help="Check the objects that were used in the last N minutes.")
+    ] = 10.0,
+    out: Annotated[
+        Path | None, typer.Option(metavar="DIR", help="Keep the traces and the HTML report in this directory.")
+    ] = None,
     removed: Annotated[
         list[Path] | None,
-        typer.Option(metavar="DIR", exists=True, file_okay=False, help="The traces of removed nodes (repeatable)."),
+        typer.Option(
+            metavar="DIR", exists=True, file_okay=False, help="Read the traces of removed nodes from this directory."
+        ),
     ] = None,
 ) -> None:
     """Check the cluster's traces against the specification.

@@ -80,36 +80,43 @@ class OriginOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     session_token: _Token | None = None
 
     endpoint_url: Annotated[
-        str | None, Option("--origin-endpoint", "Endpoint", "The origin's S3 endpoint, if not at AWS.", "url")
+        str | None,
+        Option("--origin-endpoint", "Endpoint", "Reach the origin at this S3 endpoint instead of AWS.", "url"),
     ] = None
     region: Annotated[
         Annotated[str, Meta(pattern=rf"^{REGION}\Z")] | None,
-        Option("--region", "Region", "The origin's region, unless it names one itself."),
+        Option("--region", "Region", "Sign requests for this region, unless the origin names its own."),
     ] = None
     addressing: Annotated[
         Literal["auto", "path", "virtual"] | None,
-        Option("--addressing", "Addressing", "How URLs name its bucket: auto, path or virtual.", "choice", _STYLES),
+        Option(
+            "--addressing",
+            "Addressing",
+            "Address the origin's bucket in this style: auto, path or virtual.",
+            "choice",
+            _STYLES,
+        ),
     ] = None
     sse: Annotated[
         OriginEncryption | None,
         Option(
             "--sse",
             "Encryption there",
-            "The encryption that writes ask for: AES256, aws:kms, aws:kms:dsse or none.",
+            "Ask the origin for this encryption: AES256, aws:kms, aws:kms:dsse or none.",
             "choice",
             _ENCRYPTIONS,
         ),
     ] = None
     sse_kms_key_id: Annotated[
         Annotated[str, Meta(pattern=rf"^{KMS_KEY_ID}\Z")] | None,
-        Option("--sse-kms-key-id", "KMS key there", "The origin's KMS key; '' for its default key."),
+        Option("--sse-kms-key-id", "KMS key there", "Have the origin encrypt with this KMS key; '' is its default."),
     ] = None
     requester_pays: Annotated[
         bool | None,
         Option(
             "--requester-pays/--owner-pays",
             "Charges",
-            "Whether requests accept the charges of a Requester Pays bucket.",
+            "Accept the charges of a Requester Pays bucket.",
             "boolean",
             {"false": "The bucket's owner pays", "true": "The requester pays"},
         ),
@@ -119,7 +126,8 @@ class OriginOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         Option(
             "--mode",
             "Mode",
-            "shared (default). For its only writer: write_through, write_back, or none to ship on demand.",
+            "Use the origin in this mode. The default, shared, allows other writers. If this cluster is the only "
+            "writer, choose write_through, write_back, or none to upload on demand.",
             "choice",
             _MODES,
         ),
@@ -129,7 +137,7 @@ class OriginOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         Option(
             "--rule",
             "Rules by prefix",
-            "Another exclusive mode for some keys (repeatable); '' for no rules.",
+            "Use another exclusive mode for the keys with a prefix; '' removes all rules.",
             "rules",
             applies="exclusive",
         ),
@@ -150,7 +158,7 @@ class OriginOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         Option(
             "--read-only/--read-write",
             "Writes",
-            "Whether writes are refused.",
+            "Refuse or allow writes to the bucket.",
             "boolean",
             {"false": "Allowed", "true": "Refused"},
         ),
@@ -167,14 +175,20 @@ class OriginOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     ] = None
     ttl_s: Annotated[
         Annotated[float, Meta(ge=0, le=10**10)] | None,
-        Option("--ttl", "TTL", "How soon others' changes are seen; 60s by default.", "duration", applies="shared"),
+        Option(
+            "--ttl",
+            "TTL",
+            "See the changes of other writers within this time. Default: 60s.",
+            "duration",
+            applies="shared",
+        ),
     ] = None
     serves_stale: Annotated[
         bool | None,
         Option(
             "--serve-stale/--no-serve-stale",
             "Expired objects in an outage",
-            "Whether expired objects are served in an outage.",
+            "Serve expired objects while the origin is unreachable.",
             "boolean",
             {"false": "Refused", "true": "Served"},
             "shared",
@@ -182,18 +196,36 @@ class OriginOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     ] = None
     download_bytes_per_s: Annotated[
         _Rate | None,
-        Option("--download-limit", "Download limit", "Bytes a second for each node; 0 is unlimited.", "rate"),
+        Option(
+            "--download-limit",
+            "Download limit",
+            "Let each node download this many bytes per second; 0 is unlimited.",
+            "rate",
+        ),
     ] = None
     upload_bytes_per_s: Annotated[
-        _Rate | None, Option("--upload-limit", "Upload limit", "Bytes a second for each node; 0 is unlimited.", "rate")
+        _Rate | None,
+        Option(
+            "--upload-limit", "Upload limit", "Let each node upload this many bytes per second; 0 is unlimited.", "rate"
+        ),
     ] = None
     connect_timeout_s: Annotated[
         _Timeout | None,
-        Option("--connect-timeout", "Connect timeout", "How long connecting may take; 5s by default.", "duration"),
+        Option(
+            "--connect-timeout",
+            "Connect timeout",
+            "Wait this long for a connection to the origin. Default: 5s.",
+            "duration",
+        ),
     ] = None
     read_timeout_s: Annotated[
         _Timeout | None,
-        Option("--read-timeout", "Read timeout", "How soon it must answer a read; 30s by default.", "duration"),
+        Option(
+            "--read-timeout",
+            "Read timeout",
+            "Wait this long for the origin to answer a read. Default: 30s.",
+            "duration",
+        ),
     ] = None
 
 

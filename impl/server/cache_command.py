@@ -22,8 +22,9 @@ from impl.api.admin.origins import Attachment
 from impl.base.errors import AmberioError, ConfigError
 from impl.cli import origin_options as options
 from impl.cli.declarations import group, parse_size
+from impl.cli.help import PlainCommand
 from impl.cli.output import size
-from impl.cli.program import NODE_EXIT_CODES, Host, HttpWorkers, NodeCount, Port, epilog, unwrapped, warn
+from impl.cli.program import NODE_EXIT_CODES, Host, HttpWorkers, NodeCount, Port, epilog, warn
 from impl.cli.session import Session
 from impl.config.storage import DEFAULT_KEY
 from impl.host.progress import progress
@@ -40,11 +41,20 @@ EXAMPLES = (
     "cache s3://edge/site-7 --name site --endpoint-url https://minio:9000 --nodes 3",
 )
 Size = Annotated[
-    int | None, typer.Option("--size", parser=parse_size, metavar="SIZE", help="For all nodes; 10G each by default.")
+    int | None,
+    typer.Option(
+        "--size",
+        parser=parse_size,
+        metavar="SIZE",
+        help="Limit the cache to this size, for all nodes together. Default: 10G for each.",
+    ),
 ]
 Anonymous = Annotated[
     bool | None,
-    typer.Option("--no-sign-request/--sign-request", rich_help_panel=options.SWITCHES, help="For a public bucket."),
+    typer.Option(
+        "--no-sign-request/--sign-request",
+        help="Send unsigned requests to the origin, as for a public bucket, or signed ones.",
+    ),
 ]
 
 
@@ -53,10 +63,18 @@ def cache(
     url: options.Url,
     *,
     size_bytes: Size = None,
-    data: Annotated[Path, typer.Option(metavar="DIR", help="For the cache, keys and logs.")] = Path("amberio-cache"),
-    name: Annotated[str | None, typer.Option(metavar="BUCKET", help="Serve it under another name.")] = None,
-    endpoint_url: Annotated[str | None, typer.Option(metavar="URL", help="The origin's, if not at AWS.")] = None,
-    profile: Annotated[str | None, typer.Option(metavar="NAME", help="The AWS profile for the origin.")] = None,
+    data: Annotated[Path, typer.Option(metavar="DIR", help="Keep the cache, keys and logs in this directory.")] = Path(
+        "amberio-cache"
+    ),
+    name: Annotated[
+        str | None, typer.Option(metavar="BUCKET", help="Serve the bucket under this name instead of its own.")
+    ] = None,
+    endpoint_url: Annotated[
+        str | None, typer.Option(metavar="URL", help="Reach the origin at this S3 endpoint instead of AWS.")
+    ] = None,
+    profile: Annotated[
+        str | None, typer.Option(metavar="NAME", help="Access the origin with this profile of the AWS CLI.")
+    ] = None,
     is_anonymous: Anonymous = None,
     fields: options.Fields,
     nodes: NodeCount = None,
@@ -106,7 +124,7 @@ def cache(
 
 
 app = group()
-app.command(help=unwrapped(cache), epilog=epilog(EXAMPLES, NODE_EXIT_CODES))(cache)
+app.command(cls=PlainCommand, epilog=epilog(EXAMPLES, NODE_EXIT_CODES))(cache)
 
 
 def select_profile(profile: str | None) -> tuple[str | None, str | None]:

@@ -11,6 +11,7 @@ import typer
 from typer.core import TyperCommand, TyperGroup
 
 from impl.base.errors import AmberioError
+from impl.cli.help import PlainCommand, PlainGroup
 from impl.cli.program import (
     COMMANDS,
     DATA,
@@ -24,7 +25,6 @@ from impl.cli.program import (
     NodeCount,
     Port,
     epilog,
-    unwrapped,
     warn,
 )
 from impl.config.tls import PeerTlsSettings
@@ -49,6 +49,8 @@ find their key as the AWS CLI does, and the cluster in AMBERIO_ENDPOINT.
 """
 
 app = typer.Typer(
+    cls=PlainGroup,
+    rich_markup_mode=None,
     help=ABOUT,
     epilog=epilog(
         ["cache s3://photos --size 100G", "quickstart ./data", "--config config.yaml --node n1"], NODE_EXIT_CODES
@@ -57,10 +59,11 @@ app = typer.Typer(
     context_settings={"help_option_names": HELP, "obj": load},
 )
 
-NodeId = Annotated[str, typer.Option(metavar="ID", help="One of the cluster's nodes.")]
+NodeId = Annotated[str, typer.Option(metavar="ID", help="Run the member of the cluster that has this id.")]
 NoMigrate = Annotated[bool, typer.Option("--no-migrate", help="Refuse data of an older format; do not migrate it.")]
 HttpServer = Annotated[
-    Literal["httptools", "tornado"], typer.Option(help="The HTTP server: the faster httptools layer, or Tornado's own.")
+    Literal["httptools", "tornado"],
+    typer.Option(metavar="NAME", help="Serve HTTP with httptools, which is faster, or with tornado."),
 ]
 
 
@@ -105,7 +108,7 @@ def with_command(arguments: Sequence[str]) -> list[str]:
 
 def _command(*examples: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
     ending = epilog(examples, NODE_EXIT_CODES)
-    return lambda function: app.command(help=unwrapped(function), epilog=ending, rich_help_panel=RUN)(function)
+    return lambda function: app.command(cls=PlainCommand, epilog=ending, rich_help_panel=RUN)(function)
 
 
 def _show_version(is_wanted: bool) -> None:
@@ -116,19 +119,23 @@ def _show_version(is_wanted: bool) -> None:
 
 @app.callback()
 def _options(
-    _: Annotated[bool, typer.Option(VERSION, callback=_show_version, help="Show the version.")] = False,
+    _: Annotated[bool, typer.Option(VERSION, callback=_show_version, help="Show the version and exit.")] = False,
 ) -> None:
     """The options that need no command."""
 
 
 @_command("quickstart", "quickstart /srv/try --nodes 3")
 def quickstart(
-    directory: Annotated[Path, typer.Argument(metavar="[DIR]", help="For data, keys and logs.")] = Path("amberio-data"),
+    directory: Annotated[
+        Path, typer.Argument(metavar="DIR", help="Keep data, keys and logs in this directory.")
+    ] = Path("amberio-data"),
     nodes: NodeCount = None,
     host: Host = None,
     port: Port = None,
     workers: HttpWorkers = None,
-    trace: Annotated[bool, typer.Option("--trace", help="Write traces for verify; they only ever grow.")] = False,
+    trace: Annotated[
+        bool, typer.Option("--trace", help="Write traces for `amberio verify`. The traces grow without limit.")
+    ] = False,
 ) -> None:
     """Try the server, without writing a configuration.
 
@@ -199,16 +206,26 @@ def join(
     url: Annotated[str, typer.Argument(metavar="cluster://HOST:PORT", help="A running node, or several with commas.")],
     node: NodeId,
     data: Annotated[
-        list[str] | None, typer.Option(metavar="DIR", help="Overrides a configured data directory; once for each disk.")
+        list[str] | None,
+        typer.Option(
+            metavar="DIR", help="Use this data directory instead of the configured one. Give one for each disk."
+        ),
     ] = None,
     secret_file: Annotated[
-        Path | None, typer.Option(metavar="FILE", readable=False, help="Holds the cluster's secret (chmod 600).")
+        Path | None,
+        typer.Option(
+            metavar="FILE",
+            readable=False,
+            help="Read the cluster's secret from this file, which must be private (chmod 600).",
+        ),
     ] = None,
     peer_tls: Annotated[
         tuple[Path, Path, Path] | None,
-        typer.Option(metavar="CERTIFICATE KEY CA", help="The files of peer_tls, if the nodes use it."),
+        typer.Option(metavar="CERTIFICATE KEY CA", help="Connect with these three files, if the nodes use peer_tls."),
     ] = None,
-    wait: Annotated[float, typer.Option(metavar="SECONDS", help="How long to retry if no node answers.")] = JOIN_WAIT_S,
+    wait: Annotated[
+        float, typer.Option(metavar="SECONDS", help="Retry for this long if no node answers.")
+    ] = JOIN_WAIT_S,
     workers: HttpWorkers = None,
     no_migrate: NoMigrate = False,
     http_server: HttpServer = "httptools",

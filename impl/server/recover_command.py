@@ -22,7 +22,8 @@ from impl.api.admin.origins import Attachment
 from impl.base.errors import AmberioError, CheckpointDamaged, ConfigError, OriginError, Unrecoverable
 from impl.cli import origin_options as options
 from impl.cli.declarations import AsJson, group
-from impl.cli.program import Host, LocalNode, NodeCount, Port, epilog, unwrapped, warn
+from impl.cli.help import PlainCommand
+from impl.cli.program import Host, LocalNode, NodeCount, Port, epilog, warn
 from impl.config.settings import Settings
 from impl.config.storage import DEFAULT_KEY
 from impl.config.yaml_reader import read_yaml
@@ -63,21 +64,33 @@ def recover(
     url: Annotated[str, typer.Argument(metavar="s3://BUCKET[/PREFIX]", help="The origin's URL, or its directory.")],
     *,
     key: Annotated[
-        list[str] | None, typer.Option(metavar="[NAME=]FILE", help="Holds a master key; once for each, newest first.")
+        list[str] | None,
+        typer.Option(metavar="[NAME=]FILE", help="Read a master key from this file. Give all keys, the newest first."),
     ] = None,
-    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only verify that it would work.")] = False,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only verify that the recovery would work.")] = False,
     config: Annotated[
         Path | None,
-        typer.Option("--config", "--conf", metavar="FILE", help="That of the new cluster, with the master keys."),
+        typer.Option(
+            "--config",
+            "--conf",
+            metavar="FILE",
+            help="Read the new cluster's configuration, with the master keys, from this file.",
+        ),
     ] = None,
     node: LocalNode = None,
-    data: Annotated[Path, typer.Option(metavar="DIR", help="For data, keys and logs.")] = Path("amberio-data"),
+    data: Annotated[Path, typer.Option(metavar="DIR", help="Keep data, keys and logs in this directory.")] = Path(
+        "amberio-data"
+    ),
     size_bytes: Size = None,
     nodes: NodeCount = None,
     host: Host = None,
     port: Port = None,
-    endpoint_url: Annotated[str | None, typer.Option(metavar="URL", help="The origin's, if not at AWS.")] = None,
-    profile: Annotated[str | None, typer.Option(metavar="NAME", help="The AWS profile for the origin.")] = None,
+    endpoint_url: Annotated[
+        str | None, typer.Option(metavar="URL", help="Reach the origin at this S3 endpoint instead of AWS.")
+    ] = None,
+    profile: Annotated[
+        str | None, typer.Option(metavar="NAME", help="Access the origin with this profile of the AWS CLI.")
+    ] = None,
     region: Annotated[str | None, typer.Option(metavar="NAME", help=OPTIONS["region"].help)] = None,
     requester_pays: Annotated[bool, typer.Option("--requester-pays", help=OPTIONS["requester_pays"].help)] = False,
     accept_problems: Annotated[
@@ -121,7 +134,7 @@ def recover(
 
 
 app = group()
-app.command(help=unwrapped(recover), epilog=epilog(EXAMPLES, EXIT_CODES))(recover)
+app.command(cls=PlainCommand, epilog=epilog(EXAMPLES, EXIT_CODES))(recover)
 
 
 @dataclass(frozen=True)

@@ -21,23 +21,43 @@ from tracegen.systems.block.nbd import NbdDevice
 
 
 def block_command(
-    nbd: Annotated[list[str] | None, typer.Option(metavar="URI", help="nbd://HOST:PORT/EXPORT, or nbd+unix.")] = None,
-    iscsi: Annotated[list[str] | None, typer.Option(metavar="URL", help="iscsi://HOST:PORT/TARGET/LUN.")] = None,
-    overwrite: Annotated[bool, typer.Option("--overwrite", help="Confirm that its data may be destroyed.")] = False,
+    nbd: Annotated[
+        list[str] | None,
+        typer.Option(metavar="URI", help="Test the NBD device at nbd://HOST:PORT/EXPORT, or at an nbd+unix:// URI."),
+    ] = None,
+    iscsi: Annotated[
+        list[str] | None, typer.Option(metavar="URL", help="Test the iSCSI device at iscsi://HOST:PORT/TARGET/LUN.")
+    ] = None,
+    overwrite: Annotated[
+        bool, typer.Option("--overwrite", help="Confirm that the device's data may be destroyed.")
+    ] = False,
     server: Annotated[
-        str | None, typer.Option(metavar="COMMAND", help="Run the server; each round kills and restarts it.")
+        str | None,
+        typer.Option(metavar="COMMAND", help="Start the server with this command. Each round kills and restarts it."),
     ] = None,
     crash: Annotated[
-        str | None, typer.Option(metavar="COMMAND", help="Your own way to break the server, run in each round.")
+        str | None, typer.Option(metavar="COMMAND", help="Run this shell command in each round to break the server.")
     ] = None,
-    claim: Annotated[list[Guarantee] | None, typer.Option(help="An additional promise to check; repeatable.")] = None,
-    rounds: Annotated[int, typer.Option(min=1, help="How many breaks.")] = BlockPlan.rounds,
-    requests: Annotated[int, typer.Option(min=1, help="Requests before each.")] = BlockPlan.requests,
-    depth: Annotated[int, typer.Option(min=1, max=256, help="Requests in flight.")] = BlockPlan.depth,
-    blocks: Annotated[int, typer.Option(min=1, max=8192, help="How many blocks of 4 KiB to use.")] = BlockPlan.blocks,
-    seed: Annotated[int, typer.Option(help="Decides the requests.")] = BlockPlan.seed,
+    claim: Annotated[
+        list[Guarantee] | None,
+        typer.Option(metavar="PROMISE", help=f"Also check one of these promises: {', '.join(Guarantee)}."),
+    ] = None,
+    rounds: Annotated[
+        int, typer.Option(min=1, metavar="N", help="Break the connection or the server this many times.")
+    ] = BlockPlan.rounds,
+    requests: Annotated[
+        int, typer.Option(min=1, metavar="N", help="Send this many requests in each round.")
+    ] = BlockPlan.requests,
+    depth: Annotated[
+        int, typer.Option(min=1, max=256, metavar="N", help="Keep this many requests in flight.")
+    ] = BlockPlan.depth,
+    blocks: Annotated[
+        int,
+        typer.Option(min=1, max=8192, metavar="N", help="Use this many blocks of 4 KiB at the start of the device."),
+    ] = BlockPlan.blocks,
+    seed: Annotated[int, typer.Option(metavar="N", help="Draw the requests with this seed.")] = BlockPlan.seed,
     timeout: Annotated[
-        float, typer.Option(min=0, help="Timeout for a round or a restart, in seconds.")
+        float, typer.Option(min=0, metavar="SECONDS", help="Give up if a round or a restart takes longer than this.")
     ] = BlockPlan.timeout_s,
     runs: Runs = Path("runs"),
     as_json: AsJson = False,
@@ -47,7 +67,6 @@ def block_command(
 
     If a device has several addresses, repeat --nbd or --iscsi: the next one is used whenever one fails.
 
-    \b
     Example: tracegen block --nbd nbd://127.0.0.1/scratch --overwrite --claim prefix
              tracegen block --nbd nbd://127.0.0.1 --overwrite --server "nbdkit -f -i 127.0.0.1 file disk.raw"
     """

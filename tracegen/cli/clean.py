@@ -9,8 +9,10 @@ from tracegen.backends.docker.engine import IMAGE, connect, engine_errors, left_
 
 
 def clean_command(
-    everything: Annotated[bool, typer.Option("--all", help="Also runs whose harness is alive.")] = False,
-    images: Annotated[bool, typer.Option("--images", help="Also the images; the next run rebuilds them.")] = False,
+    everything: Annotated[bool, typer.Option("--all", help="Also remove runs that are still in progress.")] = False,
+    images: Annotated[
+        bool, typer.Option("--images", help="Also remove the images. The next run rebuilds them.")
+    ] = False,
 ) -> None:
     """Remove containers, networks and volumes of earlier runs.
 

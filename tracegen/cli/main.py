@@ -1,4 +1,7 @@
-"""Break a cluster on purpose, and record what happened for `checker`."""
+"""Break a cluster on purpose, and record what happened for `checker`.
+
+Example: tracegen demo
+"""
 
 from typing import Final
 

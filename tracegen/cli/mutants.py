@@ -40,7 +40,10 @@ _AUTO: Final = "Generated mutants"
 
 def mutants_command(
     only: Annotated[
-        list[str] | None, typer.Argument(metavar="MUTANT", help="Names, files (TOML or diffs), or directories.")
+        list[str] | None,
+        typer.Argument(
+            metavar="MUTANT", help="The mutants (deliberate bugs) to try: names, TOML files, diffs or directories."
+        ),
     ] = None,
     lists: Annotated[bool, typer.Option("--list", help="List the mutants and what each breaks.")] = False,
     backend: Backend = "process",
@@ -48,25 +51,52 @@ def mutants_command(
     jobs: Jobs = None,
     runs: Runs = RUNS / "mutants",
     as_json: AsJson = False,
-    target: Annotated[str | None, typer.Option(help="Only in this target.", rich_help_panel=_SIM)] = None,
+    target: Annotated[
+        str | None,
+        typer.Option(
+            metavar="NAME", help="Try mutants only in this target of `tracegen sim --list`.", rich_help_panel=_SIM
+        ),
+    ] = None,
     blind: Annotated[
         bool, typer.Option("--blind", help="Ignore the scenarios that mutants name.", rich_help_panel=_SIM)
     ] = False,
     together: Annotated[
-        bool, typer.Option("--together", help="Share runs: faster, but may miss some.", rich_help_panel=_SIM)
+        bool,
+        typer.Option(
+            "--together",
+            help="Let mutants share runs. This is faster, but may miss some mutants.",
+            rich_help_panel=_SIM,
+        ),
     ] = False,
     everywhere: Annotated[
-        bool, typer.Option("--everywhere", help="Together, in all targets and scenarios.", rich_help_panel=_SIM)
+        bool,
+        typer.Option(
+            "--everywhere", help="Try the mutants in all targets and scenarios, sharing runs.", rich_help_panel=_SIM
+        ),
     ] = False,
     ranked: Annotated[
-        Path | None, typer.Option(help="Compare with the seeds of `sim --rank`.", rich_help_panel=_SIM)
+        Path | None,
+        typer.Option(
+            metavar="FILE",
+            help="Compare with the seeds that `tracegen sim --rank` wrote to this file.",
+            rich_help_panel=_SIM,
+        ),
     ] = None,
-    auto: Annotated[bool, typer.Option("--auto", help="Generate them from the source.", rich_help_panel=_AUTO)] = False,
+    auto: Annotated[
+        bool, typer.Option("--auto", help="Generate mutants from the server's source code.", rich_help_panel=_AUTO)
+    ] = False,
     module: Annotated[
-        list[str] | None, typer.Option(help="Of this directory or file (repeatable).", rich_help_panel=_AUTO)
+        list[str] | None,
+        typer.Option(metavar="PATH", help="Generate mutants of this directory or file.", rich_help_panel=_AUTO),
     ] = None,
-    sample: Annotated[int | None, typer.Option(min=1, help="Try only this many.", rich_help_panel=_AUTO)] = None,
-    seed: Annotated[int, typer.Option(min=0, help="Draws the sample.", rich_help_panel=_AUTO)] = 1,
+    sample: Annotated[
+        int | None,
+        typer.Option(min=1, metavar="N", help="Try only this many of the generated mutants.", rich_help_panel=_AUTO),
+    ] = None,
+    seed: Annotated[
+        int,
+        typer.Option(min=0, metavar="N", help="Draw the mutants of --sample with this seed.", rich_help_panel=_AUTO),
+    ] = 1,
 ) -> None:
     """Check that deliberate bugs of the server are caught.
 
@@ -75,7 +105,6 @@ def mutants_command(
 
     --auto resumes from the results in RUNS/auto; delete that when the server or the harness has changed.
 
-    \b
     Example: tracegen mutants --seeds 1..50
              tracegen mutants --backend sim --target volumes
              tracegen mutants --backend sim my.diff

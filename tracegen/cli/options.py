@@ -15,34 +15,68 @@ RUNS: Final = Path("runs")
 CORES: Final = os.cpu_count() or 1
 SEEDS_MAX: Final = 100_000
 
-Seed = Annotated[int | None, typer.Option("--seed", min=0, help="Instead of the scenario's own.")]
-Seeds = Annotated[str | None, typer.Option("--seeds", help="Instead of the usual ones: 7, 1..2000, or @FILE.")]
+Seed = Annotated[
+    int | None, typer.Option("--seed", min=0, metavar="N", help="Use this random seed instead of the scenario's own.")
+]
+Seeds = Annotated[
+    str | None,
+    typer.Option(
+        "--seeds", metavar="SEEDS", help="Run these seeds: one (7), a range (1..2000), or those in a file (@FILE)."
+    ),
+]
 Backend = Annotated[
-    str, typer.Option("--backend", help="Where nodes run: process (on this machine), docker, or sim (virtual time).")
+    str,
+    typer.Option(
+        "--backend",
+        metavar="NAME",
+        help="Run the nodes as local processes (process), in containers (docker) or simulated (sim).",
+    ),
 ]
 SystemBackend = Annotated[
-    str | None, typer.Option("--backend", help="Where nodes run: process, docker, or sim.", show_default="the system's")
+    str | None,
+    typer.Option(
+        "--backend",
+        metavar="NAME",
+        help="Run the nodes as local processes (process), in containers (docker) or simulated (sim).",
+        show_default="the plug-in's choice",
+    ),
 ]
-SystemName = Annotated[str | None, typer.Option("--system", help="A plug-in: its .py or .toml file, folder, or name.")]
-Options = Annotated[
-    list[str] | None, typer.Option("--set", metavar="NAME=VALUE", help="An option of the plug-in (repeatable).")
+SystemName = Annotated[
+    str | None,
+    typer.Option(
+        "--system", metavar="PLUGIN", help="Test the system of this plug-in: a name, a folder, or a .py or .toml file."
+    ),
 ]
-FILES_HELP: Final = "The files for bit_flip, truncate and rollback: a glob pattern in the data directory."
-OVERLAP_HELP: Final = "How many faults may be active at once."
+Options = Annotated[list[str] | None, typer.Option("--set", metavar="NAME=VALUE", help="Set an option of the plug-in.")]
+FILES_HELP: Final = "Let the faults bit_flip, truncate and rollback damage these files of the data directory."
+OVERLAP_HELP: Final = "Let this many faults be active at once."
 Files = Annotated[
     str, typer.Option("--files", metavar="GLOB", help=FILES_HELP, show_default="the plug-in's data_files")
 ]
-Overlap = Annotated[int, typer.Option("--overlap", min=1, max=OVERLAP_MAX, help=OVERLAP_HELP)]
+Overlap = Annotated[int, typer.Option("--overlap", min=1, max=OVERLAP_MAX, metavar="N", help=OVERLAP_HELP)]
 Keep = Annotated[bool, typer.Option("--keep", help="Keep the nodes' disks in the run directory.")]
-Runs = Annotated[Path, typer.Option("--runs", help="Where run directories are made.")]
-Jobs = Annotated[int | None, typer.Option("--jobs", min=1, max=256, help="Processes.", show_default="one a core")]
+Runs = Annotated[Path, typer.Option("--runs", metavar="DIR", help="Create the directories of runs in this directory.")]
+Jobs = Annotated[
+    int | None,
+    typer.Option(
+        "--jobs",
+        min=1,
+        max=256,
+        metavar="N",
+        help="Run this many processes in parallel.",
+        show_default="one for each core",
+    ),
+]
 AsJson = Annotated[bool, typer.Option("--json", help="Print JSON and nothing else.")]
 Mutants = Annotated[
     list[str] | None,
-    typer.Option("--mutant", help="Give the server this bug: a mutant's name, its TOML file, or a diff (repeatable)."),
+    typer.Option(
+        "--mutant", metavar="MUTANT", help="Give the server this bug: a mutant's name, its TOML file, or a diff."
+    ),
 ]
 Trusted = Annotated[
-    list[str] | None, typer.Option("--mutant", help="Allow this file among the run's mutants; it is code (repeatable).")
+    list[str] | None,
+    typer.Option("--mutant", metavar="FILE", help="Trust this mutant file of the run, which is executed as code."),
 ]
 
 

@@ -49,8 +49,8 @@ from tracegen.systems.loading import TOY, default_scenario, load, load_scenario
 _ROTATION: Final = "Without a scenario"
 
 
-def _rotation_option(text: str, default: str, **limits: Any) -> Any:
-    return typer.Option(help=text, show_default=default, rich_help_panel=_ROTATION, **limits)
+def _rotation_option(metavar: str, text: str, default: str, **limits: Any) -> Any:
+    return typer.Option(metavar=metavar, help=text, show_default=default, rich_help_panel=_ROTATION, **limits)
 
 
 def run_command(
@@ -61,7 +61,14 @@ def run_command(
     options: Options = None,
     backend: SystemBackend = None,
     seed: Seed = None,
-    out: Annotated[Path | None, typer.Option(help="The run directory.", show_default="RUNS/SCENARIO-SEED")] = None,
+    out: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="DIR",
+            help="Record the run in this directory, which must be new or empty.",
+            show_default="RUNS/SCENARIO-SEED",
+        ),
+    ] = None,
     runs: Runs = RUNS,
     keep: Keep = False,
     mutant: Mutants = None,
@@ -69,26 +76,42 @@ def run_command(
     as_json: AsJson = False,
     is_verbose: Verbose = False,
     faults: Annotated[
-        str | None, _rotation_option(f"With commas: {', '.join(PRESETS)}, its own; or none.", "those it declares")
+        str | None,
+        _rotation_option(
+            "FAULT,...",
+            f"Inject these faults: {', '.join(PRESETS)}, the plug-in's own, or none.",
+            "those that the plug-in declares",
+        ),
     ] = None,
-    seconds: Annotated[float | None, _rotation_option("The minimum duration of the load.", "20", min=0)] = None,
+    seconds: Annotated[
+        float | None, _rotation_option("N", "Keep up the load for at least this many seconds.", "20", min=0)
+    ] = None,
     fault_seconds: Annotated[
-        float | None, _rotation_option("How long a fault lasts. Exceed the election time-out.", "2", min=0.1)
+        float | None,
+        _rotation_option("N", "Hold each fault this many seconds. Exceed the system's election timeout.", "2", min=0.1),
     ] = None,
-    overlap: Annotated[int | None, _rotation_option(OVERLAP_HELP, "1", min=1, max=OVERLAP_MAX)] = None,
-    files: Annotated[str | None, _rotation_option(FILES_HELP, "its data_files", metavar="GLOB")] = None,
-    workload: Annotated[str | None, _rotation_option("One of the system's workloads.", "its first")] = None,
-    model: Annotated[str | None, _rotation_option("Check against this model.", "the workload's")] = None,
-    clients: Annotated[int | None, _rotation_option("Concurrent clients.", "two a node", min=1, max=500)] = None,
-    rate: Annotated[float | None, _rotation_option("Operations a second, at most.", "200", min=1)] = None,
-    deadline: Annotated[float | None, _rotation_option("Seconds for checking the history.", "120", min=1)] = None,
+    overlap: Annotated[int | None, _rotation_option("N", OVERLAP_HELP, "1", min=1, max=OVERLAP_MAX)] = None,
+    files: Annotated[str | None, _rotation_option("GLOB", FILES_HELP, "the plug-in's data_files")] = None,
+    workload: Annotated[str | None, _rotation_option("NAME", "Run this workload of the plug-in.", "its first")] = None,
+    model: Annotated[
+        str | None, _rotation_option("NAME", "Check the history against this consistency model.", "the workload's")
+    ] = None,
+    clients: Annotated[
+        int | None,
+        _rotation_option("N", "Run this many clients at the same time.", "two for each node", min=1, max=500),
+    ] = None,
+    rate: Annotated[
+        float | None, _rotation_option("N", "Send at most this many operations per second.", "200", min=1)
+    ] = None,
+    deadline: Annotated[
+        float | None, _rotation_option("SECONDS", "Spend at most this long on checking the history.", "120", min=1)
+    ] = None,
 ) -> None:
     """Break a system under load, and check what happened.
 
     Without a scenario, the faults that the system declares take turns. The run's directory gets the scenario, the
     history, the nodes' logs and traces, verdict.json, junit.xml and report.html.
 
-    \b
     Example: tracegen run kill-one --seed 7 --out runs/kill-7
              tracegen run --system toy --set reads=cached
              tracegen run --system etcd --workload watch --faults kill,partition --overlap 2
@@ -141,13 +164,15 @@ def demo_command(
 
 def new_system_command(
     name: Annotated[str, typer.Argument(help="The name of the system and its folder: letters, digits, hyphens.")],
-    toml: Annotated[bool, typer.Option("--toml", help="TOML alone, for a client by HTTP or command line.")] = False,
+    toml: Annotated[
+        bool,
+        typer.Option("--toml", help="Write the plug-in in TOML, for a system with an HTTP or command-line client."),
+    ] = False,
 ) -> None:
     """Write a plug-in to start from.
 
     It is commented, and runs at once on a toy server. Change it until it starts your system.
 
-    \b
     Example: tracegen new-system mine && tracegen run --system mine
     """
     if not re.fullmatch(r"[A-Za-z][A-Za-z0-9_-]*", name):

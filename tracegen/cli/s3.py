@@ -37,41 +37,77 @@ _NAME: Final = re.compile(r"\w[\w.-]*", re.ASCII)
 
 
 def s3_command(
-    endpoint: Annotated[list[str] | None, typer.Option(help="The store's URL; repeat it for its other nodes.")] = None,
-    bucket: Annotated[str | None, typer.Option(help="A bucket to write to.", show_default="a temporary one")] = None,
-    keys: Annotated[
-        str | None, typer.Option(metavar="ACCESS:SECRET", help="Credentials.", show_default="those of AWS's tools")
+    endpoint: Annotated[
+        list[str] | None,
+        typer.Option(metavar="URL", help="Test the store at this URL. Give one URL for each of its nodes."),
     ] = None,
-    region: Annotated[str, typer.Option(help="The region to sign for.")] = DEFAULT_REGION,
-    clients: Annotated[int, typer.Option(min=2, max=200, help="Concurrent clients.")] = 16,
+    bucket: Annotated[
+        str | None,
+        typer.Option(metavar="NAME", help="Write the test objects to this bucket.", show_default="a temporary one"),
+    ] = None,
+    keys: Annotated[
+        str | None,
+        typer.Option(
+            metavar="ACCESS:SECRET",
+            help="Sign requests with this access key and secret key.",
+            show_default="those of AWS's tools",
+        ),
+    ] = None,
+    region: Annotated[str, typer.Option(metavar="NAME", help="Sign requests for this region.")] = DEFAULT_REGION,
+    clients: Annotated[
+        int, typer.Option(min=2, max=200, metavar="N", help="Run this many clients at the same time.")
+    ] = 16,
     seconds: Annotated[
         float | None,
-        typer.Option(min=1, max=3600, help="Stop sending after this time.", show_default=f"{DEFAULT_LIMIT.seconds:g}"),
+        typer.Option(
+            "--seconds",
+            min=1,
+            max=3600,
+            metavar="SECONDS",
+            help="Stop sending requests after this time.",
+            show_default=f"{DEFAULT_LIMIT.seconds:g}",
+        ),
     ] = None,
     operations: Annotated[
         int | None,
         typer.Option(
-            min=200, max=REQUESTS_MAX, help="Stop after this many requests.", show_default=f"{DEFAULT_LIMIT.requests}"
+            min=200,
+            max=REQUESTS_MAX,
+            metavar="N",
+            help="Stop after this many requests.",
+            show_default=f"{DEFAULT_LIMIT.requests}",
         ),
     ] = None,
     application: Annotated[
-        str | None, typer.Option("--for", help=f"Fail only for what this needs: {', '.join(PROFILES)}.")
+        str | None,
+        typer.Option(
+            "--for",
+            metavar="APPLICATION",
+            help=f"Require only the promises that this application needs: {', '.join(PROFILES)}.",
+        ),
     ] = None,
     system: Annotated[
         str | None, typer.Option("--break", metavar="SYSTEM", help="Start this plug-in, and test it under faults.")
     ] = None,
     faults: Annotated[
-        str | None, typer.Option(help="With --break: faults, with commas.", show_default="those it declares")
+        str | None,
+        typer.Option(
+            metavar="FAULT,...",
+            help="Inject these faults into the system of --break.",
+            show_default="those that the plug-in declares",
+        ),
     ] = None,
     overlap: Overlap = Rotation.overlap,
     files: Files = "",
     options: Annotated[
-        list[str] | None, typer.Option("--set", metavar="NAME=VALUE", help="With --break: an option of the plug-in.")
+        list[str] | None, typer.Option("--set", metavar="NAME=VALUE", help="Set an option of the plug-in of --break.")
     ] = None,
     with_tlc: Annotated[bool, typer.Option("--tlc/--no-tlc", help="Have TLC replay the history, too.")] = True,
-    seed: Annotated[int, typer.Option(min=0, help="Decides the choices of clients and faults.")] = 1,
+    seed: Annotated[int, typer.Option(min=0, metavar="N", help="Draw the requests and the faults with this seed.")] = 1,
     runs: Runs = RUNS,
-    junit: Annotated[Path | None, typer.Option(help="Write the JUnit report here, too.")] = None,
+    junit: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Also write the JUnit report to this file.")
+    ] = None,
     as_json: AsJson = False,
     is_verbose: Verbose = False,
 ) -> None:
@@ -81,7 +117,6 @@ def s3_command(
     broken by a few requests, which are shown as curl lines. The run's directory gets the history and the reports.
     If only one of --seconds and --operations is given, the other does not apply.
 
-    \b
     Example: tracegen s3 --endpoint http://127.0.0.1:9000
              tracegen s3 --endpoint https://a --endpoint https://b --bucket test --for slatedb
              tracegen s3 --break amberio --faults kill,partition

@@ -25,16 +25,18 @@ from tracegen.systems.amberio.targets.case import Case, RunResult
 
 
 def scenarios_command(
-    names: Annotated[list[str] | None, typer.Argument(metavar="SCENARIO", help="Names or files.")] = None,
+    names: Annotated[
+        list[str] | None, typer.Argument(metavar="SCENARIO", help="The names or files of the scenarios to describe.")
+    ] = None,
     seed: Seed = None,
     coverage: Annotated[
-        bool, typer.Option("--coverage", help="Simulate them, and show the branches of the spec that each reaches.")
+        bool,
+        typer.Option("--coverage", help="Simulate the scenarios, and show the branches of the spec that each reaches."),
     ] = False,
     as_json: AsJson = False,
 ) -> None:
     """List the scenarios, or describe some and their faults.
 
-    \b
     Example: tracegen scenarios
              tracegen scenarios kill-one --seed 7
              tracegen scenarios kill-one disk-lost --coverage

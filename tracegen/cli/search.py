@@ -26,20 +26,29 @@ FRESH_SEEDS: Final = range(10_000_000, 900_000_000)
 
 
 def search_command(
-    minutes: Annotated[float, typer.Option(min=0.01, max=7 * 24 * 60, help="Start no new run after this time.")] = 10,
+    minutes: Annotated[
+        float, typer.Option(min=0.01, max=7 * 24 * 60, metavar="N", help="Start no new run after this many minutes.")
+    ] = 10,
     cpu_minutes: Annotated[
-        float | None, typer.Option(min=0.01, help="Or once the runs have used this CPU time.")
+        float | None,
+        typer.Option(min=0.01, metavar="N", help="Start no new run once the runs have used this many minutes of CPU."),
     ] = None,
-    max_runs: Annotated[int | None, typer.Option(min=1, help="Or after this number of runs.")] = None,
-    fail_fast: Annotated[bool, typer.Option("--fail-fast", help="Or after the first failure.")] = False,
+    max_runs: Annotated[int | None, typer.Option(min=1, metavar="N", help="Stop after this many runs.")] = None,
+    fail_fast: Annotated[bool, typer.Option("--fail-fast", help="Stop after the first failure.")] = False,
     shrink: Annotated[bool, typer.Option(help="Reduce each failure to a small test.")] = True,
     seed: Annotated[
-        int | None, typer.Option(min=0, max=FRESH_SEEDS.stop, help="The first seed.", show_default="a random one")
+        int | None,
+        typer.Option(
+            min=0, max=FRESH_SEEDS.stop, metavar="N", help="Begin with this seed.", show_default="a random one"
+        ),
     ] = None,
     target: Annotated[
-        list[str] | None, typer.Option(help="A target of `tracegen sim --list` (repeatable).", show_default="all")
+        list[str] | None,
+        typer.Option(metavar="NAME", help="Search only this target of `tracegen sim --list`.", show_default="all"),
     ] = None,
-    tests: Annotated[Path, typer.Option(help="The directory for the tests of failures.")] = RUNS / "search",
+    tests: Annotated[
+        Path, typer.Option(metavar="DIR", help="Write the test for each failure into this directory.")
+    ] = RUNS / "search",
     runs: Runs = RUNS / "search",
     mutant: Mutants = None,
     jobs: Jobs = None,
@@ -51,7 +60,6 @@ def search_command(
     written as a small pytest module that fails until the bug is fixed. Shrinking the last failure can take a few
     minutes beyond --minutes.
 
-    \b
     Example: tracegen search --minutes 30
              tracegen search --cpu-minutes 5 --fail-fast --no-shrink --mutant my.diff
     """

@@ -33,23 +33,31 @@ AGAIN: Final = "shrunk"
 def shrink_command(
     run: Annotated[Path, typer.Argument(help="The directory of a run in which something is wrong.")],
     out: Annotated[
-        Path | None, typer.Option(help="The scenario file to write.", show_default="RUN/shrunk.toml")
+        Path | None,
+        typer.Option(metavar="FILE", help="Write the small scenario to this file.", show_default="RUN/shrunk.toml"),
     ] = None,
     system: SystemName = None,
     options: Options = None,
     seconds: Annotated[
         float | None,
         typer.Option(
+            "--seconds",
             min=1,
             max=24 * 3600,
-            help="How long to look for something smaller. The original and the result are run at least once.",
+            metavar="SECONDS",
+            help="Look for a smaller scenario for this long. The original and the result run at least once.",
             show_default=f"{rerunning.BUDGET_S:g}; simulated, {BUDGET_S:g}",
         ),
     ] = None,
     tries: Annotated[
-        int, typer.Option(min=1, max=1000, help="With --system: runs of each schedule, at most.")
+        int,
+        typer.Option(
+            min=1, max=1000, metavar="N", help="With --system, run each schedule of faults at most this many times."
+        ),
     ] = rerunning.TRIES,
-    check: Annotated[bool, typer.Option(help="Simulated: run what is left once more, and explain it in full.")] = True,
+    check: Annotated[
+        bool, typer.Option(help="Run a simulated result once more, and explain its failure in full.")
+    ] = True,
     trusted: Trusted = None,
 ) -> None:
     """Reduce a failing run to a small scenario that still fails.
@@ -60,7 +68,6 @@ def shrink_command(
     Without --system, a run of Amberio is repeated on simulated nodes, with ever fewer operations, faults, nodes and
     keys. A run of real processes can be shrunk in this way if it also fails in the simulator.
 
-    \b
     Example: tracegen shrink runs/toy-1 --system toy --set reads=cached
              tracegen shrink runs/sim/cluster-17
     """

@@ -33,9 +33,12 @@ SHRUNK_MAX: Final = 3
 
 def sim_command(
     scenarios: Annotated[
-        list[str] | None, typer.Argument(metavar="SCENARIO", help="Only these of the target's scenarios.")
+        list[str] | None,
+        typer.Argument(metavar="SCENARIO", help="The scenarios of the target to run, instead of its usual runs."),
     ] = None,
-    target: Annotated[str, typer.Option(help="What to simulate; see --list.")] = "cluster",
+    target: Annotated[
+        str, typer.Option(metavar="NAME", help="Simulate this target. --list describes the targets.")
+    ] = "cluster",
     lists: Annotated[bool, typer.Option("--list", help="Describe the targets, or the scenarios of one.")] = False,
     seeds: Seeds = None,
     mutant: Mutants = None,
@@ -46,9 +49,13 @@ def sim_command(
     runs: Runs = RUNS / "sim",
     keep_all: Annotated[bool, typer.Option("--keep-all", help="Also keep adequate runs that pass.")] = False,
     _ignored: Annotated[int, typer.Option("--tlc-every", hidden=True)] = 0,  # older scripts still pass it
-    rank: Annotated[Path | None, typer.Option(help="Write the seeds that cover most of the spec here.")] = None,
+    rank: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Write the seeds that cover most of the spec to this file.")
+    ] = None,
     shrink: Annotated[bool, typer.Option(help="Reduce the first failing runs to small scenarios or tests.")] = True,
-    junit: Annotated[Path | None, typer.Option(help="Write the verdict to this file, as JUnit XML.")] = None,
+    junit: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Write the verdict to this file, as JUnit XML.")
+    ] = None,
     as_json: AsJson = False,
 ) -> None:
     """Simulate a cluster, or a part of one, with many seeds.
@@ -59,7 +66,6 @@ def sim_command(
     For --cluster, start `dask scheduler`, and `dask worker ADDRESS` on each machine, all with the same Amberio. Kept
     runs are sent here.
 
-    \b
     Example: tracegen sim --seeds 1..2000
              tracegen sim --target store --mutant cold-step-on-old
              tracegen sim --target incidents body-is-lost --seeds 1..100

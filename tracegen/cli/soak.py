@@ -37,19 +37,29 @@ from tracegen.systems.loading import DEFAULT, load
 
 
 def soak_command(
-    minutes: Annotated[float, typer.Option(min=0.1, max=7 * 24 * 60, help="Start no new run after this time.")] = 10.0,
-    seed: Annotated[int, typer.Option(min=0, help="The first; each run takes the next one.")] = 1,
+    minutes: Annotated[
+        float, typer.Option(min=0.1, max=7 * 24 * 60, metavar="N", help="Start no new run after this many minutes.")
+    ] = 10.0,
+    seed: Annotated[
+        int, typer.Option(min=0, metavar="N", help="Begin with this seed. Each further run takes the next one.")
+    ] = 1,
     system: SystemName = None,
     options: Options = None,
-    faults: Annotated[str | None, typer.Option(help="Faults, with commas.", show_default="those it declares")] = None,
+    faults: Annotated[
+        str | None,
+        typer.Option(metavar="FAULT,...", help="Inject these faults.", show_default="those that the plug-in declares"),
+    ] = None,
     overlap: Annotated[
-        int | None, typer.Option(min=1, max=OVERLAP_MAX, help=OVERLAP_HELP, show_default=str(PLUGIN_OVERLAP))
+        int | None,
+        typer.Option(min=1, max=OVERLAP_MAX, metavar="N", help=OVERLAP_HELP, show_default=str(PLUGIN_OVERLAP)),
     ] = None,
     files: Files = "",
     backend: SystemBackend = None,
     runs: Runs = RUNS / "soak",
     mutant: Mutants = None,
-    metrics: Annotated[str, typer.Option(metavar="HOST:PORT", help="Serve metrics for Prometheus here.")] = "",
+    metrics: Annotated[
+        str, typer.Option(metavar="HOST:PORT", help="Serve metrics for Prometheus at this address.")
+    ] = "",
     as_json: AsJson = False,
 ) -> None:
     """Run random scenarios for a time, and keep those that fail.
@@ -59,7 +69,6 @@ def soak_command(
     With --system, --faults, --overlap or --files, it draws one of the plug-in's workloads and an order of the faults.
     Ctrl-C ends it early, and leaves nothing of the run that it interrupts.
 
-    \b
     Example: tracegen soak --minutes 30 --backend docker
     """
     given = {"faults": parse_faults(faults), "files": files or None, "overlap": overlap}
@@ -86,9 +95,15 @@ def soak_command(
 
 
 def replay_command(
-    runs: Annotated[list[Path], typer.Argument(help="Directories of runs, or of many runs.")],
+    runs: Annotated[
+        list[Path],
+        typer.Argument(metavar="RUN", help="The directories of runs, or directories that contain many runs."),
+    ],
     check_only: Annotated[
-        bool, typer.Option("--check-only", help="Only check them again, with the current spec and checker.")
+        bool,
+        typer.Option(
+            "--check-only", help="Check the recorded runs with the current spec and checker, without running them."
+        ),
     ] = False,
     trusted: Trusted = None,
     system: SystemName = None,
@@ -99,7 +114,6 @@ def replay_command(
     Each gets the same scenario, seed, faults and backend. In the simulator the same happens again, event by event. On
     real nodes the timing differs, and so may the result. For a run of a plug-in, repeat its --system and --set.
 
-    \b
     Example: tracegen replay runs/soak/soak-kill-one-17
              tracegen replay runs/soak --check-only
     """

@@ -15,14 +15,21 @@ from impl.cli.session import Session
 from impl.components.lakehouse.catalog.entries import SEPARATOR
 from impl.host.progress import progress
 
-Level = Annotated[str, typer.Argument(metavar="WAREHOUSE[.NAMESPACE]", help='Write "a.b" for a name with dots.')]
-OfTable = Annotated[str | None, typer.Option("--table", metavar="NAME", help="Only this table of the namespace.")]
-TableName = Annotated[str, typer.Argument(metavar="WAREHOUSE.NAMESPACE.TABLE", help="The table.")]
+Level = Annotated[
+    str,
+    typer.Argument(
+        metavar="WAREHOUSE[.NAMESPACE]", help='The warehouse or namespace. Write "a.b" for a name with dots.'
+    ),
+]
+OfTable = Annotated[
+    str | None, typer.Option("--table", metavar="NAME", help="Apply the command only to this table of the namespace.")
+]
+TableName = Annotated[str, typer.Argument(metavar="WAREHOUSE.NAMESPACE.TABLE", help="The table's full name.")]
 app = group("Iceberg warehouses, namespaces and tables.")
 warehouses_app = subgroup(app, "warehouses", "Access to Iceberg tables. Every bucket is a warehouse.")
 namespaces_app = subgroup(app, "namespaces", "Namespaces of the Iceberg catalog.")
-Pairs = Annotated[list[str] | None, typer.Argument(metavar="[KEY=VALUE]...", help="The values to set.")]
-Removes = Annotated[bool, typer.Option("--none", help="Remove what is set.")]
+Pairs = Annotated[list[str] | None, typer.Argument(metavar="KEY=VALUE", help="The values to set.")]
+Removes = Annotated[bool, typer.Option("--none", help="Remove the current setting.")]
 SNAPSHOTS_SHOWN = 10
 tables_app = subgroup(app, "tables", "Iceberg tables: their content, data filters and maintenance.")
 
@@ -87,8 +94,11 @@ def storage_key(
 def bind(
     session: Session,
     name: Level,
-    role: Annotated[str, typer.Argument(help="One of the four roles.")],
-    principals: Annotated[list[str] | None, typer.Argument(help="Accounts or ARNs; with none, nobody has it.")] = None,
+    role: Annotated[str, typer.Argument(help="The role: CatalogAdmin, NamespaceOwner, TableWriter or TableReader.")],
+    principals: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="PRINCIPAL", help="The accounts or ARNs that get the role. Without any, nobody has it."),
+    ] = None,
     only: OfTable = None,
 ) -> None:
     """Give a role to exactly these accounts or ARNs: CatalogAdmin, NamespaceOwner, TableWriter or TableReader."""
@@ -128,7 +138,7 @@ def simulate(
     session: Session,
     name: Level,
     principal: Annotated[str, typer.Argument(help="An account or an ARN.")],
-    action: Annotated[str, typer.Argument(help="Such as LoadTable.")],
+    action: Annotated[str, typer.Argument(help="The action to test, such as LoadTable.")],
     only: OfTable = None,
 ) -> None:
     """Would an account, or a user or role of yours, be allowed an action? Says why."""
@@ -171,8 +181,12 @@ def delete_namespace(session: Session, name: Level) -> None:
 def limits(
     session: Session,
     name: Level,
-    tables: Annotated[int | None, typer.Option(min=0, help="Maximum tables and views.")] = None,
-    prefix: Annotated[str | None, typer.Option(help="Where new tables must be.")] = None,
+    tables: Annotated[
+        int | None, typer.Option(min=0, metavar="N", help="Allow at most this many tables and views.")
+    ] = None,
+    prefix: Annotated[
+        str | None, typer.Option(metavar="URL", help="Require new tables to be below this location.")
+    ] = None,
     removes: Removes = False,
 ) -> None:
     """Show or set the quota and the encryption prefix of a namespace."""
@@ -216,7 +230,7 @@ def show(session: Session, name: TableName) -> None:
 def delete(
     session: Session,
     name: TableName,
-    purge: Annotated[bool, typer.Option("--purge", help="Delete its files, too.")] = False,
+    purge: Annotated[bool, typer.Option("--purge", help="Also delete the table's files.")] = False,
 ) -> None:
     """Drop a table from the catalog."""
     with progress(f"dropping {name}"):
@@ -229,11 +243,19 @@ def maintain(
     session: Session,
     name: TableName,
     *,
-    compact: Annotated[int | None, typer.Option(parser=parse_size, metavar="SIZE", help="Merge smaller files.")] = None,
-    expire: Annotated[int | None, _duration("Expire older snapshots.")] = None,
-    keep: Annotated[int, typer.Option(min=1, help="But keep this many of each branch.")] = 1,
-    orphans: Annotated[int | None, _duration("Delete older unused files. Must exceed the longest write.")] = None,
-    every: Annotated[int | None, _duration("Run at this interval, with this key, not now.")] = None,
+    compact: Annotated[
+        int | None, typer.Option(parser=parse_size, metavar="SIZE", help="Merge data files that are smaller than this.")
+    ] = None,
+    expire: Annotated[int | None, _duration("Expire snapshots that are older than this.")] = None,
+    keep: Annotated[
+        int, typer.Option(min=1, metavar="N", help="Keep this many snapshots of each branch in spite of --expire.")
+    ] = 1,
+    orphans: Annotated[
+        int | None, _duration("Delete unused files older than this, which must exceed the longest write.")
+    ] = None,
+    every: Annotated[
+        int | None, _duration("Schedule the maintenance at this interval, with your key, instead of running it now.")
+    ] = None,
 ) -> None:
     """Compact files, expire snapshots and remove orphans. Without options, show the table's size and schedule."""
     named = table_named(session, name)
@@ -259,9 +281,13 @@ def unschedule(session: Session, name: TableName) -> None:
 def add_filter(
     session: Session,
     name: TableName,
-    principals: Annotated[list[str], typer.Argument(help="Accounts or ARNs.")],
-    hide: Annotated[list[str] | None, typer.Option(metavar="COLUMN", help="May be repeated.")] = None,
-    rows: Annotated[str, typer.Option(metavar="CONDITION", help="The rows that they may see.")] = "",
+    principals: Annotated[
+        list[str], typer.Argument(metavar="PRINCIPAL", help="The accounts or ARNs to which the filter applies.")
+    ],
+    hide: Annotated[list[str] | None, typer.Option(metavar="COLUMN", help="Hide this column.")] = None,
+    rows: Annotated[
+        str, typer.Option(metavar="CONDITION", help="Show only the rows that satisfy this condition.")
+    ] = "",
 ) -> None:
     """Hide columns or rows from accounts or ARNs, which then read a filtered copy."""
     made = table_named(session, name).ask(
@@ -274,7 +300,9 @@ def add_filter(
 def filters(
     session: Session,
     name: TableName,
-    remove: Annotated[str, typer.Option(metavar="ID", help="Delete this one first.")] = "",
+    remove: Annotated[
+        str, typer.Option(metavar="ID", help="Delete the filter with this id before listing the others.")
+    ] = "",
 ) -> None:
     """List the data filters of a table."""
     named = table_named(session, name)

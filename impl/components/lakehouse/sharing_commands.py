@@ -18,9 +18,11 @@ recipients_app = subgroup(app, "recipients", "Who may read shares, with which to
 ShareName = Annotated[str, typer.Argument(help="The share's name.")]
 RecipientName = Annotated[str, typer.Argument(help="The recipient's name.")]
 SharedName = Annotated[str, typer.Argument(metavar="SCHEMA.TABLE", help="The name that recipients see.")]
-Shares = Annotated[list[str] | None, typer.Option("--share", help="May be repeated.")]
-Networks = Annotated[list[str] | None, typer.Option("--network", metavar="CIDR", help="Allow only these addresses.")]
-Lifetime = Annotated[str, typer.Option(metavar="DURATION", help="How long the token lasts.")]
+Shares = Annotated[list[str] | None, typer.Option("--share", metavar="NAME", help="Let the recipient read this share.")]
+Networks = Annotated[
+    list[str] | None, typer.Option("--network", metavar="CIDR", help="Admit the recipient only from this network.")
+]
+Lifetime = Annotated[str, typer.Option(metavar="DURATION", help="Let the token expire after this time.")]
 
 
 @command(shares_app, "sharing shares list")
@@ -52,7 +54,9 @@ def add(
     session: Session,
     share: ShareName,
     name: SharedName,
-    source: Annotated[str, typer.Argument(help="WAREHOUSE.NAMESPACE.TABLE, or s3://BUCKET/PREFIX.")],
+    source: Annotated[
+        str, typer.Argument(help="The table to share: WAREHOUSE.NAMESPACE.TABLE, or s3://BUCKET/PREFIX.")
+    ],
     history: Annotated[bool, typer.Option("--history", help="Also share earlier versions and changes.")] = False,
 ) -> None:
     """Share an Iceberg table by its name, or a Delta table by its URL, for as long as your key may read it."""
@@ -99,7 +103,7 @@ def rotate(
     session: Session,
     name: RecipientName,
     lifetime: Lifetime = "90d",
-    grace: Annotated[str, typer.Option(metavar="DURATION", help="How long the old token still works.")] = "0s",
+    grace: Annotated[str, typer.Option(metavar="DURATION", help="Keep the old token valid for this time.")] = "0s",
 ) -> None:
     """Give a recipient a new token, and print its profile file."""
     times = {"lifetime_s": parse_duration(lifetime), "grace_s": parse_duration(grace)}

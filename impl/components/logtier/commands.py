@@ -59,7 +59,9 @@ def drill(session: Session) -> None:
 def rehydrate(
     session: Session,
     bucket: Annotated[str, typer.Argument(help="A logged bucket.")],
-    prefix: Annotated[str, typer.Option(help="Only the keys that begin with this.")] = "",
+    prefix: Annotated[
+        str, typer.Option(metavar="TEXT", help="Include only the keys that begin with this prefix.")
+    ] = "",
 ) -> None:
     """Take objects back from the origin into the hot tier of the node at the endpoint."""
     objects, size_bytes, after = 0, 0, None
@@ -73,7 +75,9 @@ def rehydrate(
 
 
 @command(app, "log forget amberio-log")
-def forget(session: Session, name: Annotated[str, typer.Argument(help="Its log.name.")]) -> None:
+def forget(
+    session: Session, name: Annotated[str, typer.Argument(help="The name that the log had in the setting log.name.")]
+) -> None:
     """GIVE UP the buckets in a log that is no longer configured, so that keys and tenants are not kept for them."""
     session.show(session.admin("POST", "/log/forget", name=name), f"nothing is kept for the log {name} any more")
 
@@ -98,8 +102,15 @@ def reseed(context: typer.Context, config: Config, as_json: AsJson = False) -> N
 def restore_bucket(
     session: Session,
     bucket: Annotated[str, typer.Argument(help="A logged bucket.")],
-    at: Annotated[int, typer.Option(min=0, metavar="SEQ", help="A sequence number, as in the header x-amberio-seq.")],
-    prefix: Annotated[str, typer.Option(help="Only the keys that begin with this.")] = "",
+    at: Annotated[
+        int,
+        typer.Option(
+            min=0, metavar="SEQ", help="Restore the state at this sequence number, as in the header x-amberio-seq."
+        ),
+    ],
+    prefix: Annotated[
+        str, typer.Option(metavar="TEXT", help="Include only the keys that begin with this prefix.")
+    ] = "",
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would be done.")] = False,
     outside_tables: Annotated[
         bool, typer.Option("--outside-tables", help="State that no Iceberg table has files below --prefix.")

@@ -14,14 +14,23 @@ from impl.components.volumes.transfer import Backups, Format, download, pieces_o
 from impl.host.progress import progress
 
 Name = Annotated[str, typer.Argument(help="The volume's name.")]
-Size = Annotated[int, typer.Argument(parser=parse_size, metavar="SIZE", help="Bytes, or with a unit: 10G.")]
-ImageFormat = Annotated[Format, typer.Option("--format", help="qcow2 needs qemu-img.")]
+Size = Annotated[
+    int,
+    typer.Argument(parser=parse_size, metavar="SIZE", help="The volume's size, in bytes or with a unit, such as 10G."),
+]
+ImageFormat = Annotated[
+    Format,
+    typer.Option(
+        "--format", metavar="FORMAT", help=f"Use this image format: {' or '.join(Format)}. qcow2 needs qemu-img."
+    ),
+]
 
 app = group("Block volumes and their snapshots.")
-Snapshot = Annotated[str, typer.Argument(metavar="VOLUME@SNAPSHOT", help="The snapshot.")]
+Snapshot = Annotated[str, typer.Argument(metavar="VOLUME@SNAPSHOT", help="The snapshot's full name.")]
 NewName = Annotated[str, typer.Argument(help="The name of the new volume.")]
 Store = Annotated[
-    str | None, typer.Option(metavar="NAME", help="The AWS profile of another S3 store, with its endpoint_url.")
+    str | None,
+    typer.Option(metavar="NAME", help="Use the S3 store at the endpoint_url of this AWS profile for the backup."),
 ]
 snapshots_app = subgroup(app, "snapshots", "Snapshots of volumes: take, clone, roll back to, export and back up.")
 
@@ -94,11 +103,17 @@ def delete(session: Session, volume: Name) -> None:
 def qos(
     session: Session,
     volume: Name,
-    iops: Annotated[int | None, typer.Option(min=0, help="Requests a second; 0: no limit.")] = None,
-    bandwidth: Annotated[
-        int | None, typer.Option(parser=parse_size, metavar="SIZE", help="Bytes a second; 0: no limit.")
+    iops: Annotated[
+        int | None, typer.Option(min=0, metavar="N", help="Admit this many requests per second; 0 means no limit.")
     ] = None,
-    burst: Annotated[float | None, typer.Option(min=0, help="Seconds of burst credit for an idle volume.")] = None,
+    bandwidth: Annotated[
+        int | None,
+        typer.Option(parser=parse_size, metavar="SIZE", help="Admit this many bytes per second; 0 means no limit."),
+    ] = None,
+    burst: Annotated[
+        float | None,
+        typer.Option(min=0, metavar="SECONDS", help="Let an idle volume save up this much credit for a burst."),
+    ] = None,
 ) -> None:
     """Limit a volume, immediately. What you leave out stays as it is."""
     given = {"iops": iops, "bytes_per_s": bandwidth, "burst_s": burst}
@@ -111,8 +126,11 @@ def qos(
 def allow(
     session: Session,
     volume: Name,
-    hosts: Annotated[list[str] | None, typer.Argument(help="tls:COMMON_NAME, chap:USER or nvme:HOST_NQN.")] = None,
-    everybody: Annotated[bool, typer.Option("--all", help="Every client that the node admits.")] = False,
+    hosts: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="HOST", help="The clients to allow: tls:COMMON_NAME, chap:USER or nvme:HOST_NQN."),
+    ] = None,
+    everybody: Annotated[bool, typer.Option("--all", help="Allow every client that the node admits.")] = False,
 ) -> None:
     """Replace the list of clients that may use a volume and its snapshots. Others lose access immediately."""
     if bool(hosts) == everybody:
@@ -244,8 +262,15 @@ def export_snapshot(
 def backup_snapshot(
     session: Session,
     snapshot: Snapshot,
-    url: Annotated[str, typer.Argument(help="s3://BUCKET/PREFIX, the same for all backups of the volume.")],
-    since: Annotated[str | None, typer.Option(metavar="SNAPSHOT", help="One that is backed up there already.")] = None,
+    url: Annotated[
+        str, typer.Argument(help="The destination, s3://BUCKET/PREFIX. Use the same for all backups of the volume.")
+    ],
+    since: Annotated[
+        str | None,
+        typer.Option(
+            metavar="SNAPSHOT", help="Copy only the changes since this snapshot, which is already backed up at URL."
+        ),
+    ] = None,
     store_profile: Store = None,
 ) -> None:
     """Copy a snapshot into a bucket: all of it, or only its difference from another one."""
@@ -258,7 +283,7 @@ def backup_snapshot(
 @command(snapshots_app, "volumes snapshots restore s3://backups/data/tuesday data2")
 def restore_snapshot(
     session: Session,
-    url: Annotated[str, typer.Argument(help="s3://BUCKET/PREFIX/SNAPSHOT.")],
+    url: Annotated[str, typer.Argument(help="The backup to restore: s3://BUCKET/PREFIX/SNAPSHOT.")],
     name: NewName,
     store_profile: Store = None,
 ) -> None:

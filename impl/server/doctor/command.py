@@ -18,9 +18,10 @@ from rich.text import Text
 from impl.api.admin.examination import Examination, Finding
 from impl.api.admin.findings import Check
 from impl.cli.declarations import AsJson, Endpoint, Profile, group
+from impl.cli.help import PlainCommand
 from impl.cli.http import CommandError
 from impl.cli.output import print_for_people, print_json, table
-from impl.cli.program import epilog, unwrapped
+from impl.cli.program import epilog
 from impl.cli.session import Session
 from impl.host.progress import progress
 from impl.server.doctor.examination import before_start
@@ -37,9 +38,18 @@ app = group()
 def doctor(
     config: Annotated[
         Path | None,
-        typer.Option("--config", "--conf", metavar="FILE", readable=False, help="Check this machine, by this file."),
+        typer.Option(
+            "--config",
+            "--conf",
+            metavar="FILE",
+            readable=False,
+            help="Check this machine against this configuration file.",
+        ),
     ] = None,
-    node: Annotated[str | None, typer.Option(metavar="ID", help="Which node; in a running cluster, all.")] = None,
+    node: Annotated[
+        str | None,
+        typer.Option(metavar="ID", help="Check only this node. In a running cluster, the default is all nodes."),
+    ] = None,
     endpoint: Endpoint = None,
     profile: Profile = None,
     as_json: AsJson = False,
@@ -67,7 +77,7 @@ def doctor(
 
 
 app.command(
-    help=unwrapped(doctor),
+    cls=PlainCommand,
     short_help="Check disks, clocks, limits, certificates, peers and origins.",
     epilog=epilog(["doctor", "doctor --config config.yaml --node n1"], EXIT_CODES),
 )(doctor)

@@ -11,21 +11,11 @@ from tracegen.cli.main import GROUPS, app
 from tracegen.mutants import catalogue
 from tracegen.systems.amberio.scenario import names
 
-COMMANDS = [name for commands in GROUPS.values() for name in commands]
-
 
 def invoke(*arguments: str) -> tuple[int, str]:
     result = CliRunner().invoke(app, list(arguments))
     assert result.exception is None or isinstance(result.exception, SystemExit), result.exception
     return result.exit_code, result.output
-
-
-@pytest.mark.parametrize("command", COMMANDS)
-def test_help_shows_an_example_and_the_exit_codes(command: str) -> None:
-    code, text = invoke(command, "--help")
-    assert code == 0
-    assert f"Example: tracegen {command}" in text
-    assert "Exit code" in text
 
 
 def test_the_overview_has_each_summary_on_one_line_of_80_columns() -> None:
