@@ -74,7 +74,7 @@ class Timeline:
             self._draw_node(picture, axis, node, top + NODE_HEIGHT * (row + 0.5), anomalies)
         for row, client in enumerate(clients):
             y = top + NODE_HEIGHT * len(nodes) + LANE_HEIGHT * row
-            picture.labels.append(Label(LEFT - 10, y + 12, client, "lane small end"))
+            picture.labels.append(Label(LEFT - 10, y + 12, f"client {client}", "lane small end"))
             for operations in (self.sample, suspects):
                 own = (each for each in operations if each.client == client)
                 picture.rects += [self._bar(each, axis, y + 3, operations is suspects) for each in own]
@@ -110,7 +110,7 @@ class Timeline:
 
     def _draw_node(self, picture: Picture, axis: TimeAxis, node: str, y: float, anomalies: Sequence[Anomaly]) -> None:
         evidence = self._evidence
-        picture.labels.append(Label(LEFT - 10, y + 4, node, "lane end"))
+        picture.labels.append(Label(LEFT - 10, y + 4, f"node {node}", "lane end"))
         picture.lines.append(Line(LEFT, y, RIGHT, y, "track"))
         for fault in evidence.history.faults:
             if node in (fault.nodes or sum(fault.links, ())):
