@@ -1,4 +1,4 @@
-"""`checker conditions`: which parts of the spec's conditions runs have exercised, and which none has."""
+"""`checker conditions`: reports which parts of a spec's conditions some runs have exercised."""
 
 from collections import Counter
 from collections.abc import Hashable, Sequence, Set
@@ -18,7 +18,11 @@ from checker.trace import manifest as manifests
 
 
 class ScenarioRow(NamedTuple):
-    """How many parts of conditions the runs of a scenario evaluated, and how many of them no other scenario did."""
+    """The coverage of a spec's conditions by the runs of one scenario.
+
+    `evaluated` counts the parts of conditions that these runs evaluated, and `only_here` counts those that no other
+    scenario evaluated. `seeds` is a range such as "1..20".
+    """
 
     scenario: str
     seeds: str
@@ -38,9 +42,9 @@ def conditions_command(
 ) -> None:
     """Show which conditions of a spec runs have exercised.
 
-    An accepted run says nothing about b in `a => b`, if a never held in it.
-    For each such part: in how many of the runs TLC evaluated it.
-    For each scenario: its seeds, and how many parts its runs evaluated.
+    An accepted run says nothing about b in `a => b` if a never held during the run. For each such part of a condition,
+    this command counts the runs in which TLC evaluated it. For each scenario, it shows the seeds and the number of
+    parts that its runs evaluated.
 
     Example: checker conditions runs/*
     """
@@ -71,7 +75,10 @@ def conditions_command(
 
 
 def by_scenario(runs: Sequence[tuple[RunFile, Set[Hashable]]]) -> list[ScenarioRow]:
-    """One row for each scenario, given the parts that each run evaluated."""
+    """Return one row of coverage for each scenario, sorted by name.
+
+    Each item of `runs` is a run's run.json and the set of parts of conditions that the run evaluated.
+    """
     rows = []
     for name in sorted({run.scenario for run, _ in runs}):
         own = [run for run, _ in runs if run.scenario == name]
@@ -91,7 +98,7 @@ def _scenario_table(rows: Sequence[ScenarioRow]) -> Table:
 
 
 def _table(found: list[ConditionPart], counts: Counter[tlc.Place]) -> Table:
-    """The parts, least often evaluated first."""
+    """Return a table of the parts of conditions, with the least often evaluated first."""
     table = Table("runs", "action", "part of a condition", box=None, pad_edge=False)
     for part in sorted(found, key=lambda part: counts[part.place]):
         table.add_row(f"{counts[part.place]:,}", part.operator, part.text)

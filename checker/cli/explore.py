@@ -35,9 +35,8 @@ def explore_command(
 ) -> None:
     """Search a spec onwards from where a run ended.
 
-    What could have happened next, and would it have been right?
-
-    With fewer end states, each is searched more deeply.
+    TLC starts from the final states of the run's traces, and checks whether anything that could have happened next
+    violates an invariant. With fewer end states, each is searched more deeply.
 
     Example: checker explore runs/latest --ends 1 --states 500000
     """

@@ -1,4 +1,4 @@
-"""`checker history`: checks recorded histories, or kept runs again."""
+"""`checker history`: checks history files, or the histories of kept runs, against a consistency model."""
 
 import time
 from collections import Counter
@@ -30,7 +30,7 @@ from checker.untrusted import require_regular_files
 from checker.verdict import ACCEPTED, HISTORY, REFUSED, UNCHECKED, VERDICT_FILE, Check, Status, Verdict, read_verdict
 
 QUICK_SHARE: Final = 0.1
-"""Of the deadline: how long one of several files may take before it gets a process of its own."""
+"""The fraction of the deadline that one of several files may use before it gets a process of its own."""
 
 
 def history_command(
@@ -67,10 +67,12 @@ def history_command(
 ) -> None:
     """Check what clients saw against a consistency model.
 
-    It needs no spec. It reads its own format, Jepsen's EDN, JSON and logs, and so Porcupine's test data. A refusal
-    names the anomaly and the few operations that show it. At the deadline, the verdict has what was found until then.
+    This command needs no spec. It reads Amberio's format and Jepsen's EDN, JSON and logs, which includes Porcupine's
+    test data. A refusal names the anomaly and the few operations that show it. If the deadline passes, the verdict
+    reports what was found until then.
 
-    Several histories get a line each, and the exit code of the worst; a refusal is worse than no verdict.
+    Several histories get one line each, and the exit code is that of the worst verdict. A refusal is worse than no
+    verdict.
 
     Example: checker history runs/etcd --model cas-register --deadline 30
              checker history store/*/history.edn --model append:snapshot-isolation
@@ -98,9 +100,10 @@ def history_command(
 
 
 def _quick_verdicts(runs: Sequence[Path], model_name: str | None, limit_s: float) -> Iterator[Verdict | None]:
-    """The verdict on each file that is checked within the limit; None for those that need `_checked`.
+    """Yield the verdict on each file that can be checked within `limit_s`, and None for every other run.
 
-    A process for each small history would cost more than its check.
+    The files share a process, because a process for each small history would cost more than its check. The caller
+    passes the remaining runs to `_checked`.
     """
 
     def verdict(file: Path, model: Model) -> Verdict:
@@ -116,9 +119,12 @@ def _quick_verdicts(runs: Sequence[Path], model_name: str | None, limit_s: float
 def _checked(
     run: Path, model_name: str | None, deadline_s: float, out: Path | None, is_brief: bool
 ) -> tuple[Verdict, History | None, Path | None]:
-    """The verdict, the history if it could be read, and the folder of the reports if any were written.
+    """Check one history, and write its reports if there is a folder for them.
 
-    If the verdict `is_brief`, and has no reports, one anomaly is enough.
+    If `is_brief` is true and no report is written, the check stops at the first anomaly.
+
+    Returns:
+        The verdict, the history (None if unreadable), and the folder of the reports (None if none were written).
     """
     began_s, name, history = time.monotonic(), run.resolve().name, None
     try:
@@ -166,6 +172,7 @@ def _last_verdict(run: Path) -> Verdict:
 
 
 def _require_whole(run: Path, history: History) -> None:
+    """Raise CannotCheck if the history has fewer operations than the run's last verdict counted."""
     counted = sum(_last_verdict(run).check(HISTORY).outcomes.values())
     if counted > len(history.operations):
         raise CannotCheck(
@@ -175,7 +182,11 @@ def _require_whole(run: Path, history: History) -> None:
 
 
 def _recorded_model(run: Path) -> str:
-    """Never a Python file: a run may come from someone else, and must not choose code to execute."""
+    """Return the name of the model in a run's verdict or manifest.
+
+    Raises CannotCheck if there is none, or if the model is a Python file. A run may come from someone else, and must
+    not choose code to execute.
+    """
     name = _last_verdict(run).model
     if not name and RunFile.read(run).manifest:
         name = manifests.read(manifest_of(run)).history or ""

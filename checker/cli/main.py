@@ -47,7 +47,10 @@ EXIT_CODES: Final = {
 
 
 YOUNG_OBJECTS_MAX: Final = 100_000
-"""At the default of 700, the GC would search the records of a long run for cycles again and again; they have none."""
+"""The number of allocations after which Python's garbage collector runs.
+
+At the default of 700, it would search the records of a long run for cycles again and again, although they have none.
+"""
 
 GROUPS: Final[Groups] = {
     "Check a run": {"verify": "checker.cli.verify:verify_command", "history": "checker.cli.history:history_command"},
@@ -71,7 +74,7 @@ app = program("checker", SUMMARY, GROUPS, EXIT_CODES, (CannotCheck, OSError), "c
 
 
 def main() -> None:
-    """The entry point of the command `checker`."""
+    """Run the command `checker`. An unexpected exception ends it with exit code 2."""
     for number in stop_signals():
         signal.signal(number, signal.default_int_handler)  # unwind as after Ctrl-C, which stops the JVMs
     gc.set_threshold(YOUNG_OBJECTS_MAX)

@@ -112,7 +112,10 @@ def _show(
     run: Callable[..., SuiteResult],
     recorder: LongRunRecorder | None,
 ) -> SuiteResult:
-    """Run the check, and print a line for each result as it comes; `names` has what is checked, in order."""
+    """Call `run`, print a line for each result as it arrives, and return all results.
+
+    `names` lists the models and spec mutants in the order in which they are checked.
+    """
     width = max(map(len, names))
     console.print(f"{'':{width}}  {'states':>10}  {'seconds':>7}")
     with Progress("checking", names[0]) as progress:
@@ -128,7 +131,7 @@ def _show(
 
 
 def _reported(result: ModelResult, tool: tlc.Tool, folder: Path) -> ModelResult:
-    """The result, with a page about its counterexample if it has one."""
+    """Write an HTML page for a model's counterexample, if any, and return the result with the page's path."""
     if not result.behaviour:
         return result
     about = [

@@ -1,4 +1,4 @@
-"""`checker new-spec`: its options, and what it prints."""
+"""`checker new-spec`: generates the files with which traces are checked against an existing spec."""
 
 import shlex
 from collections.abc import Mapping, Sequence
@@ -46,10 +46,11 @@ def new_spec_command(
 ) -> None:
     """Write what a spec needs to check traces.
 
-    That is a manifest, a trace module, a canary and a first run.
+    The command writes a manifest, a trace module and a first run. The manifest includes a self-test: a corrupted event
+    that TLC must refuse.
 
-    Each action of the next-state relation becomes a kind of event. The first run
-    is a behaviour that TLC found: it shows what your program has to log.
+    Each action of the next-state relation becomes a kind of event. The first run is a behaviour that TLC found, and
+    shows what your program has to log.
 
     Example: checker new-spec Lock.tla --constant 'Client={"a", "b"}'
     """

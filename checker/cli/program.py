@@ -1,6 +1,7 @@
-"""What the command lines of `checker` and `tracegen` have in common: headings, help, progress and errors.
+"""The common frame of the commands `checker` and `tracegen`: subcommands, progress and error handling.
 
-A command's module is imported only when that command is named, and this module imports little itself.
+To start quickly, a subcommand's module is imported only when that subcommand is named, and this module imports little
+itself.
 """
 
 import ast
@@ -16,12 +17,12 @@ import typer
 from checker.cli.help import HelpRow, PlainCommand, PlainGroup, exit_codes_paragraph
 
 Groups = Mapping[str, Mapping[str, str]]
-"""Commands by heading and name, each as `module:function`."""
+"""The locations of commands, as `module:function`, by their heading in the help and then by name."""
 _FAILED: Final = 2
 
 
 class ExitCodes(NamedTuple):
-    """What the exit codes 0, 1 and 2 of a command mean; "" if it never exits with that code."""
+    """The meanings of a command's exit codes 0, 1 and 2. A meaning is "" if the command never uses that code."""
 
     done: str
     found: str
@@ -39,7 +40,14 @@ def program(
     expected: tuple[type[Exception], ...],
     describe: Callable[[Exception], str],
 ) -> typer.Typer:
-    """A command line. An `expected` error ends a command with its description and exit code 2, and no stack trace."""
+    """Build a Typer application whose commands are imported on demand.
+
+    Args:
+        summary: The text at the top of the program's help.
+        exit_codes: The meanings of each command's exit codes, by the command's name.
+        expected: The errors that end a command with a message and exit code 2, without a stack trace.
+        describe: Returns the message for such an error.
+    """
     locations = {title: location for commands in groups.values() for title, location in commands.items()}
 
     class Commands(PlainGroup):
@@ -112,7 +120,7 @@ def _command(
 
 
 def _summary(location: str) -> str:
-    """The first line of a command's docstring, read from its source."""
+    """Return the first line of a command's docstring, without importing the command's module."""
     module, _, function = location.partition(":")
     spec = find_spec(module)
     assert spec is not None and spec.origin, f"there is no module {module}"

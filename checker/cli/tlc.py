@@ -27,7 +27,11 @@ _INSTALL: Final = "Options of install"
 
 
 class Status(msgspec.Struct, frozen=True):
-    """The TLC that commands use. `community` is the jar of the Community Modules; `lacks` has sentences."""
+    """A description of the TLC that the checker uses.
+
+    `origin` is "named", "installed" or "bundled". `community` is the path of the Community Modules' jar, if there is
+    one. `lacks` describes each feature that this TLC does not have.
+    """
 
     jar: str
     origin: str
@@ -100,6 +104,7 @@ def tlc_command(
 
 
 def _try_out(new: installation.Installation) -> None:
+    """Raise CannotCheck unless a newly downloaded TLC works with its Community Modules."""
     with tempfile.TemporaryDirectory(prefix="checker-") as scratch:
         module = Path(scratch, "Trial.tla")
         module.write_text(_TRIAL, encoding="utf-8")

@@ -1,4 +1,4 @@
-"""`checker verify`: check one run; a summary for people, JSON and JUnit for machines, an exit code for both."""
+"""`checker verify`: checks one run, prints the verdict, and writes the reports."""
 
 from pathlib import Path
 from typing import Annotated
@@ -71,16 +71,15 @@ def verify_command(
 ) -> None:
     """Check a run's traces and history against a spec.
 
-    Does the spec allow what really happened, and were the responses to clients correct?
+    TLC checks that the spec allows every event that the nodes recorded, and a consistency model checks the responses
+    that clients received.
 
-    Trace folders have no history of clients, so only their traces are checked.
-    Nothing is written into them; give --out for a report.
+    Trace folders have no history of clients, so only their traces are checked. Nothing is written into them; give --out
+    for a report.
 
-    With --cluster, the partitions of a big trace go to a Dask cluster: `dask
-    scheduler`, and `dask worker ADDRESS` on each machine, all with this same
-    Amberio and `distributed` installed. Each thread of a worker runs one JVM, of
-    a gigabyte or more. If a worker dies, another one repeats its work; the
-    verdict is the same.
+    With --cluster, a big trace is divided among the workers of a Dask cluster. Start `dask scheduler`, and `dask worker
+    ADDRESS` on each machine, all with the same Amberio and with `distributed` installed. Each thread of a worker runs
+    one JVM, which needs a gigabyte or more. If a worker dies, another repeats its work, and the verdict is the same.
 
     Example: checker verify runs/latest
              checker verify n1/traces n2/traces n3/traces --out report

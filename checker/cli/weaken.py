@@ -100,7 +100,10 @@ def _check(console: Console, oracles: Oracles, chosen: list[Weakening]) -> list[
 
 
 def _snapshot(manifest: Manifest, folder: Path) -> Manifest:
-    """The manifest with a copy of its modules, so that edits during a run of several minutes do not affect it."""
+    """Copy a manifest's modules into `folder`, and return a manifest that uses the copies.
+
+    The command runs for minutes, and edits to the spec during that time must not affect it.
+    """
     write_modules(module_texts((*manifest.search_path, *module_folders(manifest.modules))), folder)
     for config in manifest.modules.rglob("*.cfg"):
         shutil.copy(config, folder)

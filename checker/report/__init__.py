@@ -29,9 +29,17 @@ def write_reports(
     history: History | None = None,
     more_dirs: Sequence[Path] = (),
 ) -> Evidence:
-    """Write verdict.json, junit.xml and report.html into the run's directory, or into a folder, which is created.
+    """Write verdict.json, junit.xml and report.html, and return what was read from the run for the page.
 
-    Pass the run's history if it has been read already. Raises CannotCheck if the run is not safe to read, and OSError.
+    Args:
+        run: The directory of the run.
+        folder: The destination, which is created if necessary. None means the run's directory.
+        history: The run's history, if the caller has already read it.
+        more_dirs: The trace folders of further nodes.
+
+    Raises:
+        CannotCheck: The run is not safe to read. Only verdict.json and junit.xml have been written.
+        OSError: A file could not be read or written.
     """
     folder = folder or run
     folder.mkdir(parents=True, exist_ok=True)

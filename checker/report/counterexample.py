@@ -9,11 +9,14 @@ from checker.tla.counterexample import Counterexample, Step
 from checker.tla.tla_value import Function, Set, Text, Value
 
 CHANGES_MAX: Final = 12
-"""A variable with more changed parts is shown whole."""
+"""The maximum number of changed parts that are listed for a variable. With more, its whole value is shown."""
 
 
 class Change(NamedTuple):
-    """A variable, or a part of it such as `pc[1]`, before and after a step. Of a set, only the members that differ."""
+    """The value of a variable, or of a part such as `pc[1]`, before and after a step.
+
+    For a set that keeps some members, `before` has only the removed members and `after` only the added ones.
+    """
 
     name: str
     before: str
@@ -21,7 +24,13 @@ class Change(NamedTuple):
 
 
 def as_html(model: str, problem: str, behaviour: Counterexample, about: Sequence[str], *, is_refuted: bool) -> str:
-    """The page. `problem` is a sentence, and `about` has further lines. Unless `is_refuted`, TLC ended in an error."""
+    """Return an HTML page that shows a model's counterexample step by step.
+
+    Args:
+        problem: A sentence that says what is violated.
+        about: Further lines for the header.
+        is_refuted: True if TLC found a violation, and false if it ended with an error.
+    """
     steps = [*behaviour.steps, *([behaviour.closing] if behaviour.closing else [])]
     rows = [(step, list(changes(before, step))) for before, step in zip([None, *steps], steps, strict=False)]
     template = templates().get_template("counterexample.html.j2")
@@ -31,7 +40,7 @@ def as_html(model: str, problem: str, behaviour: Counterexample, about: Sequence
 
 
 def changes(before: Step | None, after: Step) -> Iterator[Change]:
-    """What a step has changed; for the first state, everything."""
+    """Yield the differences between two consecutive states. If `before` is None, yield every variable."""
     for name, new in after.values.items():
         old = before.values.get(name, "") if before else ""
         if old != new:
@@ -59,7 +68,7 @@ def _members(members: Sequence[Value]) -> str:
 
 
 def _shown(value: Value | None) -> str:
-    """In TLA+."""
+    """Return a value in TLA+ notation, or "" for None."""
     match value:
         case None:
             return ""

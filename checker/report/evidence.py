@@ -1,7 +1,7 @@
-"""What a report shows besides the verdict: the run's description, its faults, operations, and some of its events.
+"""Reads what a report shows besides the verdict: the run's description, faults, operations and events.
 
-Lenient where the checker is strict: a run that could not be checked gets a report too, without the unreadable parts.
-Bounded: of a long run, only a sample is read, spread evenly over time.
+Unreadable parts are left out, so that a run that could not be checked still gets a report. Only a sample of the events
+is read, spread evenly over each trace file.
 """
 
 from collections.abc import Iterator, Sequence
@@ -40,12 +40,15 @@ class Evidence:
     events: list[SampledEvent]
 
     def at_us(self, time_ms: float) -> int:
-        """The time of an event on the history's clock."""
+        """Convert an event's `time_ms` to microseconds on the clock of the clients' history."""
         return int((time_ms - (self.run.epoch_ms_at_zero_us or 0)) * 1000)
 
 
 def gather(directory: Path, history: History | None = None, more_dirs: Sequence[Path] = ()) -> Evidence:
-    """Read whatever is readable in a run directory, and in the trace folders of further nodes."""
+    """Read a run's run.json, its history and a sample of its events. Malformed parts are left empty.
+
+    Pass `history` if it has already been read. `more_dirs` are the trace folders of further nodes.
+    """
     run = RunFile()
     with suppress(CannotCheck):
         run = RunFile.read(directory)
@@ -57,7 +60,7 @@ def gather(directory: Path, history: History | None = None, more_dirs: Sequence[
 
 
 def _sample(files: Sequence[Path]) -> Iterator[SampledEvent]:
-    """Some events of every file, spread evenly over its length, without reading all of it."""
+    """Yield events from evenly spaced offsets of each trace file, without reading the whole file."""
     total_bytes = sum(path.stat().st_size for path in files)
     for path in files:
         size_bytes = path.stat().st_size

@@ -26,7 +26,7 @@ PROMISES: Final = {
 
 
 class Figure(NamedTuple):
-    """A number in the header. `tone` is a class of the style sheet."""
+    """A labelled number in the report's header. `beside` is smaller text after it, and `tone` is a CSS class."""
 
     name: str
     value: str
@@ -35,7 +35,7 @@ class Figure(NamedTuple):
 
 
 def templates() -> "Environment":
-    """The templates in this package."""
+    """Return a Jinja environment that loads this package's templates and escapes HTML."""
     from jinja2 import Environment, PackageLoader, StrictUndefined  # slow to import, and most commands need no page
 
     loader = PackageLoader("checker", "report")
@@ -43,7 +43,7 @@ def templates() -> "Environment":
 
 
 def as_html(verdict: Verdict, evidence: Evidence) -> str:
-    """The page as a string."""
+    """Return the report of a run as one self-contained HTML page."""
     in_words, started_ms = partial(_in_words, verdict.model), evidence.run.started_ms
     timeline = Timeline(evidence, in_words)
     return (

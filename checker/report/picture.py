@@ -1,4 +1,4 @@
-"""Shapes: what the layouts produce and the SVG template draws. Lengths are pixels, origin top left."""
+"""The shapes that timeline.py lays out and the SVG template draws. Coordinates are pixels from the top left."""
 
 from dataclasses import dataclass, field
 from typing import Final
@@ -47,7 +47,7 @@ class Label:
 
 @dataclass(slots=True)
 class Picture:
-    """One SVG. Shapes are drawn in the order of the lists: rects, lines, dots, labels."""
+    """The shapes of one SVG image, drawn in this order: rectangles, lines, dots, labels."""
 
     width: float
     height: float
@@ -60,7 +60,7 @@ class Picture:
 
 @dataclass(frozen=True, slots=True)
 class TimeAxis:
-    """Maps microseconds of the run's clock to x between `left` and `right`."""
+    """A linear mapping from microseconds on the run's clock to x coordinates between `left` and `right`."""
 
     start_us: int
     end_us: int
@@ -68,16 +68,20 @@ class TimeAxis:
     right: float
 
     def x(self, at_us: float) -> float:
+        """Return the x coordinate of a time. A time outside the axis is moved to the nearer end."""
         share = (at_us - self.start_us) / max(self.end_us - self.start_us, 1)
         return round(self.left + (self.right - self.left) * min(max(share, 0.0), 1.0), 1)
 
     def extent(self, start_us: int, end_us: int | None) -> tuple[float, float]:
-        """The x and the width of an interval, which is never too narrow to see. None is the end of the axis."""
+        """Return the x coordinate and the width of a time interval, which is at least 2 pixels wide.
+
+        If `end_us` is None, the interval reaches the end of the axis.
+        """
         x = self.x(start_us)
         return x, max(round((self.right if end_us is None else self.x(end_us)) - x, 1), 2.0)
 
     def ticks_us(self, wanted: int = 9) -> list[int]:
-        """About `wanted` round times."""
+        """Return about `wanted` evenly spaced round times on the axis, in microseconds."""
         span_us = max(self.end_us - self.start_us, 1)
         step_us = next((step for step in NICE_STEPS_US if span_us / step <= wanted), span_us // wanted)
         first = -(-self.start_us // step_us)
@@ -91,5 +95,5 @@ class TimeAxis:
 
 
 def seconds(at_us: int) -> str:
-    """A time on the run's clock, in the shortest exact form."""
+    """Format microseconds as seconds without trailing zeros, such as "1.25 s"."""
     return f"{at_us / 1e6:.6f}".rstrip("0").rstrip(".") + " s"

@@ -1,4 +1,4 @@
-"""A verdict in words: the text summary, and JUnit XML. Both are free of control characters."""
+"""Renders a verdict as text for the terminal, and as JUnit XML. Both are free of control characters."""
 
 import re
 from collections import Counter, defaultdict
@@ -33,7 +33,7 @@ _BACKENDS: Final = {"process": " as local processes", "docker": " in containers"
 _SELF_TESTS: Final = {True: "refused, as it must be", False: "NOT REFUSED", None: "not reached"}
 _STYLES: Final = {"accepted": "green", "refused": "red", "unchecked": "yellow"}
 _VARYING: Final = re.compile(r"\b(?![45]\d\d\b)\w*\d\w*")
-"""Words with digits, such as keys, ports and ids; but not the error statuses of HTTP."""
+"""A pattern for words with digits, such as keys, ports and ids, other than HTTP error statuses."""
 
 
 def as_text(
@@ -98,7 +98,11 @@ def summary_line(label: str, text: str, columns: int | None = None) -> str:
 
 
 def as_junit(verdict: Verdict) -> bytes:
-    """One test case for each check: a failure if it is refused, an error if unchecked, skipped if not required."""
+    """Return a verdict as JUnit XML, with one test case for each check.
+
+    A refused check is a failure, and an unchecked one is an error. Either is marked as skipped instead if the check is
+    not required.
+    """
     name = printable(verdict.run or "checker")
     suite = ElementTree.Element("testsuite", name=name, time=str(verdict.stages.get("total", 0.0)))
     for check in verdict.checks:
@@ -153,7 +157,7 @@ def spec_names(replay: ReplayDetails) -> str:
 
 
 def result(check: Check, words: Mapping[Status, str] = _STATUSES) -> str:
-    """The status of a check and its numbers, in one line."""
+    """Return one line with a check's status and counts. `words` has the word to print for each status."""
     keys = Counter(words[status].lower() for key, status in check.keys.items() if key)
     parts = (
         words[check.status] + (f": {_counted(check.anomaly_counts)}" if check.anomaly_counts else ""),
@@ -179,7 +183,7 @@ def details(verdict: Verdict) -> Iterator[str]:
 
 
 def frequent_errors(operations: Iterable[Operation]) -> list[tuple[int, str]]:
-    """The size of each of the largest groups of similar errors, and an example.
+    """Group the clients' errors by similar text, and return the size and an example of the largest groups.
 
     No model checks errors, so a mistake in a client can hide among them.
     """
@@ -246,7 +250,10 @@ def _fault_lines(faults: Sequence[Fault]) -> Iterator[str]:
 
 
 def _anomalies(check: Check, faults: Sequence[Fault]) -> str:
-    """Witnesses are long, so only the first of each name is shown."""
+    """Return the explanations of a check's anomalies, or "" if it has none.
+
+    Lists of operations are long, so among the anomalies that have one, only the first of each name is shown.
+    """
     examples: dict[str | int, Anomaly] = {}
     for number, anomaly in enumerate(check.anomalies):
         examples.setdefault(anomaly.name if anomaly.witness else number, anomaly)

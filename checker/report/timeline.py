@@ -25,26 +25,26 @@ HUES: Final = 6
 
 
 def interval(start_us: int, end_us: int | None, digits: int = 6) -> str:
-    """Two times of the history's clock, in seconds."""
+    """Format a time interval, such as "1.5 s to 2.0 s". If `end_us` is None, the text ends with "to the end"."""
     return f"{start_us / 1e6:.{digits}f} s to " + ("the end" if end_us is None else f"{end_us / 1e6:.{digits}f} s")
 
 
 def caller(operation: Operation) -> str:
-    """The client, and the node that it asked."""
+    """Return the client of an operation and the node that it called, such as "c1 at n2"."""
     return operation.client + (f" at {operation.node}" if operation.node else "")
 
 
 def faults_during(operations: Sequence[Operation], faults: Sequence[Fault]) -> list[Fault]:
-    """The faults that were in force at some time between the first and the last of these operations."""
+    """Return the faults that were active at some time between the first and the last of these operations."""
     start_us, end_us = _span(operations)
     return [each for each in faults if each.start_us <= end_us and (each.end_us is None or each.end_us >= start_us)]
 
 
 class Timeline:
-    """Draws a run over time: faults as bands, events as ticks, operations as bars.
+    """The layout of a run over time, with faults as bands, events as ticks and operations as bars.
 
-    `sample` has the operations that are drawn: as many unknown ones as fit, and every n-th of the others. `hues` has
-    the colour of each function.
+    `sample` has the operations that are drawn. A long run is thinned out evenly, and operations with an unknown outcome
+    have a quota of their own. `hues` maps each function, such as "put", to the CSS class of its colour.
     """
 
     def __init__(self, evidence: Evidence, describe: Callable[[Operation], str]) -> None:
@@ -58,7 +58,7 @@ class Timeline:
         self._describe = describe
 
     def draw_run(self, anomalies: Sequence[Anomaly]) -> Picture:
-        """One lane for each node and each client, with the operations and events of these anomalies marked."""
+        """Return a picture of the whole run, with a lane for each node and client, and `anomalies` highlighted."""
         evidence, faults = self._evidence, self._evidence.history.faults
         suspects = [operation for anomaly in anomalies for operation in anomaly.witness]
         clients = list(dict.fromkeys(each.client for each in (*suspects, *self.sample)))[:LANES_MAX]
@@ -81,7 +81,7 @@ class Timeline:
         return picture
 
     def draw_witness(self, anomaly: Anomaly) -> Picture:
-        """One captioned row for each operation of the witness, and for the nearest others on its key."""
+        """Return a picture of the operations that show an anomaly, and of the nearest others on the same key."""
         history, witness = self._evidence.history, anomaly.witness[-LANES_MAX:]
         rows = sorted((*witness, *_neighbours(anomaly, history)), key=lambda each: each.invoke_us)
         axis, height = TimeAxis(*_span(rows), LEFT, RIGHT), WITNESS_HEIGHT * len(rows)
@@ -96,7 +96,7 @@ class Timeline:
         return picture
 
     def _frame(self, axis: TimeAxis, faults: Sequence[Fault], height: float, describes: str) -> tuple[Picture, float]:
-        """A picture with its axis and a lane for each kind of fault, and the y at which `height` is left free."""
+        """Return a picture with a time axis and the faults, and the y coordinate of a free area of `height`."""
         lanes = {kind: LANE_HEIGHT * row for row, kind in enumerate(dict.fromkeys(map(_kind, faults)))}
         top = LANE_HEIGHT * len(lanes) + 4
         picture = Picture(WIDTH, top + height + 22, describes)
@@ -136,7 +136,10 @@ class Timeline:
 
 
 def draw_refusal(refused: RefusedEvent) -> Picture:
-    """One row for each event of the context, one column for each node, and lines from each event to its causes."""
+    """Return a picture of the events around a refused event, with a line from each event to its causes.
+
+    Each event has a row, and each node a column. `refused.context` must include the refused event.
+    """
     rows, top = refused.context, 26.0
     nodes = sorted({event.node for event in rows})
     column = min(64.0, 420.0 / len(nodes))
@@ -163,7 +166,7 @@ def draw_refusal(refused: RefusedEvent) -> Picture:
 
 
 def _constant_fields(rows: Sequence[ShownEvent]) -> set[str]:
-    """The fields that have the same value in every row, so that showing them explains nothing."""
+    """Return the names of the fields that occur at least three times, always with the same value."""
     values: dict[str, list[str]] = {}
     for event in rows:
         for name, value in event.fields.items():

@@ -1,4 +1,4 @@
-"""`amberio backup` and `amberio restore`: of a node's disks, and of the cluster's configuration."""
+"""`amberio backup` and `amberio restore`: save and restore a node's disks or the cluster's configuration."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -88,7 +88,10 @@ def restore_configuration(
     ] = False,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would be done.")] = False,
 ) -> None:
-    """Create what the backup has and the cluster lacks. Needs a root key. Exits with 1 if something still differs."""
+    """Restore the bucket settings, identities, policies and limits that the cluster lacks.
+
+    The command needs a root key. Exits with 1 if something still differs from the backup.
+    """
     try:
         backup = msgspec.json.decode(file.read_bytes(), type=Backup)
     except msgspec.DecodeError as error:

@@ -1,4 +1,4 @@
-"""`amberio buckets`."""
+"""`amberio buckets`: manages buckets and their quotas, and previews their lifecycle rules."""
 
 from collections.abc import Mapping
 from typing import Annotated

@@ -109,7 +109,10 @@ def finalize(
 
 @command(app, "cluster checkpoint")
 def checkpoint(session: Session) -> None:
-    """Save the cluster's state at its origin now, with all volumes. Exits with 1 if no origin keeps it."""
+    """Save the cluster's own state and all volumes at its origin now, for `amberio recover`.
+
+    Exits with 1 if no origin keeps the cluster's state.
+    """
     with progress("saving"):
         exposure = msgspec.convert(session.admin("POST", "/recovery/checkpoint"), Exposure)
     session.show(exposure, *_exposure_lines(exposure))
@@ -185,7 +188,10 @@ def heal(
         bool, typer.Option(help="After healing, read every copy and replace those that are damaged.")
     ] = True,
 ) -> None:
-    """Run anti-entropy on all nodes now. Exits with 1 unless all copies are there."""
+    """Have every node fetch what it has missed from the other replicas now (anti-entropy).
+
+    Exits with 1 unless all copies are present afterwards.
+    """
     nodes, is_whole = reports(session)
     for node in nodes:
         session.admin("POST", f"/nodes/{node}/heal")

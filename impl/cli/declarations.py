@@ -36,7 +36,10 @@ Profile = Annotated[
 
 
 def group(about: str | None = None) -> typer.Typer:
-    """A group of commands. Without `about`, it must get one command, which takes its place."""
+    """Return a new group of commands, with `about` as its help.
+
+    If `about` is None, the caller must add exactly one command, which then takes the place of the group.
+    """
     app = typer.Typer(cls=PlainGroup, help=about, add_completion=False, no_args_is_help=about is not None)
     if about is not None:
         app.callback()(lambda: None)  # or Typer would dissolve a group of one
@@ -44,16 +47,21 @@ def group(about: str | None = None) -> typer.Typer:
 
 
 def subgroup(parent: typer.Typer, name: str, about: str) -> typer.Typer:
-    """A group of commands within another."""
+    """Add a nested group of commands to `parent`, and return it. `about` is its help."""
     app = group(about)
     parent.add_typer(app, name=name)
     return app
 
 
 def command(app: typer.Typer, *examples: str, name: str | None = None) -> Callable[[Function], Function]:
-    """Add a function to a group. The first word of its name is the command, and its first sentence the summary.
+    """Return a decorator that adds a function to the group `app` as a command.
 
-    If it has a parameter `session`, the command gets the options to connect with.
+    The function's docstring is the help, and its first sentence is the summary. If the function has a parameter
+    `session`, the command gets --endpoint, --profile and --json, and the function receives a `Session`.
+
+    Args:
+        examples: Command lines for the help, without the leading "amberio".
+        name: The command's name. The default is the function's name up to the first underscore.
     """
 
     def declare(function: Function) -> Function:
@@ -92,14 +100,17 @@ def _with_session(function: Callable[..., None]) -> Callable[..., None]:
 
 
 def parse_size(text: str) -> int:
-    """Bytes, from `500`, `10G` or `1.5TiB`. All units are powers of 1024."""
+    """Return the number of bytes in a size such as `500`, `10G` or `1.5TiB`.
+
+    All units are powers of 1024. Raises typer.BadParameter for any other text.
+    """
     if not (found := re.fullmatch(r"([0-9]+(?:\.[0-9]+)?) ?(?:([KMGTP])I?)?B?", text.upper())):
         raise typer.BadParameter(f"{text!r} is not a size; use bytes, or a unit as in 500M or 1.5T")
     return int(float(found[1]) * 1024 ** "BKMGTP".index(found[2] or "B"))
 
 
 def parse_duration(text: str) -> int:
-    """Seconds, from `90s`, `15m`, `2h` or `7d`."""
+    """Return the seconds in a duration such as `90s`, `15m`, `2h` or `7d`, or raise typer.BadParameter."""
     if not (found := re.fullmatch(r"([0-9]+)([smhd])", text)):
         raise typer.BadParameter(f"{text!r} is not a duration; use a unit as in 90s, 15m, 2h or 7d")
     return int(found[1]) * _SECONDS[found[2]]

@@ -1,4 +1,4 @@
-"""`amberio disk`: the disks of the nodes."""
+"""`amberio disk`: lists, adds, drains and replaces the disks of running nodes."""
 
 import time
 from collections.abc import Callable
@@ -71,7 +71,7 @@ def add(
 ) -> None:
     """Add a disk to a running node, and wait until it has its share of the data.
 
-    The node remembers it. For the path of a disk that is being drained, this ends the drain.
+    The node remembers the disk across restarts. If PATH is a disk that is being drained, the drain is cancelled.
     """
     number = session.admin("POST", f"/nodes/{node}/disks", path=path, weight=weight)["disk"]
     _finish(session, node, number, None if no_wait else wait, f"{path} is disk {number} of {node}")
@@ -111,7 +111,10 @@ def replace(
 
 
 def _rebuilding(cluster: ClusterStatus, own: NodeReport) -> str:
-    """What is left of a rebuild. Stripes may have to wait for other disks or nodes, which is not waited for."""
+    """Describe the remaining work of a disk's rebuild, or return "" if there is nothing to wait for.
+
+    Damaged stripes do not count while another disk or node is down, because their repair may need it.
+    """
     if own.slots_behind:
         return f"recovering {own.slots_behind} slots from other nodes"
     others = [each.report for each in cluster.nodes]
@@ -129,7 +132,11 @@ def _finish(
     text: str,
     more_work: Callable[[ClusterStatus, NodeReport], str] = lambda cluster, own: "",
 ) -> None:
-    """Show the progress until the work has ended, also while the node restarts. Exits with 1 if the time runs out."""
+    """Wait until a node has finished its work on a disk, even across a restart, and then print `text`.
+
+    If `wait_s` is None, return at once. `more_work` describes further work to wait for, or returns "". The command
+    exits with 1 if the time runs out, or if the disk fails while it is not being drained.
+    """
     if wait_s is None:
         session.show({"node": node, "disk": disk, "is_done": False}, "the work has begun; see `amberio disk list`")
         return

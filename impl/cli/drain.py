@@ -30,9 +30,11 @@ def drain(
 ) -> None:
     """Divert new work from a running node. Exits with 1 if requests are still in progress after --wait.
 
-    Its /_/api/v1/healthz returns 503, so that load balancers avoid it; other nodes list it last for its slots, and take
-    over its background work. It still serves any request, and votes until it is stopped. No data is moved: while it is
-    stopped, its slots have one replica less. It drains until undrain, or until it restarts.
+    The node's /_/api/v1/healthz returns 503, so that load balancers avoid it. Other nodes list it last among the
+    replicas, and take over its background work. The node still serves any request, and votes until it is stopped.
+
+    No data is moved, so its data has one replica less while the node is stopped. Draining ends with `amberio undrain`
+    or a restart.
     """
     raise typer.Exit(_set_draining(context, config, node, wanted=True, wait_s=wait, as_json=as_json))
 

@@ -1,4 +1,4 @@
-"""`amberio durability`: how many losses the data survives, by copies that were just verified."""
+"""`amberio durability`: verifies all copies, and reports how many lost disks or nodes the data survives."""
 
 from collections import Counter
 from typing import Annotated
@@ -27,10 +27,11 @@ def durability(
     ] = None,
     wait: Wait = 86_400.0,
 ) -> None:
-    """Verify every copy of all data. Reports how many losses it survives.
+    """Verify every copy of all data.
 
-    This reads the whole origin, too. Exits with 1 if a copy or a key is missing or damaged, and otherwise with 2 if
-    something could not be checked.
+    The report says how many lost disks, nodes and racks the data would survive. The command also reads the whole
+    origin. Exits with 1 if a copy or a key is missing or damaged, and otherwise with 2 if something could not be
+    checked.
     """
     if path is not None:
         one = msgspec.convert(session.admin("GET", "/durability/object", path=path), ObjectDurability)
@@ -56,19 +57,24 @@ def durability(
 
 
 def exit_code(kinds: TotalsByKind) -> int:
-    """1 if anything is damaged, else 2 if anything is not checked, else 0."""
+    """Return 1 if any kind of data is damaged, otherwise 2 if any was not checked, and otherwise 0."""
     if any(of.damaged for of in kinds.values()):
         return 1
     return 2 if any(of.unchecked for of in kinds.values()) else 0
 
 
 def notes(kinds: TotalsByKind) -> list[str]:
-    """The lines that explain tallies."""
+    """Return the lines that explain, for each kind of data, what is damaged or was not checked."""
     return [f"{kind}{'' if of.damaged else ', NOT CHECKED'}: {note}" for kind, of in kinds.items() for note in of.notes]
 
 
 def count_copies(session: Session, wait_s: float, *, repairs: bool = False) -> Durability:
-    """A pass of the ledger; by the same node while that is up, so that each replaces the last one in the metrics."""
+    """Have a node verify every copy of all data, wait for it, and return its report.
+
+    The first active member that answers does the work, so that each count replaces the previous one in the metrics. If
+    `repairs` is true, damaged copies are replaced. Raises CommandError if the count fails, and ends the command with
+    exit code 1 after `wait_s`.
+    """
     status = membership(session)
     up = (each.member.node for each in status.members if each.progress and each.member.state == "active")
     url = f"/nodes/{next(up, status.seen_from)}/durability"

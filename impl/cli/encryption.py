@@ -26,9 +26,10 @@ def status(session: Session) -> None:
 def rotate(
     session: Session, wait: Annotated[bool, typer.Option(help="Wait until the older keys are retired.")] = True
 ) -> None:
-    """Retire all but the first version of each key. Every node must already have the new one first.
+    """Retire the older versions of each master key.
 
-    Exits with 1 if something still needs an older key, and names it. The node keeps trying.
+    Every node must already list the new version first in encryption.keys. If something still needs an older key, the
+    command names it and exits with 1, and the node keeps trying.
     """
     listed = session.admin("POST", "/encryption/rotate")
     with progress("Waiting for writes in progress") as shown:
@@ -45,7 +46,7 @@ def abandon(
     session: Session,
     key_id: Annotated[str, typer.Argument(help="The id of the lost key, as `amberio encryption status` shows it.")],
 ) -> None:
-    """Continue without a lost key. What it encrypted stays unreadable until it is configured again."""
+    """Continue without a lost master key. Data that needs the key is unreadable until it is configured again."""
     _show(session, session.admin("DELETE", f"/encryption/keys/{quote(key_id, safe='')}"))
 
 

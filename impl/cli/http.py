@@ -41,7 +41,10 @@ class HttpResponse(NamedTuple):
     body: bytes
 
     def checked(self) -> bytes:
-        """The body of a successful response. Raises CommandError for any other."""
+        """Return the body if the status is below 300.
+
+        Raises NotFound for 404, Unavailable for 429, 502, 503 and 504, and CommandError for any other status.
+        """
         if self.status < 300:
             return self.body
         text = _error_text(self.body) or f"{self.endpoint} returns HTTP status {self.status}; is it an Amberio node?"
@@ -51,12 +54,18 @@ class HttpResponse(NamedTuple):
 
 
 class HttpClient(AbstractContextManager["HttpClient"]):
-    """Connections to one server, without retries or redirects. `tls` are the TLS options of urllib3."""
+    """A pool of HTTP connections to one server. It neither retries nor follows redirects."""
 
     def __init__(
         self, endpoint: str, timeout_s: float, bytes_max: int | None = None, *, given_by: str = "", **tls: Any
     ) -> None:
-        """`given_by` names the option that sets the endpoint, for errors."""
+        """Prepare connections to the server at the URL `endpoint`.
+
+        Args:
+            bytes_max: The length at which a response's body is cut off, or None for no limit.
+            given_by: The option that sets the endpoint, which error messages name.
+            tls: The TLS options of urllib3.
+        """
         self._endpoint = endpoint
         self._remedy = f"check the address, which {given_by} sets" if given_by else "check the address"
         self._bytes_max = bytes_max
@@ -69,7 +78,10 @@ class HttpClient(AbstractContextManager["HttpClient"]):
     def send(
         self, method: str, target: str, headers: Mapping[str, str] | None = None, body: bytes = b""
     ) -> HttpResponse:
-        """Send one request. Raises Unavailable if there is no response."""
+        """Send one request, and return the response whatever its status.
+
+        `target` is the encoded path and query. Raises Unavailable if there is no response.
+        """
         try:
             reply = self._pool.request(
                 method, self._endpoint + target, body or None, headers=headers, preload_content=False, redirect=False
@@ -84,9 +96,13 @@ class HttpClient(AbstractContextManager["HttpClient"]):
 def call_internal_api(
     address: Address, method: str, target: str, secret: Secret, tls: ssl.SSLContext | None, body: bytes = b""
 ) -> bytes:
-    """Send a request, with both sides proving that they know the cluster's secret. Returns the response's body.
+    """Send a request to a node's internal API, and return the body of the response.
 
-    Raises PeerError if the node does not respond or is not ready, so that a retry may help; otherwise ConfigError.
+    Both sides prove that they know the cluster's secret. If `tls` is None, the request uses plain HTTP.
+
+    Raises:
+        PeerError: The node does not respond or is not ready, so a retry may help.
+        ConfigError: The node rejects the request, or does not know the secret.
     """
     endpoint = f"{'http' if tls is None else 'https'}://{address}"
     impostor = ConfigError(f"{address} does not know the cluster's secret; check the address")
@@ -112,7 +128,7 @@ def call_internal_api(
 
 
 def _error_text(body: bytes) -> str | None:
-    """The code and the message in an error of the admin API, of IAM or of the catalog."""
+    """Return "code: message" from an error of the admin API, IAM or the catalog, or None for another body."""
     with suppress(msgspec.DecodeError):
         refusal = msgspec.json.decode(body, type=ErrorBody).error
         return f"{refusal.code}: {refusal.message}"

@@ -123,7 +123,7 @@ def show_user(session: Session, name: UserName, tenant: Tenant = None) -> None:
 
 @command(users_app, "iam users delete ann --force")
 def delete_user(session: Session, name: UserName, force: Force = False, tenant: Tenant = None) -> None:
-    """Delete a user. What it has written stays with the account."""
+    """Delete a user. The objects that the user has written stay with the account."""
     iam = Iam(session, tenant)
     if force:
         for key in _keys(iam, name):  # first, as it may be a group that denies something
@@ -155,7 +155,7 @@ def create_key(
     policy: Annotated[Path | None, typer.Option(metavar="FILE", help="Limit the key to this policy, too.")] = None,
     tenant: Tenant = None,
 ) -> None:
-    """Create a key, and print it for a shell."""
+    """Create an access key, and print it as `export` lines for a shell."""
     key = Iam(session, tenant).call("CreateAccessKey", UserName=user, Policy=policy and read_policy(policy))[
         "AccessKey"
     ]
@@ -240,7 +240,10 @@ def put_policy(
     file: Annotated[Path, typer.Argument(help="The policy, in JSON.")],
     tenant: Tenant = None,
 ) -> None:
-    """Create a policy, or put a new version of it into force. Of five versions, the oldest is dropped."""
+    """Create a policy, or put a new version of it into force.
+
+    If the policy already has five versions, the oldest that is not in force is deleted.
+    """
     iam, document = Iam(session, tenant), read_policy(file)
     if (arn := iam.policy_arns("Local").get(name)) is None:
         iam.change("CreatePolicy", f"Created the policy {name}.", PolicyName=name, PolicyDocument=document)
@@ -353,7 +356,7 @@ def assume_role(
     minutes: Annotated[int, typer.Option(metavar="N", help="Let the session last this many minutes.")] = 60,
     policy: Annotated[Path | None, typer.Option(metavar="FILE", help="Limit the session to this policy.")] = None,
 ) -> None:
-    """Print temporary credentials for a shell."""
+    """Assume a role, and print its temporary credentials as `export` lines for a shell."""
     iam = Iam(session)
     caller = iam.call("GetCallerIdentity")
     keys = iam.call(
@@ -401,7 +404,7 @@ def suspend_tenant(session: Session, name: TenantName) -> None:
 
 @command(tenants_app, "iam tenants resume acme")
 def resume_tenant(session: Session, name: TenantName) -> None:
-    """End a suspension."""
+    """Accept the keys and sessions of a suspended tenant again."""
     Iam(session).change("UpdateTenant", f"Resumed {name}.", TenantName=name, Status="Active")
 
 

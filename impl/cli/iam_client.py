@@ -24,46 +24,55 @@ ForRole = Annotated[str | None, typer.Option(metavar="NAME", help="Apply the com
 
 
 class Iam:
-    """The caller's account, or a tenant's. `kind` is User, Group or Role."""
+    """A client of the IAM and STS APIs, which acts in the caller's account or in that of `tenant`.
+
+    In all methods, `kind` is "User", "Group" or "Role". A failed request raises CommandError.
+    """
 
     def __init__(self, session: Session, tenant: str | None = None) -> None:
         self._session = session
         self._tenant = tenant
 
     def call(self, action: str, /, **parameters: object) -> Any:
-        """The result of an action; parameters that are None are left out. Raises CommandError."""
+        """Call an IAM or STS action, and return its decoded JSON result.
+
+        Parameters that are None are left out. Raises CommandError if the call fails.
+        """
         given = {"Action": action, "Tenant": self._tenant, **parameters}
         form = urlencode({name: value for name, value in given.items() if value is not None})
         return msgspec.json.decode(self._session.send_form("iam", form.encode()))
 
     def change(self, action: str, done: str, /, **parameters: object) -> None:
-        """Call an action, and print its result or the line `done`."""
+        """Call an action, and print the message `done` or, with --json, the action's result."""
         self._session.show(self.call(action, **parameters), done)
 
     def every(self, action: str, member: str, /, **parameters: object) -> list[Any]:
-        """All pages of a list."""
+        """Call a paginated action, and return the items in the field `member` of all its pages."""
         pages = [self.call(action, MaxItems=1000, **parameters)]
         while pages[-1]["IsTruncated"]:
             pages.append(self.call(action, MaxItems=1000, Marker=pages[-1]["Marker"], **parameters))
         return [item for page in pages for item in page[member]]
 
     def entity(self, kind: str, name: str) -> Any:
-        """A user, group or role."""
+        """Return IAM's description of a user, group or role. `kind` is "User", "Group" or "Role"."""
         return self.call(f"Get{kind}", **{f"{kind}Name": name})[kind]
 
     def policy_arns(self, scope: str = "All") -> dict[str, str]:
-        """The ARNs of managed policies by name; one of the account hides a built-in one."""
+        """Return the ARNs of managed policies by name. The account's own policy hides a built-in namesake.
+
+        `scope` is the parameter Scope of ListPolicies: "Local" selects only the account's own policies.
+        """
         found = sorted(self.every("ListPolicies", "Policies", Scope=scope), key=lambda one: one["Arn"], reverse=True)
         return {policy["PolicyName"]: policy["Arn"] for policy in found}
 
     def policy_arn(self, name: str) -> str:
-        """The ARN of a managed policy that is given by name or ARN."""
+        """Return the ARN of a managed policy, given its name or ARN. Raises CommandError for an unknown name."""
         if (arn := name if name.startswith("arn:") else self.policy_arns().get(name)) is None:
             raise CommandError(f"there is no policy {name!r}; `amberio iam policies list` shows all")
         return arn
 
     def policies_of(self, kind: str, name: str) -> dict[str, list[str]]:
-        """The ARNs of the attached policies of a user, group or role, and the names of its inline ones."""
+        """Return the policies of a user, group or role: ARNs in "AttachedPolicies", names in "InlinePolicies"."""
         about = {f"{kind}Name": name}
         attached = self.every(f"ListAttached{kind}Policies", "AttachedPolicies", **about)
         inline = self.every(f"List{kind}Policies", "PolicyNames", **about)
@@ -75,7 +84,7 @@ class Iam:
         self._session.show(found, table(("property", "value"), ((key, _plain(one)) for key, one in found.items())))
 
     def delete(self, kind: str, name: str, with_policies: bool) -> None:
-        """Delete a user, group or role."""
+        """Delete a user, group or role. If `with_policies` is true, first remove its policies from it."""
         about = {f"{kind}Name": name}
         if with_policies:
             policies = self.policies_of(kind, name)
@@ -87,7 +96,10 @@ class Iam:
 
 
 def holder_of(user: str | None, group: str | None, role: str | None) -> tuple[str, str]:
-    """The kind and the name in the one option that was given."""
+    """Return the kind and the name of the one identity that is given, such as ("User", "ann").
+
+    Raises CommandError unless exactly one of the arguments is given.
+    """
     given = [(kind, name) for kind, name in (("User", user), ("Group", group), ("Role", role)) if name]
     if len(given) != 1:
         raise CommandError("give exactly one of --user, --group and --role")
@@ -95,17 +107,17 @@ def holder_of(user: str | None, group: str | None, role: str | None) -> tuple[st
 
 
 def listing(session: Session, items: Sequence[Mapping[str, object]], **columns: str) -> None:
-    """Print a list; `columns` are the members to show, by title."""
+    """Print items as a table, or as JSON with --json. `columns` maps each column's title to a field's name."""
     session.show(items, table(tuple(columns), ([item.get(member) for member in columns.values()] for item in items)))
 
 
 def read_policy(file: Path) -> str:
-    """The text of a policy file, for the server to check."""
+    """Return the text of a policy file without validating it, which is left to the server."""
     return file.read_text(encoding="utf-8-sig", errors="replace")
 
 
 def exports(keys: Mapping[str, str]) -> str:
-    """Credentials as lines for a shell."""
+    """Return shell lines such as `export AWS_ACCESS_KEY_ID=...` for the credentials in a response of IAM."""
     names = {"AccessKeyId": "ACCESS_KEY_ID", "SecretAccessKey": "SECRET_ACCESS_KEY", "SessionToken": "SESSION_TOKEN"}
     return "\n".join(f"export AWS_{variable}={keys[member]}" for member, variable in names.items() if member in keys)
 

@@ -1,4 +1,4 @@
-"""`amberio limits`."""
+"""`amberio limits`: manages the rate limits of access keys and accounts."""
 
 from collections.abc import Mapping
 from typing import Annotated
@@ -34,7 +34,10 @@ def set_limit(
         ),
     ] = None,
 ) -> None:
-    """Replace a limit. Each node admits this much, and answers 503 SlowDown beyond."""
+    """Replace the rate limit of a key or an account.
+
+    The limit applies to each node separately. Requests beyond it get 503 SlowDown.
+    """
     if requests is None and bandwidth is None:
         raise typer.BadParameter("give --requests, --bandwidth or both")
     _show(session, session.admin("PUT", f"/limits/{subject}", requests_per_s=requests, bytes_per_s=bandwidth))
@@ -42,7 +45,7 @@ def set_limit(
 
 @command(app, "limits remove AKIABACKUP")
 def remove(session: Session, subject: Subject) -> None:
-    """Remove a limit."""
+    """Remove the rate limit of a key or an account."""
     _show(session, session.admin("PUT", f"/limits/{subject}"))
 
 

@@ -50,13 +50,17 @@ app = group("Add, remove and replace nodes.")
 
 
 def membership(session: Session) -> MembershipStatus:
-    """The current membership."""
+    """Fetch the cluster's members and the progress of data moves, as the session's node sees them."""
     return msgspec.convert(session.admin("GET", "/membership"), MembershipStatus)
 
 
 @command(app, "members status")
 def status(session: Session) -> None:
-    """Show all members, and the progress of a move. Exits with 1 while slots are not where they belong."""
+    """Show all members, and the progress of moving data between them.
+
+    Data moves in slots, which are groups of objects with the same replicas. Exits with 1 while any slot is not on the
+    nodes where it belongs.
+    """
     found = membership(session)
     pace, present = found.pace, [each for each in found.members if each.member.state != "removed"]
     notes = [
@@ -174,19 +178,22 @@ def factor(
 def limit(
     session: Session, rate: Annotated[str, typer.Argument(help="The limit in bytes per second, such as 20M.")]
 ) -> None:
-    """Limit how fast each node copies and verifies."""
+    """Limit how fast each node copies and verifies data after a change of members."""
     _pace(session, f"each node copies up to {size(parse_size(rate))}/s", bytes_per_s=parse_size(rate))
 
 
 @command(app, "members pause")
 def pause(session: Session) -> None:
-    """Stop copying, begin no move, and declare no node dead automatically. Requests are served as before."""
+    """Pause the moving of data between nodes.
+
+    No new move begins, and no node is declared dead automatically. Requests are served as before.
+    """
     _pace(session, "moves are paused", is_paused=True)
 
 
 @command(app, "members resume")
 def resume(session: Session) -> None:
-    """Resume after a pause."""
+    """Resume the moving of data after `amberio members pause`."""
     _pace(session, "moves go on", is_paused=False)
 
 

@@ -29,17 +29,20 @@ app = group("List, drain and restart nodes; show their logs.")
 
 
 def cluster_status(session: Session) -> ClusterStatus:
-    """The cluster's current status."""
+    """Fetch the status of the cluster and of all its nodes from the admin API."""
     return msgspec.convert(session.admin("GET", "/cluster"), ClusterStatus)
 
 
 def report_of(session: Session, node: str) -> NodeReport:
-    """A node's current report."""
+    """Fetch the current report of the node with this id from the admin API."""
     return msgspec.convert(session.admin("GET", f"/nodes/{node}"), NodeReport)
 
 
 def reports(session: Session) -> tuple[dict[str, NodeReport], bool]:
-    """The reports of the nodes that answer, and whether all do. The others are named on standard error."""
+    """Return the reports of the nodes that answer, by node id, and whether all nodes answered.
+
+    A warning on standard error names the nodes that did not answer.
+    """
     nodes = cluster_status(session).nodes
     if silent := [each.node for each in nodes if each.report is None]:
         warn(f"no answer from {', '.join(silent)}")
@@ -47,7 +50,10 @@ def reports(session: Session) -> tuple[dict[str, NodeReport], bool]:
 
 
 def wait_until(text: str, holds: Callable[[], bool], wait_s: float) -> None:
-    """Wait, even while the endpoint is down. Ends the command with code 1 if the time runs out."""
+    """Poll until `holds` returns true, and keep trying while the endpoint is unavailable.
+
+    `text` describes the condition, and completes "waiting until ...". After `wait_s`, the command exits with 1.
+    """
     end_s = time.monotonic() + wait_s
     with progress(f"waiting until {text}"):
         while True:
@@ -61,14 +67,14 @@ def wait_until(text: str, holds: Callable[[], bool], wait_s: float) -> None:
 
 
 def restart_and_wait(session: Session, node: str, wait_s: float) -> None:
-    """Restart a node, and wait until its next incarnation answers."""
+    """Restart a node, and wait until it answers again. After `wait_s`, the command exits with 1."""
     before = report_of(session, node).incarnation
     session.admin("POST", f"/nodes/{node}/restart", incarnation=before)
     wait_until(f"{node} is back", lambda: report_of(session, node).incarnation != before, wait_s)
 
 
 def nodes_table(nodes: Sequence[NodeStatus]) -> Table:
-    """A row for each node."""
+    """Return a table with each node's status, release, location and resources."""
     rows = [
         (each.node, state(each.status), each.release, each.rack, each.address, each.slots, *_own(each.report))
         for each in nodes
@@ -77,7 +83,7 @@ def nodes_table(nodes: Sequence[NodeStatus]) -> Table:
 
 
 def rebalancing_line(work: Rebalancing) -> str:
-    """The progress of the work on a node's disks."""
+    """Return one line on the progress of moving data between a node's disks, with the first obstacle."""
     line = f"{work.step}; {work.slots} slots to move, {size(work.moved_bytes)} moved"
     return f"{line}; held up: {work.obstacles[0]}" if work.obstacles else line
 
@@ -98,9 +104,10 @@ def list_nodes(session: Session) -> None:
 
 @command(app, "nodes drain n2")
 def drain(session: Session, node: NodeId, wait: Wait = 30.0) -> None:
-    """Divert new work from a node, and wait for its requests.
+    """Divert new work from a node, and wait until it has finished its requests.
 
-    Its health check answers 503 until undrain or a restart. It keeps its data, and still votes.
+    The node's health check answers 503 until `amberio nodes undrain` or a restart. The node keeps its data, and still
+    votes.
     """
     session.admin("PUT", f"/nodes/{node}/drain", draining=True)
     wait_until(f"{node} has finished its requests", lambda: not report_of(session, node).requests, wait)

@@ -27,7 +27,7 @@ _ASSIGNMENT: Final = re.compile(
     r"""(?:"([^"\n]*)"|'([^'\n]*)'|(?!null\b)(\S*))""",
     re.IGNORECASE | re.MULTILINE,
 )
-"""A part of an access key, in shell variables, in an AWS credentials file, or in the JSON of the AWS CLI."""
+"""A pattern for one part of an access key in shell variables, an AWS credentials file, or the AWS CLI's JSON."""
 
 
 Url = Annotated[
@@ -39,9 +39,10 @@ Command = Callable[..., None]
 
 
 def with_options(function: Command) -> Command:
-    """Give a command all options of an origin, in place of its parameter `fields`, which then gets their `Fields`.
+    """Decorate a command so that it accepts all options of an origin, such as --ttl and --mode.
 
-    If the command has a parameter with the name of an option, that parameter replaces the option.
+    The function receives their values in its parameter `fields`, by name. If the function has a parameter with the name
+    of an option, that parameter replaces the option.
     """
     own = inspect.signature(function).parameters
     added = {name: option for name, option in OPTIONS.items() if name not in own}
@@ -96,14 +97,14 @@ def _parse_seconds(text: str) -> float:
 
 
 def place_of(origin: Origin) -> str:
-    """Where an origin is, for people."""
+    """Return an origin's location for display, such as "s3://photos at AWS us-east-1"."""
     if origin.location.directory:
         return origin.location.url
     return f"{origin.location.url} at {origin.location.endpoint_url or f'AWS {origin.location.region}'}"
 
 
 def settings_of(origin: Origin) -> str:
-    """How an origin is used, for people."""
+    """Return an origin's mode and notable settings for display, such as "shared, read-only, TTL 5m"."""
     applies = {
         origin.mode: True,
         **{f"{rule.prefix}={rule.mode}": True for rule in origin.rules},
@@ -121,13 +122,13 @@ def settings_of(origin: Origin) -> str:
 
 
 def warn_of_ignored_conditions(origin: Origin) -> None:
-    """Name the conditional requests that clients cannot use, if there are any."""
+    """Print a warning if a shared origin ignores some conditional requests, which clients then cannot use."""
     if origin.is_shared and origin.ignored_conditions:
         warn(f"note: the origin does not check {', '.join(origin.ignored_conditions)}; such requests get 501")
 
 
 def configured_endpoint(aws: botocore.session.Session, environment: Mapping[str, str]) -> str | None:
-    """The endpoint of S3 that the AWS CLI would take from these variables, or from the session's profile."""
+    """Return the S3 endpoint that the AWS CLI would take from `environment` or the profile, or None."""
     found: str | None = ConfiguredEndpointProvider(
         aws.full_config, aws.get_scoped_config(), "s3", environment
     ).provide()
@@ -135,7 +136,15 @@ def configured_endpoint(aws: botocore.session.Session, environment: Mapping[str,
 
 
 def credential_fields(source: str, cluster_key_id: str) -> dict[str, str | None]:
-    """The fields of `OriginOptions` for one of SOURCES. Raises CommandError, which never quotes a secret."""
+    """Read an origin's credentials, and return them as fields of `OriginOptions`.
+
+    Args:
+        source: The value of --credentials, in one of the forms in `SOURCES`.
+        cluster_key_id: The key with which the command calls the cluster. The source "env" must have another key.
+
+    Raises:
+        CommandError: The source is unknown or has no usable key. The message never quotes a secret.
+    """
     match source.split(":", 1):
         case ["nodes"]:
             return {"credentials": "environment"}

@@ -146,7 +146,10 @@ def flush(
     bucket: AnyOrigin,
     wait: Annotated[bool, typer.Option(help="Wait for an origin that is unreachable, and for a transfer.")] = False,
 ) -> None:
-    """Ship all that was written before this command. Exits with 1 if the origin refuses some of it."""
+    """Upload to the origin everything that was written before this command.
+
+    Exits with 1 if the origin refuses some objects.
+    """
     objects = size_bytes = failed = 0
     cursor = None
     with progress(f"flushing {bucket}") as shown:
@@ -190,9 +193,11 @@ def list_origins(session: Session) -> None:
 
 @command(app, "origin status photos")
 def status(session: Session, bucket: AnyOrigin) -> None:
-    """Show what is cached of a bucket, and what that has saved. Exits with 1 if anything is wrong.
+    """Show how much of a bucket is cached, and how much traffic the cache has saved.
 
-    Each node counts since its start. Saved is what clients have read less what was fetched, warming included.
+    Saved is the traffic that the cache kept away from the origin. For example, if clients read 10 GB and the cache
+    fetched 3 GB, it saved 7 GB. Warming counts as fetching. Each node counts from its last start. Exits with 1 if
+    anything is wrong.
     """
     result = session.admin("GET", f"/buckets/{bucket}/cache", probe=True)
     found = msgspec.convert(result, CacheStatus)
@@ -205,7 +210,7 @@ def status(session: Session, bucket: AnyOrigin) -> None:
 def warm(session: Session, keys: Keys) -> None:
     """Fetch objects into the cache. Exits with 1 if there are none, or if some cannot be read.
 
-    It stops when you interrupt it. Run again, it does not fetch the pages that are cached.
+    Warming stops when you interrupt the command. If you run it again, data that is already cached is not fetched.
     """
     bucket, prefix = _split(keys)
     objects = size_bytes = skipped = 0
@@ -232,13 +237,13 @@ def warm(session: Session, keys: Keys) -> None:
 
 @command(app, "origin pin models/current/")
 def pin(session: Session, keys: Keys) -> None:
-    """Keep objects in the cache once they are there. It fetches nothing: warm does."""
+    """Protect cached objects from eviction. Pinning fetches nothing; use `amberio origin warm` for that."""
     _set_pin(session, *_split(keys), is_pinned=True)
 
 
 @command(app, "origin unpin models/current/")
 def unpin(session: Session, keys: Keys) -> None:
-    """Remove a pin."""
+    """Remove a pin, so that its objects can be evicted from the cache again."""
     bucket, prefix = _split(keys)
     found = msgspec.convert(session.admin("GET", f"/buckets/{bucket}/cache"), CacheStatus)
     if prefix not in found.origin.pins:
@@ -248,7 +253,7 @@ def unpin(session: Session, keys: Keys) -> None:
 
 @command(app, "origin evict photos/2019/")
 def evict(session: Session, keys: Keys) -> None:
-    """Free the space of cached objects, unless they are pinned. Exits with 1 if a node is silent."""
+    """Free the space of cached objects, unless they are pinned. Exits with 1 if a node does not answer."""
     bucket, prefix = _split(keys)
     dropped = msgspec.convert(session.admin("POST", f"/buckets/{bucket}/cache/evict", prefix=prefix), Dropped)
     session.show(dropped, f"{size(dropped.size_bytes)} evicted")
@@ -260,9 +265,10 @@ def evict(session: Session, keys: Keys) -> None:
 
 @command(app, "origin invalidate photos/index.json")
 def invalidate(session: Session, keys: Keys) -> None:
-    """Have the next read of each key ask the origin. Pages of unchanged objects stay cached.
+    """Make the next read of each key ask the origin. The data of unchanged objects stays cached.
 
-    An exclusive bucket keeps what was written through the cluster. For one, it exits with 1 if a node has not done it.
+    An exclusive bucket keeps what was written through the cluster. For such a bucket, the command exits with 1 if a
+    node has not confirmed the invalidation.
     """
     bucket, prefix = _split(keys)
     dropped = msgspec.convert(session.admin("POST", f"/buckets/{bucket}/cache/invalidate", prefix=prefix), Dropped)
@@ -276,9 +282,10 @@ def invalidate(session: Session, keys: Keys) -> None:
 
 @command(app, "origin lag")
 def lag(session: Session) -> None:
-    """Show what waits for all exclusive origins on each node. Exits with 1 if one does not answer.
+    """Show the changes that each node has yet to upload to exclusive origins.
 
-    These are the nodes' queues. `amberio durability` verifies what the origin holds.
+    The figures come from the nodes' queues; `amberio durability` verifies what the origin holds. Exits with 1 if a node
+    does not answer or reports an error of an origin.
     """
     found, is_whole = reports(session)
     lags = {node: report.origin for node, report in found.items() if report.origin is not None}
@@ -294,7 +301,7 @@ def lag(session: Session) -> None:
 
 @command(app, "origin ship photos/2026/")
 def ship(session: Session, path: ObjectPath) -> None:
-    """Ship objects to the origin now, whatever its mode, and read them back. Exits with 1 unless all succeed."""
+    """Upload objects to the origin now, whatever its mode, and read them back. Exits with 1 unless all succeed."""
     _for_each(session, path, "ship", "shipped")
 
 
@@ -308,7 +315,8 @@ def restore(session: Session, path: ObjectPath) -> None:
 def conflicts(session: Session) -> None:
     """List the objects that someone else has changed at an exclusive origin. Exits with 1 if there are any.
 
-    A node lists those of which it is a replica. `amberio origin lag` counts them on each node, among the refused.
+    The node that you call lists only the objects of which it is a replica. `amberio origin lag` includes the conflicts
+    of each node in its column REFUSED.
     """
     found, after = [], ""
     while page := session.admin("GET", "/origins/shipping", after=after)["refused"]:
@@ -333,13 +341,13 @@ def take_theirs(session: Session, path: ConflictPath) -> None:
 
 @command(app, "origin retry photos/cat.jpg")
 def retry(session: Session, path: RefusedPath) -> None:
-    """Ship an object that its origin has refused, without waiting for the next automatic retry."""
+    """Upload an object that its origin has refused, without waiting for the next automatic retry."""
     session.show(_resolve(session, path, "retry"), f"{path}: shipped")
 
 
 @command(app, "origin drop photos/cat.jpg")
 def drop(session: Session, path: RefusedPath) -> None:
-    """Give up on shipping an object that its origin refuses. The object stays in the cluster."""
+    """Stop trying to upload an object that its origin refuses. The object stays in the cluster."""
     session.show(_resolve(session, path, "drop"), f"{path}: will not be shipped")
 
 
@@ -392,7 +400,7 @@ def _transfer_of(session: Session, bucket: str) -> TransferProgress | None:
 
 
 def _await_transfer(session: Session, bucket: str) -> None:
-    """The cluster goes on if this is interrupted."""
+    """Show progress until a bucket's objects are transferred. The transfer continues if this is interrupted."""
     reported: list[str] = []
     with progress(f"transferring {bucket}") as shown:
         while transfer := _transfer_of(session, bucket):

@@ -1,4 +1,7 @@
-"""What commands print. Names may come from untrusted clients, so no control character or markup takes effect."""
+"""Formats and prints the output of commands.
+
+Names may come from untrusted clients, so no control character or markup in them takes effect.
+"""
 
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
@@ -13,7 +16,7 @@ from impl.host.printable import printable, printable_json
 from impl.host.progress import progress_hidden
 
 PIPE_COLUMNS: Final = 10_000
-"""The width of output that goes to a program, which wants whole lines."""
+"""The width of output that does not go to a terminal. It is large, so that programs get whole lines."""
 _COLOURS: Final = {"healthy": "green", "accepted": "green", "degraded": "yellow", "draining": "yellow"}
 _UNITS: Final = ("B", "KiB", "MiB", "GiB", "TiB", "PiB")
 
@@ -25,7 +28,7 @@ def print_json(value: object) -> None:
 
 
 def print_for_people(*parts: RenderableType) -> None:
-    """Print lines and tables."""
+    """Print lines and tables to standard output, with control characters in strings escaped."""
     console = Console(markup=False, highlight=False, emoji=False)
     if not console.is_terminal:
         console.width = PIPE_COLUMNS
@@ -35,7 +38,7 @@ def print_for_people(*parts: RenderableType) -> None:
 
 
 def table(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> Table:
-    """A table; None is shown as a dash."""
+    """Return a borderless table with upper-case titles. A cell that is None is shown as a dash."""
     made = Table(box=None, pad_edge=False, header_style="bold")
     for title in titles:
         made.add_column(title.upper(), overflow="fold")
@@ -49,13 +52,13 @@ def _cell(value: object) -> Text:
 
 
 def size(size_bytes: float) -> str:
-    """A number of bytes for people: `1.5 GiB`."""
+    """Format a number of bytes in binary units, such as `1.5 GiB`."""
     power = min(max(int(size_bytes).bit_length() - 1, 0) // 10, len(_UNITS) - 1)
     return f"{size_bytes / 1024**power:.{1 if power else 0}f} {_UNITS[power]}"
 
 
 def duration(time_s: float) -> str:
-    """A time for people, in the largest unit that divides it: `90s`, `5m`."""
+    """Format seconds in the largest unit that divides them, such as `90s` or `5m`."""
     for unit, unit_s in (("d", 86_400), ("h", 3600), ("m", 60)):
         if time_s and not time_s % unit_s:
             return f"{time_s // unit_s:.0f}{unit}"
@@ -63,10 +66,10 @@ def duration(time_s: float) -> str:
 
 
 def moment(time_ms: int) -> str:
-    """Milliseconds since 1970 for people, in UTC."""
+    """Format milliseconds since 1970 as a time in UTC, such as `2026-01-31T12:00:00Z`."""
     return datetime.fromtimestamp(time_ms / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def state(word: str) -> Text:
-    """A status in its colour."""
+    """Return a status word in its colour: green if good, yellow if degraded or draining, and otherwise red."""
     return Text(printable(word), _COLOURS.get(word, "red"))

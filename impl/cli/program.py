@@ -1,6 +1,6 @@
-"""What all commands of `amberio` share: their table, common options, the epilog of their help, and error output.
+"""The parts that all commands of `amberio` share: their table, common options, epilogs and error output.
 
-This is the only module of the package that a starting node imports.
+A starting node imports only this module and help.py from the package.
 """
 
 import os
@@ -19,7 +19,7 @@ from impl.host.progress import progress_hidden
 PROGRAM: Final = "python -m impl.server"
 RUN: Final = "Run a node"
 DATA: Final = "Data"
-"""The heading under which the commands of components are shown, too."""
+"""The heading in the help for commands on data, which include the commands of components."""
 COMMANDS: Final = {
     RUN: {"cache": "server.cache_command:app", "drain": "cli.drain:drain_app", "undrain": "cli.drain:undrain_app"},
     "Cluster": {
@@ -47,11 +47,11 @@ COMMANDS: Final = {
         "restore": "cli.backup:restore_app",
     },
 }
-"""Under each heading of the help: the commands, each with the module and name of its `typer.Typer` in `impl`."""
+"""The location of each command's `typer.Typer`, as `module:name` in `impl`, by heading and then by name."""
 EXIT_CODES: Final = ("success", "negative result: unhealthy, denied, refused or unfinished", "error")
-"""What 0, 1 and 2 mean for these commands."""
+"""The meanings of the exit codes 0, 1 and 2 of the administrative commands."""
 NODE_EXIT_CODES: Final = ("stopped, or initialised", "failed while running: see the log", "could not start")
-"""What they mean for the commands that run a node."""
+"""The meanings of the exit codes 0, 1 and 2 of the commands that run a node."""
 
 Config = Annotated[
     Path,
@@ -90,7 +90,10 @@ def load_settings(context: typer.Context, file: Path) -> Settings:
 
 
 def epilog(examples: Sequence[str], exit_codes: Sequence[str] = EXIT_CODES) -> str:
-    """The end of a command's help."""
+    """Return the end of a command's help: its examples, and the meanings of its exit codes from 0 on.
+
+    Each example is a command line without the leading "amberio".
+    """
     return "\n\n".join([*(f"Example: amberio {example}" for example in examples), exit_codes_paragraph(exit_codes)])
 
 

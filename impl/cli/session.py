@@ -21,11 +21,15 @@ ENDPOINT: Final = "http://127.0.0.1:8080"
 TIMEOUT_S: Final = 300.0
 _BEFORE_DOT_SEGMENT: Final = re.compile(r"/(?=\.\.?(?:[/?]|$))")
 _UNDECODED_BYTE: Final = re.compile(r"[\udc80-\udcff]")
-"""What Python puts into an argument for each byte that is not UTF-8."""
+"""A pattern for the surrogates that Python puts into an argument in place of bytes that are not UTF-8."""
 
 
 class Session:
-    """Sends signed requests to one node, and prints results. Raises CommandError if there is no key."""
+    """A command's connection to one node, which sends signed requests and prints results.
+
+    If `endpoint` is None, the AWS profile's endpoint_url is used, or else `ENDPOINT`. The constructor raises
+    CommandError if there is no access key, or if the endpoint is not an HTTP or HTTPS URL.
+    """
 
     def __init__(self, endpoint: str | None, aws: botocore.session.Session, as_json: bool) -> None:
         self._aws = aws
@@ -45,9 +49,10 @@ class Session:
         )
 
     def admin(self, method: str, path: str, /, **fields: object) -> Any:
-        """Call the admin API, and return its decoded response. `path` is below its prefix, and not percent-encoded.
+        """Call the admin API, and return its decoded JSON response. Raises CommandError if the call fails.
 
-        The fields go into the body of a PUT or POST, and else into the query; those that are None are left out.
+        `path` is relative to the API's prefix, such as "/cluster", and is not percent-encoded. `fields` go into the
+        body of a PUT or POST, and otherwise into the query. Fields that are None are left out.
         """
         given = {name: value for name, value in fields.items() if value is not None}
         for text in (path, *given.values()):
@@ -62,7 +67,10 @@ class Session:
             raise
 
     def pages(self, path: str, /, **query: object) -> Iterator[Any]:
-        """The pages of a listing that has `next_cursor`. `path` is whole, so it may be of the native API."""
+        """Yield each decoded page of a listing, following `next_cursor` to the end.
+
+        `path` includes the API's prefix, so it may belong to the admin API or the native API.
+        """
         query = {name: value for name, value in query.items() if value is not None}
         while True:
             page = msgspec.json.decode(self.send("GET", path, query))
@@ -81,19 +89,25 @@ class Session:
         return self._http.send(method, target, dict(request.headers), body).checked()
 
     def send_form(self, service: str, form: bytes) -> bytes:
-        """Like `send`, for a call to `iam` or `sts`; the response is JSON."""
+        """Post a signed, URL-encoded form to the service "iam" or "sts", and return the JSON body of the response.
+
+        Raises CommandError unless the request succeeds.
+        """
         headers = {"Content-Type": "application/x-www-form-urlencoded", "Accept": "application/json"}
         request = AWSRequest("POST", f"{self.endpoint}/", headers, form)
         SigV4Auth(self._credentials.get_frozen_credentials(), service, self._region).add_auth(request)
         return self._http.send("POST", "/", dict(request.headers), form).checked()
 
     def client(self, service: str) -> Any:
-        """A botocore client of the same node, for `s3`, `iam` or `sts`. Its errors end the command with code 2."""
+        """Return a botocore client of the session's node for the service "s3", "iam" or "sts".
+
+        An uncaught error of the client ends the command with exit code 2.
+        """
         config = Config(s3={"addressing_style": "path"}, retries={"mode": "standard"})
         return self._aws.create_client(service, self._region, endpoint_url=self.endpoint, config=config)
 
     def show(self, result: object, *for_people: RenderableType) -> None:
-        """Print the result as JSON if that was asked for, and else these lines and tables."""
+        """Print `result` as JSON if --json was given, and otherwise the lines and tables in `for_people`."""
         if self.as_json:
             print_json(result)
         else:

@@ -29,7 +29,7 @@ app = group()
 
 
 class _Traces:
-    """The members' traces, through the admin API, and those of removed nodes, from these directories."""
+    """A reader of trace files: members' files through the admin API, and removed nodes' from `directories`."""
 
     def __init__(self, session: Session, directories: Sequence[Path]) -> None:
         self._session = session
@@ -49,13 +49,16 @@ class _Traces:
 
 
 def _whole_lines_bytes(file: Path) -> int:
-    """A node that was killed may have left half a line."""
+    """Return a file's length up to its last newline. A node that was killed may have left half a line."""
     start = max(0, file.stat().st_size - PIECE_BYTES)
     return start + read_piece(file, start).rfind(b"\n") + 1
 
 
 def _run_pass(session: Session, url: str, out: Path | None, on_stage: Callable[[str], None]) -> VerificationResult:
-    """Have a cluster that verifies itself do so now: only it has the checkpoint of the traces that it has deleted."""
+    """Have a cluster with continuous verification check its new events now, and return the result.
+
+    The check cannot run here, because only the cluster has the checkpoint of the traces that it has deleted.
+    """
     status = session.admin("POST", url)
     while status["verdict"] is None:
         if status["stage"] is None:  # the node has restarted

@@ -1,4 +1,7 @@
-"""The commands of `python -m impl.server`, their help and their exit codes. main.py does the work."""
+"""The entry point of `amberio` (`python -m impl.server`), and the commands that run a node.
+
+This module parses arguments and sets exit codes. main.py runs the node.
+"""
 
 import os
 import pkgutil
@@ -68,7 +71,7 @@ HttpServer = Annotated[
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the command line, and return the exit code."""
+    """Run `amberio` with these arguments, or with those of the process, and return the exit code."""
     os.umask(PRIVATE_UMASK)
     given = with_command(sys.argv[1:] if arguments is None else arguments)
     try:
@@ -82,7 +85,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def commands(called: str = "") -> TyperGroup:
-    """The commands. If `called` is one of them, no module is imported for the others: a node must start fast."""
+    """Return the tree of `amberio`'s commands.
+
+    If `called` names a command, the modules of the other commands are not imported, so that a node starts quickly.
+    """
     found = typer.main.get_command(app)
     assert isinstance(found, TyperGroup)
     of_components = {name: location for component in COMPONENTS for name, location in component.commands}
@@ -101,7 +107,10 @@ def commands(called: str = "") -> TyperGroup:
 
 
 def with_command(arguments: Sequence[str]) -> list[str]:
-    """The arguments, with `start` in front if they begin with an option."""
+    """Return the arguments, with `start` inserted if they begin with an option of that implied command.
+
+    The options for help, version and shell completion need no command, and are left as they are.
+    """
     is_implied = bool(arguments) and arguments[0].startswith("-") and arguments[0] not in (*HELP, *COMPLETION, VERSION)
     return ["start", *arguments] if is_implied else list(arguments)
 
@@ -121,7 +130,7 @@ def _show_version(is_wanted: bool) -> None:
 def _options(
     _: Annotated[bool, typer.Option(VERSION, callback=_show_version, help="Show the version and exit.")] = False,
 ) -> None:
-    """The options that need no command."""
+    """Declare the options that need no command."""
 
 
 @_command("quickstart", "quickstart /srv/try --nodes 3")

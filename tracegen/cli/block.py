@@ -1,4 +1,4 @@
-"""`tracegen block`: its options, and their validation."""
+"""`tracegen block`: tests an NBD or iSCSI device under faults."""
 
 import subprocess
 from collections.abc import Sequence
@@ -85,7 +85,10 @@ def _connector(nbd: Sequence[str], iscsi: Sequence[str]) -> Connect:
 
 
 def with_failover(ways: Sequence[Connect]) -> Connect:
-    """Uses one address until it fails, and then the next."""
+    """Return a function that connects by one of `ways`, and changes to the next after each failure.
+
+    A failed attempt still raises its error. The next call uses the next way, and the first follows the last.
+    """
     turns = cycle(ways)
     way = next(turns)
 

@@ -22,12 +22,16 @@ from checker.verdict import ACCEPTED, REFUSED, UNCHECKED, Verdict, run_check
 
 SUMMARY: Final = "summary.md"
 OUTPUT_CHARACTERS_MAX: Final = 100_000
-"""GitHub drops a summary of more than 1 MiB."""
+"""The maximum length of the output in a job's summary. GitHub drops a summary of more than 1 MiB."""
 _VERDICTS: Final = {ACCEPTED: "accepted", REFUSED: "refused"}
 
 
 def run_job(command: str, reports: Path) -> int:
-    """Run the command and write the reports. Returns the job's exit code. Raises OSError if they cannot be written."""
+    """Run a `checker verify` or `tracegen run` command line, and return the exit code for the CI job.
+
+    The directory `reports` gets junit.xml and summary.md however the command ends. The exit code is the command's, but
+    never 0 without a verdict. Raises OSError if the reports cannot be written.
+    """
     reports.mkdir(parents=True, exist_ok=True)
     junit = reports / JUNIT_FILE
     junit.unlink(missing_ok=True)
@@ -62,7 +66,10 @@ def _arguments(command: str, reports: Path) -> list[str]:
 
 
 def _execute(arguments: list[str]) -> tuple[int, str, str]:
-    """The exit code, the output and the errors. Both are also passed on; the errors at once, as they show progress."""
+    """Run a Python module with arguments, and return its exit code, standard output and standard error.
+
+    Both streams are also printed. Standard error is printed at once, because it shows progress.
+    """
     with tempfile.TemporaryFile("w+", errors="replace") as file:
         command, errors = [sys.executable, "-P", "-m", *arguments], []
         with subprocess.Popen(command, stdout=file, stderr=subprocess.PIPE, text=True, errors="replace") as process:

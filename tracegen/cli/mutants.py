@@ -1,4 +1,4 @@
-"""`tracegen mutants`: how soon each deliberate bug is caught, and whether the unmutated server passes."""
+"""`tracegen mutants`: measures how soon each deliberate bug is caught, and checks the unmutated server."""
 
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
@@ -32,7 +32,7 @@ from tracegen.systems.amberio.targets.case import Case, RunResult
 from tracegen.systems.amberio.targets.table import cases_of, find_target
 
 SOON_RUNS: Final = 20
-"""Half of the mutants should be caught within this many runs."""
+"""The number of runs within which half of the mutants should be caught."""
 REAL_BASELINE_SEEDS: Final = range(1, 9)
 _SIM: Final = "With --backend sim"
 _AUTO: Final = "Generated mutants"
@@ -100,10 +100,12 @@ def mutants_command(
 ) -> None:
     """Check that deliberate bugs of the server are caught.
 
-    Each mutant runs where its `caught_in` says until it is caught; on real nodes, the default is faults-in-turn.
-    Unless mutants are named, the unmutated server then runs once per seed, and must pass.
+    A mutant is the server with one deliberate bug. Each mutant runs in the scenarios that its `caught_in` names, until
+    a check catches it. On real nodes, the default scenario is faults-in-turn. Unless you name mutants, the unmutated
+    server then runs once for each seed, and must pass.
 
-    --auto resumes from the results in RUNS/auto; delete that when the server or the harness has changed.
+    --auto resumes from the results in the folder `auto` of --runs. Delete that folder when the server or the harness
+    has changed.
 
     Example: tracegen mutants --seeds 1..50
              tracegen mutants --backend sim --target volumes
@@ -154,7 +156,10 @@ def _list(names: Sequence[str]) -> None:
 
 
 def _select(only: Sequence[str], backend: str, target: str | None) -> dict[str, Mutant]:
-    """The named mutants, or all for this backend and target. Fails early if one does not apply."""
+    """Return the mutants in `only` by name or, if it is empty, all mutants for this backend and target.
+
+    A mutant that does not apply to the source raises its error here, before any run begins.
+    """
     names = [str(file) for each in only for file in catalogue.files_at(Path(each))]
     mutants = {
         name: catalogue.find(name)

@@ -81,7 +81,11 @@ Trusted = Annotated[
 
 
 def parse_options(assignments: list[str] | None, mutants: list[str] | None = None) -> dict[str, str]:
-    """A plug-in's options: the values of `--set`, and `--mutant`. Raises HarnessError."""
+    """Return a plug-in's options by name, from the values of `--set NAME=VALUE` and `--mutant`.
+
+    The mutants become the option "mutant", one on each line. Raises HarnessError if an assignment has no "=", or if a
+    mutant cannot be applied.
+    """
     for each in assignments or ():
         if "=" not in each:
             raise HarnessError(f"--set is {each!r}; use NAME=VALUE")
@@ -93,12 +97,15 @@ def parse_options(assignments: list[str] | None, mutants: list[str] | None = Non
 
 
 def parse_faults(text: str | None) -> list[str] | None:
-    """The names in `--faults`; None if it was not given."""
+    """Split the value of `--faults` into names. Return [] for "none", and None if the option was not given."""
     return None if text is None else [kind for kind in text.replace(",", " ").split() if kind != "none"]
 
 
 def parse_seeds(text: str | None) -> tuple[int, ...]:
-    """The seeds of `7`, `1..50` or `@FILE`; none for None. Raises HarnessError if the text is invalid."""
+    """Return the seeds that `7`, `1..50` (inclusive) or `@FILE` stands for, or no seeds for None.
+
+    Raises HarnessError if the text or the file is invalid.
+    """
     if text is None:
         return ()
     if text.startswith("@"):
@@ -113,7 +120,10 @@ def parse_seeds(text: str | None) -> tuple[int, ...]:
 
 
 def read_seeds(file: Path) -> tuple[int, ...]:
-    """The seeds in a file, one on each line, in that order. Raises HarnessError."""
+    """Return the seeds in a file that has one on each line, in order and without duplicates.
+
+    Raises HarnessError if the file is unreadable, empty, too long, or not a list of numbers.
+    """
     try:
         words = file.read_bytes().split()
     except OSError as error:

@@ -1,4 +1,4 @@
-"""`tracegen run`, `tracegen demo` and `tracegen new-system`."""
+"""The commands that run one scenario (`tracegen run` and `demo`) or create a plug-in (`new-system`)."""
 
 import re
 import shutil
@@ -171,7 +171,8 @@ def new_system_command(
 ) -> None:
     """Write a plug-in to start from.
 
-    It is commented, and runs at once on a toy server. Change it until it starts your system.
+    A plug-in tells tracegen how to start a system and how to call it. The new plug-in has comments, and runs at once on
+    a toy server. Change it until it starts your system.
 
     Example: tracegen new-system mine && tracegen run --system mine
     """
@@ -197,7 +198,11 @@ def checked_run(
     backend: str | None = None,
     keep: bool = False,
 ) -> Verdict:
-    """Run a scenario, with progress, until it is checked or a signal interrupts it. Raises HarnessError."""
+    """Run a scenario while showing progress, check the run, and return the verdict.
+
+    `suite` replaces the system's own workloads and checkers. If `keep` is true, the nodes' disks stay in the run's
+    directory. Raises HarnessError if the run cannot be executed or a signal interrupts it.
+    """
     with _running(system, scenario) as notify:
         return run_interruptibly(
             run(system, scenario, run_paths, suite=suite, backend=backend, keep=keep, notify=notify)
@@ -220,7 +225,7 @@ def exit_with(verdict: Verdict, as_json: bool, is_verbose: bool) -> NoReturn:
 
 @contextmanager
 def _running(system: System, scenario: Scenario) -> Iterator[Notify]:
-    """Shows progress, and keeps secrets out of errors."""
+    """Yield a function that shows progress, and re-raise expected errors as HarnessError without secrets."""
     try:
         with Progress(scenario.name) as progress:
             yield progress.notify

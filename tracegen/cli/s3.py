@@ -1,4 +1,4 @@
-"""`tracegen s3`: its options, and their validation."""
+"""`tracegen s3`: tests the consistency guarantees of any S3 store."""
 
 import math
 import re
@@ -159,6 +159,7 @@ def _target(urls: Sequence[str], bucket: str | None, region: str, keys: str | No
 
 
 def _origin(url: str) -> str:
+    """Return an endpoint's URL as `scheme://host[:port]`. Raises HarnessError if it is not of that form."""
     try:
         parts = urlsplit(url)
         has_host = bool((parts.hostname or "").encode("idna")) and parts.port != 0 and "@" not in parts.netloc

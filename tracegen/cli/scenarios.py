@@ -55,7 +55,7 @@ def scenarios_command(
 
 
 def _list(as_json: bool) -> None:
-    """All that `tracegen run` knows by name, also those of another plug-in."""
+    """Print every scenario that `tracegen run` knows by name, including those of other plug-ins."""
     descriptions = {file: read_toml(file)["description"] for file in sorted(SCENARIOS.glob("*/*.toml"))}
     if as_json:
         echo_json({file.stem: description for file, description in descriptions.items()})

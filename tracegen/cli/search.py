@@ -22,7 +22,10 @@ from tracegen.search.tally import failure_lines
 from tracegen.systems.amberio.targets.table import TARGETS, find_target
 
 FRESH_SEEDS: Final = range(10_000_000, 900_000_000)
-"""Tests use no seed in this range, and `tracegen sim --seeds` accepts all of them."""
+"""The range from which a search draws its first seed.
+
+Tests use no seed in this range, and `tracegen sim --seeds` accepts all of them.
+"""
 
 
 def search_command(

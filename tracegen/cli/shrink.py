@@ -90,7 +90,10 @@ def shrink_command(
 
 
 def summary_of(shrunk: Shrunk, file: Path) -> list[str]:
-    """A summary of the result, in a few lines."""
+    """Return lines that say how far a run was shrunk, what happens in the result, and why it fails.
+
+    `file` is the path to which the small scenario was written.
+    """
     small = shrunk.scenario
     return [
         f"{shrunk.operations_before:,} operations and {shrunk.faults_before} faults shrank to {len(small.operations)} "
@@ -122,7 +125,10 @@ def _rerun(run_paths: RunPaths, new_system: Callable[[], System], tries: int, bu
 
 
 def _confirm(shrunk: Shrunk, run_paths: RunPaths) -> int:
-    """Run the small scenario once more, for TLC. Returns the exit code."""
+    """Simulate the small scenario once more, print its verdict, and return the command's exit code.
+
+    The code is 1 if the checker accepts a run whose trace or history was refused during shrinking, and otherwise 0.
+    """
     if run_paths.root.exists():
         raise HarnessError(f"{run_paths.root}: already exists; remove it, or use --no-check")
     small = shrunk.scenario

@@ -102,7 +102,7 @@ def sim_command(
 
 
 def _require_writable(file: Path) -> None:
-    """Fail now, and not after hours."""
+    """Raise HarnessError if an output file cannot be written, so that a search does not fail after hours."""
     try:
         file.open("a").close()
     except OSError as error:
@@ -131,7 +131,7 @@ def _print_summary(tally: SearchTally, console: Console) -> None:
 
 
 def _ranking(results: Iterator[RunResult], file: Path) -> Iterator[RunResult]:
-    """Pass the results on, and then write the best seeds of those that passed."""
+    """Yield each result, and then write the passing seeds that cover most of the spec to `file`."""
     runs = {}
     for result in results:
         if not result.found:

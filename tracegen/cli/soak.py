@@ -1,4 +1,4 @@
-"""`tracegen soak` and `tracegen replay`."""
+"""The commands that run random scenarios for a time (`tracegen soak`) and repeat kept runs (`replay`)."""
 
 import asyncio
 import sys
@@ -64,10 +64,11 @@ def soak_command(
 ) -> None:
     """Run random scenarios for a time, and keep those that fail.
 
-    A seed draws one of the scenarios that the backend can do, often with a fault of another one. A kept run has its
-    traces, history, logs, configuration and disks, the scenario with its seed, and in run.json the image's digest.
-    With --system, --faults, --overlap or --files, it draws one of the plug-in's workloads and an order of the faults.
-    Ctrl-C ends it early, and leaves nothing of the run that it interrupts.
+    Each seed selects a scenario that the backend supports, and often adds a fault from another scenario. With --system,
+    --faults, --overlap or --files, the seed selects one of the plug-in's workloads and an order of the faults instead.
+
+    A kept run has its traces, history, logs, configuration and disks, the scenario with its seed, and the image's
+    digest in run.json. Ctrl-C ends the command early, and discards the run in progress.
 
     Example: tracegen soak --minutes 30 --backend docker
     """
@@ -143,7 +144,7 @@ async def _counted(soaking: AsyncIterator[SoakResult], address: str) -> AsyncIte
 async def _follow(
     soaking: AsyncIterator[SoakResult], end_s: float, done: list[SoakResult], as_json: bool, progress: Progress
 ) -> None:
-    """Print each run, and add it to `done`, which has the results also if the user interrupts."""
+    """Print the result of each run and append it to `done`, so that the caller keeps it after Ctrl-C."""
     async for one in soaking:
         done.append(one)
         left_s = max(0.0, end_s - time.monotonic())
