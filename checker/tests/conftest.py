@@ -37,9 +37,9 @@ class LockRun:
         return f"{node}.{incarnation}.{seq}"
 
     def turns(self, count: int, lock: str = "door", nodes: tuple[str, str] = ("a", "b"), step: int = 10) -> None:
-        """Valid use: the nodes take the lock in turn; the other one looks, and the lock is given back.
+        """Add `count` rounds in which one of two nodes takes the lock, the other looks, and the first releases it.
 
-        It is valid if each fence is higher than the last one, by `step`.
+        The nodes alternate. The fence rises by `step` in each round, so the trace is valid if `step` is positive.
         """
         last = self.add(nodes[0], "Make", lock, fence=5, by=nodes[0])
         for turn in range(count):
@@ -68,7 +68,7 @@ class LockRun:
 
 @pytest.fixture
 def late_tlc(monkeypatch: pytest.MonkeyPatch) -> None:
-    """TLC does all its work, but is stopped at its time limit before it has ended."""
+    """Make every run of TLC produce its full output, but count as stopped at its time limit."""
     execute = tlc._execute
     monkeypatch.setattr(tlc, "_execute", lambda *arguments: (*execute(*arguments)[:2], True))
 

@@ -24,7 +24,10 @@ def write_log(folder: Path, lines: Iterable[object]) -> Path:
 
 
 def write_manifest(folder: Path, changes: Mapping[str, str]) -> Path:
-    """The relay's manifest with some of its text replaced, beside a copy of the spec."""
+    """Copy the relay's spec and manifest into a folder, and return the path of the new manifest.
+
+    `changes` maps text in the manifest to its replacement.
+    """
     text = (RELAY / "relay.toml").read_text()
     for old, new in changes.items():
         assert old in text

@@ -12,28 +12,28 @@ from checker.verdict import RUN, TRACE, Anomaly, RefusedEvent, Verdict, run_chec
 
 
 def verdict_with(status: str, why: str = "for a test") -> Verdict:
-    """A verdict that has this status."""
+    """Return a minimal verdict with the given status. `why` is its reason, unless the status is "accepted"."""
     return Verdict(checks=[run_check([why] if status == "refused" else [], [why] if status == "unchecked" else [])])
 
 
 def refusals_of(verdict: Verdict) -> list[Anomaly]:
-    """The anomalies of the traces."""
+    """Return the anomalies that the check of the traces found."""
     return verdict.check(TRACE).anomalies
 
 
 def problems_of(verdict: Verdict) -> list[str]:
-    """The problems of the run itself."""
+    """Return the explanations of the anomalies in the run itself, as opposed to its traces or history."""
     return [anomaly.explanation for anomaly in verdict.check(RUN).anomalies]
 
 
 def event_of(refusal: Anomaly) -> RefusedEvent:
-    """The event of an anomaly that must have one."""
+    """Return the refused event of an anomaly, and assert that there is one."""
     assert refusal.event is not None, refusal
     return refusal.event
 
 
 def witness_ids(anomaly: Anomaly) -> list[str]:
-    """The ids of the operations that show an anomaly."""
+    """Return the ids of the operations that show an anomaly."""
     return [str(operation.id) for operation in anomaly.witness]
 
 
@@ -43,7 +43,7 @@ def write_operations(run: Path, operations: Iterable[ObjectOperation]) -> None:
 
 
 def read_fields(run: Path) -> list[dict[str, Any]]:
-    """The operations of a run of Amberio, each with all fields of an ObjectOperation as JSON values."""
+    """Return the operations of an Amberio run as dicts of JSON values, with all fields of an ObjectOperation."""
     return [msgspec.json.decode(msgspec.json.encode(msgspec.structs.asdict(each))) for each in read_operations(run)]
 
 

@@ -17,7 +17,7 @@ from checker.errors import CannotCheck
 
 
 class Pool(Executor):
-    """Runs calls in its own threads, and records by how many the calls in flight exceeded the limit."""
+    """A fake Dask client that runs calls in threads, and records how far the calls in flight exceeded the limit."""
 
     def __init__(self, threads: list[int]) -> None:
         self._threads = threads
@@ -41,7 +41,7 @@ class Pool(Executor):
         return self
 
     def nthreads(self) -> dict[str, int]:
-        """The next number in the list, which is cyclic: workers come and go."""
+        """Return the next thread count from a repeating list, to imitate workers that come and go."""
         self._threads.append(self._threads.pop(0))
         self._allowed = self._threads[-1]
         return {"a worker": self._allowed}
@@ -49,7 +49,9 @@ class Pool(Executor):
 
 @settings(deadline=None)
 @given(st.integers(0, 40), st.lists(st.integers(0, 5), min_size=1, max_size=5))
-def test_every_call_comes_back_once_and_no_more_are_out_than_there_are_threads(count: int, threads: list[int]) -> None:
+def test_every_call_returns_once_and_calls_in_flight_are_limited_to_the_thread_count(
+    count: int, threads: list[int]
+) -> None:
     pool = Pool(threads)
     taken = list[int]()
 
@@ -67,7 +69,7 @@ def test_every_call_comes_back_once_and_no_more_are_out_than_there_are_threads(c
         assert pool.most_too_many <= 0
 
 
-def test_what_a_call_raises_is_raised_here_and_those_behind_it_are_not_sent() -> None:
+def test_an_exception_in_a_remote_call_reaches_the_caller() -> None:
     with Pool([1]) as pool:
         cluster = DaskCluster("tcp://somewhere:1", pool, ())  # type: ignore[arg-type]
         returned = cluster.each(RemoteCall(f"root {n}", int, (n,)) for n in ("1", "two", "3"))
@@ -76,7 +78,7 @@ def test_what_a_call_raises_is_raised_here_and_those_behind_it_are_not_sent() ->
             next(returned)
 
 
-def test_a_changed_byte_or_name_makes_other_code_except_in_tests_and_caches(
+def test_the_code_digest_covers_contents_and_file_names_but_not_tests_or_caches(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.syspath_prepend(tmp_path)

@@ -53,7 +53,7 @@ def test_a_device_in_a_run_is_not_read(run: Path, command: str, name: str) -> No
     [b'{"id": "\xff"}', b'{"x":' + b"[" * 100_000, b'{"started_ms": 9000000000000000000}'],
     ids=["encoding", "nesting", "date"],
 )
-def test_garbage_in_the_run_file_is_no_refusal(
+def test_a_malformed_run_file_gives_no_verdict(
     run: Path, content: bytes, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (run / "run.json").write_bytes(content)

@@ -98,7 +98,7 @@ def cache_manifest(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.mark.gate
-def test_what_differs_from_the_model_is_noted(cache_manifest: Path) -> None:
+def test_the_manifest_notes_its_deviations_from_the_model(cache_manifest: Path) -> None:
     for note in (" CONSTRAINT Init is left out", "ACTION_CONSTRAINT Next is left out", 'Free as "mv_Free"'):
         assert note in cache_manifest.read_text()
 

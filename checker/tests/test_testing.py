@@ -69,7 +69,7 @@ event.Add = { action = "Add(e.count)", fields = { count = "value" } }
 
 
 def failures(folder: Path, test: str) -> dict[str, str]:
-    """By case, the message of its failure; "" if it has passed."""
+    """Run the source of a parametrized test under pytest, and map each case to its failure message, or to ""."""
     (folder / "test_theirs.py").write_text(SYSTEMS + test)
     emitter = f"pythonpath={ROOT / 'checker/emitters/python'}"
     command = [sys.executable, "-m", "pytest", "-o", emitter, "--junitxml=out.xml", f"--basetemp={folder / 'tmp'}"]
@@ -92,7 +92,7 @@ def test_a_test_fails_with_the_explanation_unless_its_trace_is_accepted(tmp_path
     assert found["Cluster"] == "" and "FALSE  n = count + 1" in found["Skipping"]
 
 
-def test_only_what_certainly_had_no_effect_is_failed_and_values_are_copied() -> None:
+def test_the_recorder_treats_exceptions_as_unknown_outcomes_and_copies_results() -> None:
     recorder, values = HistoryRecorder(), [1]
     with pytest.raises(KeyError), recorder.call("add", 1):
         raise KeyError

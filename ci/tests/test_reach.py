@@ -20,7 +20,7 @@ def test_every_draw_belongs_to_a_feature_that_exists() -> None:
     assert {each.feature for each in DRAWS.values()} <= {"", *FEATURES}
 
 
-def test_every_exception_is_a_goal() -> None:
+def test_every_goal_in_the_list_of_exceptions_exists() -> None:
     assert set().union(*EXCEPTIONS.values()).difference(*all_goals().values()) == set()
 
 
@@ -35,12 +35,12 @@ def test_a_feature_that_no_step_uses_is_not_reached() -> None:
     assert reached.isdisjoint([Goal("tags", "uploads"), Goal("s3:GetObject", SUCCEEDS), Goal("s3:GetObject", DENIED)])
 
 
-def test_a_directed_setup_has_all_that_its_goal_needs() -> None:
+def test_a_directed_setup_has_the_nodes_and_features_that_its_goal_needs() -> None:
     setup = directed_setup({Goal("operator:ReplaceNode", "eviction")}, seed=1)
     assert setup.nodes >= 3 and {"membership", "archive", "eviction"} <= set(setup.features)
 
 
-def test_a_directed_sequence_reaches_what_is_rarely_drawn() -> None:
+def test_a_directed_sequence_reaches_goals_that_are_rarely_drawn() -> None:
     goals = {Goal("iam:DetachGroupPolicy", SUCCEEDS), Goal("iam:DeleteGroup", DENIED), Goal("operator:Drain", "cors")}
     generator = DirectedGenerator(setup := Setup.named(1, 1, "groups,managed_policies,administration,cors"), goals)
     assert goals <= set(reached_by(run_sequence(setup, generator), generator.used))

@@ -1,4 +1,4 @@
-"""Generated reference files are what the code says now."""
+"""The generated reference files are up to date with the code."""
 
 import re
 import tomllib

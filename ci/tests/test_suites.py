@@ -69,7 +69,10 @@ Run = Callable[..., tuple[int, Counter[str], str]]
 
 @pytest.fixture
 def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Run:
-    """Runs pytest on a module in a new repository; returns the exit code, what the tests noted, and the output."""
+    """Return a function that runs pytest on the source of a test module, in a new git repository.
+
+    The function returns the exit code, a count of each word that the tests recorded, and the output.
+    """
     subprocess.run(["git", "init", "--quiet", tmp_path], check=True)
     (tmp_path / ".gitignore").write_text("*\n!test_it.py\n")
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
@@ -96,7 +99,7 @@ def test_a_suite_runs_its_tests_at_its_size(run: Run, options: tuple[str, ...], 
     assert run(MARKED, *options)[:2] == (0, ran)
 
 
-def test_inputs_depend_neither_on_chance_nor_on_the_commit_nor_on_other_tests(
+def test_generated_inputs_are_repeatable_and_independent_of_the_commit_and_of_other_tests(
     run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "literals.py").write_text(f"NUMBERS = {list(range(7000, 7100))}")

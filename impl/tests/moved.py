@@ -1,4 +1,4 @@
-"""How a test shows that a metric family moves.
+"""Assertions that a metric family has a non-zero value.
 
 `integration/admin/test_metrics.py` fails for each family that no test passes to `assert_moved` as `metrics.NAME`.
 """
@@ -12,11 +12,11 @@ from prometheus_client.registry import Collector
 from impl.base.metrics import Family
 
 Source = bytes | Collector
-"""The body of an answer from `/_metrics`, or an object of the server that counts."""
+"""A source of metrics: the body of a response from `/_metrics`, or one of the server's collectors."""
 
 
 def moved(source: Source) -> set[str]:
-    """The names of the families that have a series other than 0."""
+    """Return the names of the metric families that have a non-zero sample."""
     families: Iterable[Metric] = (
         text_string_to_metric_families(source.decode()) if isinstance(source, bytes) else source.collect()
     )

@@ -1,4 +1,4 @@
-"""The part of JSON Schema that spec/trace.schema.json uses, and nothing else: an unknown keyword is an error."""
+"""A validator for the subset of JSON Schema that spec/trace.schema.json uses. An unknown keyword is an error."""
 
 import json
 import re
@@ -13,7 +13,7 @@ SAYING = {"description", "title", "$schema", "$defs"}
 
 
 def faults(seen: object, schema: Mapping[str, Any] = SCHEMA, where: str = "line") -> Iterator[str]:
-    """What is wrong with a value, by the schema; nothing if it is valid."""
+    """Yield a message for each way in which a value violates the schema."""
     for keyword, wanted in schema.items():
         if keyword not in SAYING and not _holds(keyword, wanted, seen, schema):
             yield f"{where}: {keyword} {str(wanted)[:80]} does not hold for {str(seen)[:200]}"

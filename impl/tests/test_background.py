@@ -16,7 +16,7 @@ WAIT_S = 20.0
 
 
 class Work:
-    """Fails in the given ways, one for each pass, and then always succeeds; `calls` records the calls."""
+    """A job whose passes raise the given errors in turn, and then succeed. `calls` records passes and waits."""
 
     def __init__(self, *failures: BaseException) -> None:
         self._failures = list(failures)
@@ -44,7 +44,7 @@ async def kept(work: Work, *, waits_first: bool) -> BackgroundTask:
 
 
 @pytest.mark.parametrize(("waits_first", "begins"), [(True, ["wait", "pass"]), (False, ["pass"])])
-def test_there_is_a_wait_before_each_pass_but_perhaps_the_first(waits_first: bool, begins: list[str]) -> None:
+def test_a_task_waits_between_passes_and_optionally_before_the_first(waits_first: bool, begins: list[str]) -> None:
     async def scenario() -> list[str]:
         work = Work(InternalError("for a while"))
         await kept(work, waits_first=waits_first)
@@ -76,7 +76,7 @@ def test_an_unexpected_error_is_reported_and_does_not_end_the_task(failure: Base
     assert reported == [failure] and running.errors == 1
 
 
-def test_a_rest_that_goes_wrong_does_not_end_the_keeping_either(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_error_while_waiting_does_not_end_the_task(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(background, "FAILED_WAIT_S", 0.0)
 
     async def scenario() -> None:

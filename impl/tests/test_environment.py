@@ -1,4 +1,4 @@
-"""The real disk, where a test of its users would not reach."""
+"""Edge cases of `RealDisk` that the tests of its callers do not reach."""
 
 import subprocess
 from pathlib import Path
@@ -10,7 +10,7 @@ from impl.base.environment import RealDisk
 
 @pytest.mark.deep  # a thousand directories are made durable
 def test_a_file_is_written_however_deep_its_directory_is(tmp_path: Path) -> None:
-    """A key of S3 may have a thousand slashes, and Python gives up after as many calls."""
+    """An S3 key may have a thousand slashes, which would reach Python's recursion limit."""
     file = tmp_path.joinpath(*["d"] * 1100, "file")
     try:
         RealDisk().write_durably(file, [b"kept"])

@@ -28,7 +28,7 @@ def test_a_large_document_is_parsed_off_the_event_loop_always_on_the_same_thread
     assert len(threads) == 1 and threading.get_ident() not in threads
 
 
-def test_faults_are_reported_alike_in_large_and_small_documents() -> None:
+def test_parse_errors_are_reported_alike_in_large_and_small_documents() -> None:
     for size in (1, INLINE_PARSE_BYTES_MAX + 1):
         with pytest.raises(MalformedXML):
             asyncio.run(parsed(b"<" * size, complete_multipart_upload))

@@ -21,7 +21,7 @@ ALICE, BOB = Client("10.0.0.1", "alice"), Client("10.0.0.1", "bob")
 
 @dataclass
 class SlowClient:
-    """Sends a byte now and then, for ever; or, if it `is_stalled`, none."""
+    """A client that keeps sending slowly and never finishes. If `is_stalled` is true, it sends nothing."""
 
     is_stalled: bool = False
     is_cancelled: bool = False
@@ -36,7 +36,10 @@ class SlowClient:
 
 
 async def request(budget: DocumentBudget, client: Client, *steps_mib: int, peer: SlowClient | None = None) -> int:
-    """Reserve in steps, and hold until the peer is displaced. Returns the most that the budget held meanwhile."""
+    """Reserve memory in steps, and return the most bytes that the budget held after any step.
+
+    If `peer` is given, the memory is held until that client is displaced.
+    """
     CLIENT.set(client)
     most = 0
     with request_scope(budget, peer):
@@ -74,7 +77,9 @@ def test_requests_of_one_account_all_finish_and_leave_a_share_free_however_they_
     ],
     ids=["an account", "an address", "all anonymous clients"],
 )
-def test_a_crowd_gets_its_share_and_another_account_does_not_wait(clients: list[Client], held_mib: int) -> None:
+def test_many_requests_of_one_principal_stay_within_its_share_and_do_not_delay_another_account(
+    clients: list[Client], held_mib: int
+) -> None:
     async def check() -> None:
         budget = DocumentBudget(128 * MIB, wait_s=60)
         await crowd(budget, clients)

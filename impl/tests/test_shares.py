@@ -23,7 +23,7 @@ def fill(shares: Shares, holder: Holder) -> int:
     return shares.held_by(holder)
 
 
-def test_an_origin_leaves_some_to_its_account_and_the_account_leaves_some_to_others() -> None:
+def test_neither_an_origin_nor_an_account_can_use_up_the_whole_capacity() -> None:
     shares, holders = Shares(), (Holder("bob", "slow"), Holder("bob"), Holder("alice"))
     assert [fill(shares, holder) for holder in holders] == [784, 112, 112]
 
@@ -41,7 +41,7 @@ def test_a_holder_that_exceeds_the_whole_capacity_locks_nobody_out() -> None:
 
 @pytest.mark.parametrize("other", [Client("", "bob"), Client("", "bob", "other"), Client("", "alice")])
 @pytest.mark.parametrize("is_capped", [False, True])
-def test_memory_that_waits_for_one_origin_leaves_some_to_others(other: Client, is_capped: bool) -> None:
+def test_requests_for_one_slow_origin_cannot_use_up_the_memory_budget(other: Client, is_capped: bool) -> None:
     budget = CappedBudget(CAPACITY, CAPACITY // 4, "bytes") if is_capped else Budget(CAPACITY, "bytes")
     while Loan(budget, Client("", "bob", "slow"), lambda: False).take_now(16):
         pass

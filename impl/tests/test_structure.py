@@ -22,8 +22,11 @@ BUILDERS: Final = (
     "server/tiered_node.py",
 )
 CYCLES: Final = ["lambda name, head: origins.fetcher.source(name, head)"]
-"""A replica may need an evicted part from an origin, and that origin's record is read from the replicas. This recursion
-is part of the design. It ends after one step, because the registers of buckets have no origin. Do not add another."""
+"""The source text of the only cyclic dependency that is allowed. Do not add another.
+
+A replica may need an evicted part from an origin, and that origin's record is read from the replicas. This recursion is
+part of the design. It ends after one step, because the registers of buckets have no origin.
+"""
 
 
 def late_dependencies(source: str) -> Iterator[str]:

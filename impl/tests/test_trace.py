@@ -1,4 +1,4 @@
-"""Events out: numbered without a hole, valid against the schema, completed after a kill, never lost in silence."""
+"""Trace events are numbered without gaps, match the schema, are recovered after a kill, and never vanish silently."""
 
 import json
 import subprocess
@@ -25,7 +25,7 @@ NODE, NOW_MS = "n1", 1_700_000_000_000
 
 
 def values_of(kind: inspect.Type) -> st.SearchStrategy[Any]:
-    """All values of a type that the definition of an event allows."""
+    """Return a strategy for the values that an event's definition allows for a type."""
     match kind:
         case inspect.Metadata():
             return values_of(kind.type)
@@ -97,7 +97,7 @@ def test_every_line_is_valid_and_numbered_without_a_hole(emitted: list[tuple[Any
         assert [line["commit"] for line in lines if "commit" in line] == list(range(1, commits + 1))
 
 
-def test_what_was_found_is_traced_once_a_path_and_only_after_a_restart(tmp_path: Path) -> None:
+def test_the_stored_state_is_traced_once_per_path_and_only_after_a_restart(tmp_path: Path) -> None:
     found = Register(Ballot(9, "n2"), Ballot(3, "n1"), head(3))
     for incarnation in (1, 2):
         tracer = opened(tmp_path, incarnation)
@@ -120,7 +120,7 @@ def promise(number: int) -> events.Promise:
 
 
 def durable_events(count: int) -> list[tuple[int, bytes]]:
-    """As many durable events, as they are in the database."""
+    """Return `count` durable events as the database stores them: (number, encoded event)."""
     return [(number, msgspec.json.encode(promise(number))) for number in range(1, count + 1)]
 
 
@@ -226,7 +226,7 @@ def test_a_trace_of_several_disks_has_each_ones_events_in_order_after_a_kill(
     assert not [fault for line in lines for fault in faults(line)]
 
 
-def test_the_database_may_forget_what_is_in_the_file_and_nothing_else(tmp_path: Path) -> None:
+def test_events_are_released_for_pruning_only_after_they_are_in_the_trace_file(tmp_path: Path) -> None:
     emitted: list[int] = []
 
     def flushed(number: int, disk: int) -> None:
@@ -274,7 +274,7 @@ def report(path: str) -> events.Report:
     return events.Report(path=path, read="r", was_promised=None, was_accepted=None, was_generation=0)
 
 
-def test_a_share_selects_whole_paths_and_the_events_of_all_paths_but_no_lists(tmp_path: Path) -> None:
+def test_a_sampled_trace_has_whole_paths_and_global_events_but_no_lists(tmp_path: Path) -> None:
     tracer = FileTrace(tmp_path, NODE, 2, lambda: NOW_MS, lambda number, disk: None, share=0.1)
     paths = [f"path {number}" for number in range(1000)]
     for path in paths:

@@ -13,9 +13,9 @@ WAIT_S: Final = 10.0
 POLL_S: Final = 0.002
 IDLE_STEP_S: Final = 0.01
 TURN_S: Final = 0.00001
-"""What each turn of the loop adds to its time, so that timeouts also expire on a loop that is never idle."""
+"""The time that each iteration adds to an `IdleTimeLoop`, so that timeouts expire even if it is never idle."""
 BUSY_RATE: Final = 0.005
-"""The share of real time that counts while a child process is busy, for the same reason."""
+"""The fraction of real time that counts while a child process is busy, so that timeouts still expire."""
 
 Result = TypeVar("Result")
 
@@ -43,7 +43,7 @@ class IdleTimeLoop(asyncio.SelectorEventLoop):
 
 
 def run_in_idle_time(main: Coroutine[Any, Any, Result]) -> Result:
-    """Like `asyncio.run`, on an IdleTimeLoop."""
+    """Run a coroutine like `asyncio.run`, on a loop whose time advances only while it is idle (`IdleTimeLoop`)."""
     with asyncio.Runner(loop_factory=IdleTimeLoop) as runner:
         return runner.run(main)
 
@@ -78,7 +78,7 @@ class _IdleTimeSelector(selectors.DefaultSelector):
 
 
 def _children() -> set[str]:
-    """The ids of the processes that this thread has started; none if the kernel does not list them."""
+    """Return the ids of this thread's child processes, or an empty set if the kernel does not list them."""
     try:
         return set(Path("/proc/thread-self/children").read_text().split())
     except OSError:
@@ -86,7 +86,7 @@ def _children() -> set[str]:
 
 
 def _is_busy(pid: str) -> bool:
-    """Is a thread of this process running, or waiting for a CPU or a disk?"""
+    """Return whether any thread of a process is running, or waiting for a CPU or a disk."""
     try:
         threads = Path(f"/proc/{pid}/task").iterdir()
         return any((thread / "stat").read_text().rpartition(") ")[2].startswith(("R", "D")) for thread in threads)

@@ -1,4 +1,4 @@
-"""What one account might do to another, to its operator or to its own limits, where two features interact."""
+"""Tests of attacks that combine two features, against other accounts, the operator or an account's own limits."""
 
 import http.client
 import json
@@ -25,7 +25,7 @@ ON = {"Status": "Enabled"}
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[IamNodes]:
-    """One node, which is its own target of replication."""
+    """Yield a cluster of one node that is its own replication target."""
     made = IamNodes(tmp_path_factory.mktemp("attacked"), 1)
     key = {"access_key_id": OPERATOR[0], "secret_access_key": OPERATOR[1], "accounts": ["*"]}
     target = {"name": "self", "kind": "s3", "url": made.url(), "allow_http": True}
@@ -55,7 +55,7 @@ def ask(caller: Caller, line: str, **fields: object) -> Reply:
 
 
 def held_open(caller: Caller, line: str, body: bytes, meanwhile: Callable[[], object]) -> int:
-    """The status of a request that is admitted before `meanwhile`, and gets its body after it."""
+    """Send a request's headers, call `meanwhile` once it is admitted, send the body, and return the status."""
     (method, target), body = line.split(), body.ljust(100_000)
     with closing(http.client.HTTPConnection("127.0.0.1", caller.nodes.ports["n1"], timeout=30)) as connection:
         headers = {"Content-Length": str(len(body)), "Expect": "100-continue"}
@@ -78,7 +78,7 @@ def replicate(caller: Caller, bucket: str, to: str) -> str:
 
 
 def logs_of(owner: Caller, bucket: str) -> str:
-    """The name of a new bucket that gets the access logs of this one."""
+    """Send a bucket's access logs to a new bucket, and return the new bucket's name."""
     to = {"TargetBucket": owner.bucket(), "TargetPrefix": ""}
     owner.s3.put_bucket_logging(Bucket=bucket, BucketLoggingStatus={"LoggingEnabled": to})
     return to["TargetBucket"]
@@ -96,7 +96,9 @@ def test_the_name_of_metadata_cannot_end_a_response_before_its_sandbox(mallory: 
 
 
 @pytest.mark.parametrize("revoked", ["nothing", "key", "policy", "bucket"])
-def test_a_document_that_is_held_back_does_not_outlast_its_rights(nodes: IamNodes, alice: Caller, revoked: str) -> None:
+def test_a_request_with_a_delayed_body_has_no_effect_once_its_rights_are_revoked(
+    nodes: IamNodes, alice: Caller, revoked: str
+) -> None:
     user, bucket = alice.user(revoked, allow("s3:*")), alice.bucket("precious")
     revocations = {
         "nothing": lambda: alice.iam.create_user(UserName="bystander"),
@@ -136,7 +138,7 @@ def test_no_other_account_can_pass_the_role_of_an_owner(alice: Caller, mallory: 
 
 
 @pytest.mark.parametrize(("poison", "status"), [("space", "COMPLETED"), ("tags", "FAILED")])
-def test_no_metadata_holds_up_replication_for_ever(alice: Caller, poison: str, status: str) -> None:
+def test_unusual_metadata_cannot_block_replication(alice: Caller, poison: str, status: str) -> None:
     bucket = versioned(alice)
     ask(alice, f"PUT /{bucket}/source?x-amz-meta-a=no-break%C2%A0space")
     if poison == "tags":  # too long for a header
@@ -174,7 +176,7 @@ def test_an_owner_cannot_fill_the_settings_of_a_bucket_so_that_no_quota_fits(nod
     assert size and ask(nodes.operator, f"PUT /_admin/v1/buckets/{bucket}/quota", **quota).status == 200
 
 
-def test_a_rate_limit_covers_what_a_tenant_may_ask_of_the_admin_api(nodes: IamNodes) -> None:
+def test_a_rate_limit_covers_a_tenants_admin_requests(nodes: IamNodes) -> None:
     tenant = nodes.tenant("limited")
     line = f"GET /_admin/v1/buckets/{tenant.bucket()}/usage?fresh=true"
     ask(nodes.operator, "PUT /_admin/v1/limits/limited", requests_per_s=0.001)

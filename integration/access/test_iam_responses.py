@@ -43,13 +43,16 @@ STEPS = f"""
 """Actions in order, some with the error that they must get."""
 ELSEWHERE = {"AssumeRoleWithWebIdentity", "DecodeAuthorizationMessage"}
 NOT_COMPARED = {"GetCallerIdentity", "GetAccountSummary", "ListAccountAliases", "ListPolicyVersions"}
-"""These describe the caller or the account; and moto lists the oldest version first."""
+"""The actions whose results are not compared with moto's.
+
+They describe the caller or the account, except ListPolicyVersions, for which moto lists the oldest version first.
+"""
 ALSO_GIVEN = {"UserName", "Scope", "Path", "Description", "ClientIDList"}
 RANDOM = re.compile("(User|Group|Role|Policy|Key)Id$|^SecretAccessKey|^SessionToken")
 
 
 def walk(clients: dict[str, Any], left_out: str | None = None) -> Iterator[Any]:
-    """The result of each step, or the code of its error; None if moto lacks it, or its error is `left_out`."""
+    """Run STEPS, and yield each result or error code; None if moto lacks the action or the error is `left_out`."""
     start = f"arn:aws:iam::{clients['sts'].get_caller_identity()['Account']}:"
     policy = document(allow("s3:GetObject", "arn:aws:s3:::b/${aws:username}/a+b c"))
     values: dict[str, Any] = {

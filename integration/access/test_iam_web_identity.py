@@ -32,7 +32,7 @@ class Issuer:
     nodes: IamNodes
 
     def trusted_by(self, owner: Caller, url: str) -> tuple[str, str]:
-        """The ARNs of a new provider, and of a role for its staff."""
+        """Create an OIDC provider and a role that trusts its group `staff`, and return both ARNs."""
         arn = owner.iam.create_open_id_connect_provider(Url=url, ClientIDList=["app"])["OpenIDConnectProviderArn"]
         name = url.removeprefix("http://")
         trust = {
@@ -74,7 +74,7 @@ def test_a_token_gives_its_subject_the_role_until_the_provider_is_deleted(issuer
     assert (put(Key="ann/k"), outcome(issuer.sign_in, role=role)) == ("InvalidToken", INVALID)
 
 
-def test_no_other_token_does(issuer: Issuer) -> None:
+def test_an_invalid_expired_or_untrusted_token_is_refused(issuer: Issuer) -> None:
     _, role = issuer.trusted_by(issuer.nodes.tenant(), issuer.url)
     cases: list[tuple[dict[str, Any], str]] = [
         ({}, "ok"),

@@ -1,4 +1,4 @@
-"""Master keys over time: rotated, wrong, lost, kept in Vault, and all that is left beside the origin."""
+"""Tests of master keys: rotation, wrong and lost keys, Vault, and recovery from only the keys and the origin."""
 
 import os
 import random
@@ -169,7 +169,7 @@ def test_the_origin_and_the_keys_are_enough_to_read_restore_and_import(tmp_path:
 
 @pytest.fixture
 def vault(tmp_path: Path) -> Iterator[str]:
-    """The URL of a real Vault in development mode, whose root token is `root`."""
+    """Start a real Vault in development mode with the root token `root`, and yield its URL."""
     address, log = f"127.0.0.1:{free_ports(1)[0]}", tmp_path / "vault.log"
     options = ("-dev", "-dev-root-token-id=root", "-dev-no-store-token", f"-dev-listen-address={address}")
     command = [from_conda_forge("vault"), "server", *options]

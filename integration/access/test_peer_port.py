@@ -57,7 +57,7 @@ def test_the_clients_port_serves_nothing_that_is_for_nodes(nodes: Nodes) -> None
 
 
 @pytest.mark.parametrize("who", ["nobody", "stranger", "node"])
-def test_only_who_has_a_certificate_of_the_clusters_authority_is_answered_at_the_nodes_port(
+def test_the_peer_port_requires_a_certificate_from_the_clusters_authority(
     nodes: Nodes, tmp_path: Path, who: str
 ) -> None:
     context = ssl.create_default_context(cafile=str(nodes.more["peer_tls"]["ca_file"]))
@@ -77,7 +77,7 @@ def test_only_who_has_a_certificate_of_the_clusters_authority_is_answered_at_the
     assert response.startswith(b"HTTP/1.1 200") == (who == "node")
 
 
-def test_operators_reach_nodes_by_the_same_way(nodes: Nodes, tmp_path: Path) -> None:
+def test_drain_and_join_work_over_the_tls_peer_port(nodes: Nodes, tmp_path: Path) -> None:
     file = str(nodes.config("n2"))
     for wanted, expected in (("drain", "no request in progress"), ("undrain", "is back in service")):
         done = command(nodes, wanted, "--config", file, "--node", "n2")

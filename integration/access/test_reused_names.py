@@ -165,7 +165,10 @@ def tenant(root: Caller) -> Probes:
 
 
 def account_of_the_keys_file(root: Caller) -> Probes:
-    """All that a removed account leaves is what names it."""
+    """Probe that a new tenant cannot silently take a name that policies still grant rights to.
+
+    Such grants are all that remains of an account that was removed from the keys file.
+    """
     root.ok("PUT /granted")
     root.ok("PUT /granted?policy", granting("reader", "s3:*", Resource="arn:aws:s3:::granted/*"))
     root.iam("CreateRole", RoleName="granted", AssumeRolePolicyDocument=granting("trusted", "sts:AssumeRole"))
@@ -216,7 +219,10 @@ def principal(kind: str, root: Caller) -> Probes:
 
 
 def shared(name: str, root: Caller) -> Probes:
-    """`name` is what is replaced: the namespace with its table, the table, the share or the recipient."""
+    """Probe a shared table before and after one resource is deleted and created again.
+
+    `name` selects the resource: the namespace with its table, the table, the share or the recipient.
+    """
     namespace, guest = f"/iceberg/v1/{name}/namespaces/db", root.tenant(f"guest-of-{name}")
     table = f"{namespace}/tables/t"
     root.ok(f"PUT /{name}")

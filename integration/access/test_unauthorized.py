@@ -20,9 +20,12 @@ from integration.support.packages import ROOT
 OPEN = set(product(("GET", "HEAD"), ("/_/api/v1/healthz", "/_health", "/_ready")))
 """Requests that need no credentials."""
 OF_ANY_KEY = {("GET", "/_admin/v1/identity"), ("GET", "/"), ("PUT", f"/{BUCKET}")}
-"""Any key may ask who it is, list its buckets, and create one; this one already exists, and has another owner."""
+"""The requests that any valid key may make: get its identity, list its buckets, and create a bucket.
+
+The bucket here already exists, and has another owner.
+"""
 FORM = ("POST", f"/{BUCKET}")
-"""A form names its sender in its body, and there is none here: integration/s3/test_forms.py covers them."""
+"""The route of form uploads. Their credentials are in the body, so integration/s3/test_forms.py covers them."""
 
 
 @pytest.fixture(scope="module")
@@ -34,7 +37,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
 
 
 def with_query(target: str, more: dict[str, str]) -> str:
-    """The URL with these arguments, as a presigned one has what else would be headers."""
+    """Return the URL with more query parameters, which a presigned URL uses in place of headers."""
     return f"{target}{'&' if '?' in target else '?'}{urlencode(more)}"
 
 
@@ -45,7 +48,7 @@ def test_the_reference_lists_exactly_the_native_and_internal_routes() -> None:
 
 
 @pytest.mark.parametrize("who", ["nobody", "bob"])
-def test_whatever_is_served_an_outsider_gets_nothing_of_it(nodes: Nodes, who: str) -> None:
+def test_every_protected_route_refuses_an_unauthorized_caller(nodes: Nodes, who: str) -> None:
     requests = list(dict.fromkeys(served()))
     assert len(requests) > 60 and ("GET", f"/_/api/v1/blobs/{BUCKET}/{KEY}") in requests
     for method, target in requests:
@@ -58,14 +61,14 @@ def test_whatever_is_served_an_outsider_gets_nothing_of_it(nodes: Nodes, who: st
     assert nodes.ask_as("alice", "GET", f"/{BUCKET}/{KEY}").body == b"meow"
 
 
-def test_what_a_node_writes_only_its_own_user_can_read(nodes: Nodes) -> None:
+def test_a_nodes_files_are_accessible_only_to_its_own_user(nodes: Nodes) -> None:
     assert nodes.ask_as("root", "PUT", "/_/api/v1/blobs/large", bytes(100_000)).status == 201
     written = [*nodes.disk("n1").rglob("*"), *(nodes.root / "archive").rglob("*")]
     assert len(written) > 5
     assert [path for path in (nodes.disk("n1"), *written) if path.exists() and path.stat().st_mode & 0o077] == []
 
 
-def test_by_either_api_an_object_is_its_buckets_owners(nodes: Nodes) -> None:
+def test_a_bucket_owner_reaches_its_objects_through_s3_and_the_native_api(nodes: Nodes) -> None:
     path = f"/_/api/v1/blobs/{BUCKET}/{KEY}"
     assert nodes.ask_as("alice", "GET", path).body == nodes.ask_as("root", "GET", path).body == b"meow"
     assert nodes.ask_as("alice", "PUT", f"/_/api/v1/blobs/{BUCKET}/new", b"purr").status == 201
@@ -75,7 +78,7 @@ def test_by_either_api_an_object_is_its_buckets_owners(nodes: Nodes) -> None:
     assert nodes.ask_as("alice", "DELETE", f"/_/api/v1/blobs/{BUCKET}/new").status == 200
 
 
-def test_what_is_in_no_bucket_is_for_root_keys_only(nodes: Nodes) -> None:
+def test_resources_outside_buckets_need_a_root_key(nodes: Nodes) -> None:
     for target in ("blobs/no-bucket/a", "blobs/alone", f"blobs?prefix={BUCKET}", "blobs", "nodes", "archive"):
         path = f"/_/api/v1/{target}"
         assert [nodes.ask_as(who, "GET", path).status for who in ("alice", "bob", "nobody")] == [403] * 3
@@ -121,7 +124,7 @@ def test_an_owner_is_called_by_the_accounts_name_and_never_by_a_key(nodes: Nodes
         assert b"<DisplayName>alice</DisplayName>" in listing and b"AKIA" not in listing, target
 
 
-def test_who_may_read_but_not_list_cannot_tell_what_is_missing(nodes: Nodes) -> None:
+def test_a_caller_without_list_permission_cannot_tell_that_a_key_is_missing(nodes: Nodes) -> None:
     objects = f"arn:aws:s3:::{BUCKET}/*"
     allow = {"Effect": "Allow", "Principal": {"AWS": "bob"}, "Action": "s3:GetObject*", "Resource": objects}
     assert nodes.ask_as("alice", "PUT", f"/{BUCKET}/gone", b"x").status == 200

@@ -116,7 +116,7 @@ def test_a_table_is_browsed_and_a_recipient_gets_its_profile(console: Console, n
 
 
 @pytest.mark.deep
-def test_a_bucket_is_attached_warmed_steered_and_detached(console: Console, nodes: Nodes, moto: Moto) -> None:
+def test_a_bucket_is_attached_warmed_managed_and_detached(console: Console, nodes: Nodes, moto: Moto) -> None:
     bucket = unattached(nodes, moto)
     for key in ("hot/k", *(f"cold/{number}" for number in range(70))):
         bucket.origin.put(key, bytes(1024))
@@ -342,7 +342,7 @@ def test_defaults_lock_and_encrypt_objects_and_a_restored_version_stays_encrypte
     console.sees("SSE-KMS, key alias/default")
 
 
-def test_a_role_can_be_assumed_by_whom_it_trusts_until_it_is_deleted(console: Console, nodes: Nodes) -> None:
+def test_a_trusted_user_can_assume_a_role_until_it_is_deleted(console: Console, nodes: Nodes) -> None:
     dave = nodes.user("dave", ["s3:GetObject"], ["*"])
     console.sign_in("roles")
     console.submit("Create role", Name="auditor", Who="dave")

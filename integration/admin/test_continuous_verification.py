@@ -24,7 +24,7 @@ SMALL_BYTES: Final = 2**16
 
 @dataclass
 class Verifying(Nodes):
-    """Its passes are so rare that the tests ask for each, unless they set `verify_every_s`."""
+    """A cluster with continuous verification. Tests trigger each pass themselves, unless they set `verify_every_s`."""
 
     mutant: str = ""
 
@@ -167,7 +167,10 @@ def test_old_paths_are_still_checked_after_changes_of_disks_members_and_the_veri
 
 
 def _forge_generation(segment: Path) -> None:
-    """Make a promise claim another generation than the third. Only the events before all changes contradict that."""
+    """Change `was_generation` from 3 to 2 in a Promise event of the path `idle/0`.
+
+    Only events from before the test's changes of disks and members contradict the forgery.
+    """
     found = re.search(rb'"Promise".*"idle/0".*"was_generation":(3)', segment.read_bytes())
     assert found is not None
     with segment.open("r+b") as opened:

@@ -38,12 +38,12 @@ class Everything(Logged):
         assert self.request(f"PUT /{path}", body).status == 200
 
     def holding(self, pattern: str, marker: bytes) -> dict[Path, bytes]:
-        """The files that contain a marker."""
+        """Return the contents of the files that match a glob pattern and contain the marker."""
         files = read_files(self.root, pattern).items()
         return {file: content for file, content in files if marker in content and file.suffix != ".tmp"}
 
     def report(self, *path: str) -> tuple[int, set[str]]:
-        """The exit code of `durability`, and the kinds that it does not vouch for."""
+        """Return the exit code of `amberio durability`, and the kinds of data that are damaged or unchecked."""
         ended = self.amberio("durability", *path, "--json")
         return ended.code, {kind for kind, of in ended.json["kinds"].items() if of["damaged"] or of["unchecked"]}
 
@@ -102,7 +102,7 @@ def shipped(nodes: Everything, path: str, marker: bytes) -> None:
 
 @contextmanager
 def replaced(files: dict[Path, bytes], by: Callable[[bytes], bytes] | None) -> Iterator[None]:
-    """Damage files, or without `by` remove them, and put them back afterwards."""
+    """Transform the files' contents with `by` for the duration of the block, or remove the files if `by` is None."""
     for file, content in files.items():
         if by is None:
             file.rename(file.with_name("away"))
@@ -127,7 +127,11 @@ def half(content: bytes) -> bytes:
 
 
 class Case(NamedTuple):
-    """`store` puts a marker at `name`, which is then in so many `copies` among `files`, until they get `damage`."""
+    """A way to store and then destroy some kinds of data.
+
+    `store` writes a marker under `name`. The marker then appears in `copies` files that match the pattern `files`.
+    `damage` transforms the contents of those files; None removes them.
+    """
 
     kinds: set[DataKind]
     store: Callable[[Everything, str, bytes], None]

@@ -14,7 +14,7 @@ SECTIONS = {
     "archive": presets.DIRECTORY_ARCHIVE,
     "log": {"backend": "file", "directory": "$ROOT/log", "buckets": ["logged"]},
 }
-"""With these and several disks, a node has everything that has metrics."""
+"""The configuration sections that, together with several disks, enable every component that has metrics."""
 
 
 def test_a_node_serves_each_metric_of_the_table_and_no_other(tmp_path: Path) -> None:

@@ -35,7 +35,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[WatchedNodes]:
 
 
 def parts_of_new(nodes: WatchedNodes, path: str, replicas: int = 3) -> list[Path]:
-    """Write an object of one part, and return the files of that."""
+    """Write an object of one part, wait for its replicas, and return the part's file on each."""
     body = random.randbytes(PART_BYTES)
     assert nodes.put("n1", path, body).status == 201
     pattern = f"disks/*/*/slots/*/parts/{hashlib.sha256(body).hexdigest()}"
@@ -43,7 +43,7 @@ def parts_of_new(nodes: WatchedNodes, path: str, replicas: int = 3) -> list[Path
     return sorted(nodes.root.glob(pattern))
 
 
-def test_by_uploads_each_of_which_one_node_counts_until_it_ends(nodes: WatchedNodes) -> None:
+def test_upload_metrics_count_each_upload_on_exactly_one_node(nodes: WatchedNodes) -> None:
     def total(name: bytes) -> float:
         time.sleep(0.5)
         return sum(float(re.findall(rb"\n%b (\S+)" % name, nodes.scrape(node))[0]) for node in nodes.ports)
@@ -64,7 +64,7 @@ def test_by_uploads_each_of_which_one_node_counts_until_it_ends(nodes: WatchedNo
     assert total(b"amberio_upload_part_bytes_sum") == PART_BYTES
 
 
-def test_by_starting_and_reloading(nodes: WatchedNodes) -> None:
+def test_metrics_change_on_start_and_reload(nodes: WatchedNodes) -> None:
     os.kill(nodes.pid("n1"), signal.SIGHUP)
     nodes.assert_moved(
         metrics.RESIDENT_BYTES, metrics.RESIDENT_PEAK_BYTES, metrics.CPU_SECONDS, metrics.START_TIME_SECONDS,
@@ -76,7 +76,7 @@ def test_by_starting_and_reloading(nodes: WatchedNodes) -> None:
     )  # fmt: skip
 
 
-def test_by_requests(nodes: WatchedNodes) -> None:
+def test_metrics_count_requests(nodes: WatchedNodes) -> None:
     nodes.assert_moved(
         metrics.HTTP_REQUEST_SECONDS, metrics.HTTP_RECEIVED_BYTES, metrics.HTTP_SENT_BYTES, metrics.S3_ERRORS,
         metrics.HTTP_IN_FLIGHT, metrics.HTTP_CONNECTIONS, metrics.COMMIT_SECONDS, metrics.STEPS, metrics.QUORUM_ROUNDS,
@@ -85,17 +85,17 @@ def test_by_requests(nodes: WatchedNodes) -> None:
     )  # fmt: skip
 
 
-def test_by_contention(nodes: WatchedNodes) -> None:
+def test_metrics_count_contention_for_a_path(nodes: WatchedNodes) -> None:
     with ThreadPoolExecutor(8) as pool:
         nodes.assert_moved(metrics.PATH_WAITS, by=lambda: list(pool.map(nodes.put, ["n1"] * 8, ["local/hot"] * 8)))
 
 
-def test_by_an_unauthenticated_link(nodes: WatchedNodes) -> None:
+def test_metrics_count_an_unauthenticated_link(nodes: WatchedNodes) -> None:
     nodes.ask("n1", "GET", TARGET, headers={"connection": "upgrade", "upgrade": "anything"})
     nodes.assert_moved(metrics.LINK_REFUSALS)
 
 
-def test_by_shipping_evicting_and_fetching(nodes: WatchedNodes) -> None:
+def test_metrics_count_shipping_evicting_and_fetching(nodes: WatchedNodes) -> None:
     assert nodes.put("n1", "cold", random.randbytes(PART_BYTES)).status == 201
     nodes.assert_moved(
         metrics.SHIPPING_UP, metrics.SHIPPED, metrics.SHIPPED_BYTES, metrics.ORIGIN_REQUESTS,
@@ -105,7 +105,7 @@ def test_by_shipping_evicting_and_fetching(nodes: WatchedNodes) -> None:
     )  # fmt: skip
 
 
-def test_by_deletions_that_the_origin_keeps_or_undoes(nodes: WatchedNodes) -> None:
+def test_metrics_count_finalized_and_invalidated_deletions(nodes: WatchedNodes) -> None:
     def files(path: str) -> list[Path]:
         return [*nodes.archive.glob(f"objects/{path}=*")]
 
@@ -124,7 +124,7 @@ def test_by_deletions_that_the_origin_keeps_or_undoes(nodes: WatchedNodes) -> No
     )
 
 
-def test_by_an_origin_that_is_away(nodes: WatchedNodes) -> None:
+def test_metrics_show_an_origin_outage(nodes: WatchedNodes) -> None:
     away = nodes.archive.rename(nodes.root / "away")
     nodes.put("n1", "waits", b"body")
     nodes.assert_moved(
@@ -134,14 +134,14 @@ def test_by_an_origin_that_is_away(nodes: WatchedNodes) -> None:
     away.rename(nodes.archive)
 
 
-def test_by_a_part_that_is_read_repeatedly(nodes: WatchedNodes) -> None:
+def test_metrics_count_repeated_reads_of_a_part(nodes: WatchedNodes) -> None:
     parts_of_new(nodes, "local/hot")
     nodes.assert_moved(
         metrics.PARTS_HOT_READ_BYTES, by=lambda: [nodes.ask("n1", "GET", blob("local/hot")) for _ in range(3)]
     )
 
 
-def test_by_parts_that_are_corrupt_or_vanish_or_are_deleted(nodes: WatchedNodes) -> None:
+def test_metrics_count_corrupt_missing_and_deleted_parts(nodes: WatchedNodes) -> None:
     parts_of_new(nodes, "local/corrupt")[0].write_bytes(bytes(PART_BYTES))
     parts_of_new(nodes, "local/vanishes")[0].unlink()
     parts_of_new(nodes, "local/deleted")
@@ -153,7 +153,7 @@ def test_by_parts_that_are_corrupt_or_vanish_or_are_deleted(nodes: WatchedNodes)
     )  # fmt: skip
 
 
-def test_by_what_happens_while_a_node_is_away(nodes: WatchedNodes) -> None:
+def test_metrics_count_damage_and_healing_around_a_node_outage(nodes: WatchedNodes) -> None:
     nodes.kill("n3")
     for path in ("local/row", "local/tombstone", *(f"local/missed-{number}" for number in range(20))):
         assert nodes.put("n1", path, b"body").status == 201
@@ -177,7 +177,7 @@ def test_by_what_happens_while_a_node_is_away(nodes: WatchedNodes) -> None:
     )  # fmt: skip
 
 
-def test_by_a_lost_disk(nodes: WatchedNodes) -> None:
+def test_metrics_show_the_recovery_of_a_lost_disk(nodes: WatchedNodes) -> None:
     for number in range(20):
         nodes.put("n1", f"local/kept-{number}")
     scrapes = []
@@ -196,7 +196,7 @@ def test_by_a_lost_disk(nodes: WatchedNodes) -> None:
     nodes.assert_moved(metrics.REJOIN_PATHS)
 
 
-def test_by_a_body_that_waits_for_a_quorum(nodes: WatchedNodes) -> None:
+def test_metrics_show_a_body_that_waits_for_a_quorum(nodes: WatchedNodes) -> None:
     nodes.kill("n2")
     nodes.kill("n3")
     with socket.create_connection(("127.0.0.1", nodes.ports["n1"])) as client:

@@ -33,7 +33,7 @@ TIMEOUT_S = 90.0
 
 @contextmanager
 def prometheus(directory: Path, jobs: Mapping[str, Sequence[int]]) -> Iterator[str]:
-    """The URL of a Prometheus that scrapes these ports."""
+    """Start a Prometheus, and yield its URL. `jobs` maps each job's name to the local ports to scrape."""
     scraped = [
         {"job_name": job, "metrics_path": "/_metrics", "static_configs": [{"targets": [f"127.0.0.1:{p}" for p in at]}]}
         for job, at in jobs.items()
@@ -51,7 +51,7 @@ def prometheus(directory: Path, jobs: Mapping[str, Sequence[int]]) -> Iterator[s
 
 
 def has_data(url: str, query: str) -> bool:
-    """Does the query return a number? False while Prometheus starts."""
+    """Return whether a query yields a finite number. The result is false while Prometheus starts."""
     try:
         with urlopen(f"{url}/api/v1/query?{urlencode({'query': query})}", timeout=TIMEOUT_S) as response:
             return any(math.isfinite(float(each["value"][1])) for each in json.load(response)["data"]["result"])
@@ -63,7 +63,7 @@ def has_data(url: str, query: str) -> bool:
 
 
 def queries_of(file: Path) -> Iterator[str]:
-    """Those of a dashboard's variables and panels, as Grafana would send them."""
+    """Yield the queries of a dashboard's variables and panels, as Grafana would send them."""
     dashboard, job = json.loads(file.read_bytes()), "soak" if file.stem == "harness" else "amberio"
     variables = [each["query"] for each in dashboard["templating"]["list"] if each["type"] == "query"]
     targets = [target["expr"] for panel in dashboard["panels"] for target in panel["targets"]]

@@ -26,7 +26,7 @@ def quickstart(
 
 @pytest.fixture
 def shell(tmp_path: Path) -> dict[str, str]:
-    """The environment of a user who has the AWS CLI, but no configuration for it."""
+    """Return the environment of a user who has the AWS CLI, but no configuration for it."""
     return {"PATH": f"{installed('tools') / 'tools/bin'}:{os.environ['PATH']}", "HOME": str(tmp_path), "AWS_PAGER": ""}
 
 
@@ -122,7 +122,7 @@ def _children(process: int) -> list[int]:
 
 
 def _runs(process: int) -> bool:
-    """Is the process running, and not a zombie?"""
+    """Return whether a process exists and is not a zombie."""
     try:
         return Path(f"/proc/{process}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
     except OSError:

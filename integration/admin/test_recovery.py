@@ -1,4 +1,4 @@
-"""What operators rely on after a change of configuration or a loss: exact paths, hidden buckets, and imports."""
+"""Tests of operator commands after a reconfiguration or a loss: exact paths, hidden buckets, and imports."""
 
 import itertools
 import json
@@ -31,7 +31,7 @@ BODY = random.randbytes(100_000)
 
 @dataclass
 class Site(Logged):
-    """Nodes that are restarted with other settings. Without `logged` buckets they have no log."""
+    """A cluster that can be restarted with other settings. It has a log tier only if `logged` names buckets."""
 
     logged: tuple[str, ...] = ()
     secrets: tuple[str, ...] = (OLD,)

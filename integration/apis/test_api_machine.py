@@ -98,7 +98,7 @@ ranges = st.builds(
 
 
 def target(path: str, spelling: int) -> str:
-    """One of several spellings of a path, all of which name the same object."""
+    """Return the URL path of an object in the encoding that `spelling` selects. All encodings are equivalent."""
     match spelling:
         case 1:
             encoded = quote(path, safe="/!$&'()*+,;=:@")
@@ -448,7 +448,7 @@ class BrokenNodes(Nodes):
         "tombstone-forgets-generation",
     ],
 )
-def test_an_api_that_breaks_its_word_is_noticed(mutant: str, tmp_path: Path) -> None:
+def test_the_state_machine_catches_each_api_mutant(mutant: str, tmp_path: Path) -> None:
     write_changes([mutant], tmp_path / "changes.json")
     with running(nodes := BrokenNodes(tmp_path, 1)):
         assert_refuted(lambda: ApiMachine(nodes.ports["n1"]), examples=200, steps=40)

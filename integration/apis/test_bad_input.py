@@ -46,12 +46,12 @@ def test_a_path_that_cannot_name_an_object_is_refused(nodes: Nodes, target: str,
         assert reason in reply.json["error"]["message"]
 
 
-def test_a_path_of_1024_bytes_is_still_one(nodes: Nodes) -> None:
+def test_a_path_of_1024_bytes_is_accepted(nodes: Nodes) -> None:
     assert nodes.put("n1", "é" * 512, b"x").status == 201
 
 
 def raw(nodes: Nodes, sent: bytes, *, close: bool = False) -> bytes:
-    """Everything that the node answers to these bytes until it closes the connection."""
+    """Send raw bytes to n1, and return all that it sends back until it closes the connection."""
     with socket.create_connection(("127.0.0.1", nodes.ports["n1"]), timeout=10) as connection:
         connection.sendall(sent)
         if close:
@@ -80,7 +80,7 @@ def test_a_body_cut_short_writes_nothing(nodes: Nodes, size_bytes: int) -> None:
     assert nodes.get("n1", "cut").status == 404
 
 
-def test_the_internal_api_wants_the_clusters_secret(nodes: Nodes) -> None:
+def test_the_internal_api_requires_the_cluster_secret(nodes: Nodes) -> None:
     target = f"/internal/v1/slots/{slot_of('kept')}/heads/kept"
     assert nodes.ask("n1", "GET", target).status == 403
     assert nodes.ask_as_node("n1", "GET", target, b"", "another-secret").status == 403
@@ -88,7 +88,7 @@ def test_the_internal_api_wants_the_clusters_secret(nodes: Nodes) -> None:
     assert (record.status, record.json["generation"], record.json["kind"]) == (200, 1, "meta")
 
 
-def test_a_recorded_request_to_the_internal_api_does_nothing_again(nodes: Nodes) -> None:
+def test_a_replayed_request_to_the_internal_api_is_refused(nodes: Nodes) -> None:
     """A recorded drain, replayed after the undrain, would take the node out of service."""
     sent: list[tuple[bytes, dict[str, str]]] = []
 

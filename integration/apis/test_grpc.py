@@ -53,7 +53,7 @@ def alice(nodes: GrpcNodes) -> Client:
     return nodes.grpc()
 
 
-def test_the_six_calls_of_the_contract(alice: Client) -> None:
+def test_the_basic_bucket_and_object_calls_follow_the_contract(alice: Client) -> None:
     name = {"name": "contract"}
     assert [alice.call("CreateBucket", bucket=name).created for _ in range(2)] == [True, False]
     put = alice.call("PutObject", "contract/a", data=b"meow", content_type="text/plain", metadata={"By": "Zoë"})

@@ -25,13 +25,13 @@ BUCKET = {"name": "bucket"}
 
 
 def watch(client: Client) -> Iterator[str]:
-    """Each status that the health service reports."""
+    """Yield each status that the gRPC health service reports."""
     for each in health_pb2_grpc.HealthStub(client.channel).Watch(health_pb2.HealthCheckRequest(), timeout=TIMEOUT_S):
         yield each.ServingStatus.Name(each.status)
 
 
 def readiness(nodes: GrpcNodes) -> tuple[int, str, list[str]]:
-    """The HTTP status of n1's `/_ready`, the status in its body, and the failing checks."""
+    """Return the HTTP status of n1's `/_ready`, the status in its body, and the names of the failing checks."""
     reply = nodes.ask("n1", "GET", "/_ready")
     return reply.status, reply.json["status"], [each["name"] for each in reply.json["checks"] if each["message"]]
 

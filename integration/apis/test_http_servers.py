@@ -81,14 +81,14 @@ OTHERS: tuple[Request, ...] = (
 
 
 def comparable(reply: Reply) -> tuple[int, dict[str, str], bytes]:
-    """An answer without the parts that differ between any two requests."""
+    """Return a response's status, headers and body, without the values that differ between any two requests."""
     headers = {name: value for name, value in reply.headers.items() if name not in OF_THE_MOMENT}
     request_id = reply.headers["x-amberio-request-id"].encode()
     body = re.sub(rb'"updated_at":"[^"]*"', b'"updated_at":""', reply.body.replace(request_id, b"ID"))
     return reply.status, headers, body
 
 
-def test_every_response_is_the_same_on_both_ways(both: tuple[Nodes, Nodes]) -> None:
+def test_both_http_servers_give_the_same_responses(both: tuple[Nodes, Nodes]) -> None:
     for method, target, body, headers in (*WRITES, *READS, *OTHERS):
         httptools, tornado = (nodes.ask("n1", method, target, body, headers) for nodes in both)
         assert comparable(httptools) == comparable(tornado), (method, target[:100], headers)

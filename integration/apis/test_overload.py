@@ -42,13 +42,13 @@ BUDGETS_MIB = {
     "documents_bytes_max": 64,
 }
 NODE_MIB = 300 + sum(BUDGETS_MIB.values()) + CROWD // 2
-"""The formula of docs/reference/overload.md, without the workers."""
+"""The memory limit of a node, by the formula in docs/reference/overload.md, without its workers."""
 NAMESPACE = f"/iceberg/v1/{BUCKET}/namespaces/x"
 TABLE = f"{NAMESPACE}/tables/x"
 OBJECT_UPLOADS = {("PUT", f"/{BUCKET}/{KEY}"), ("PUT", blob(f"{BUCKET}/{KEY}"))}
-"""These bodies are streamed, under the budget for uploads."""
+"""The routes whose bodies are streamed, under the memory budget for uploads."""
 SIGNED_OVER_THE_BODY = {("POST", "/")}
-"""IAM and STS cannot authenticate a request before they have read it."""
+"""The route of IAM and STS, which must read a request's body before they can authenticate it."""
 
 
 @dataclass
@@ -64,7 +64,7 @@ class Node(Nodes):
         return set(Path("/proc/{0}/task/{0}/children".format(self.pid("n1"))).read_text().split())
 
     def begin(self, who: str, method: str, target: str, *headers: str) -> socket.socket:
-        """A connection on which the head of a request has been sent."""
+        """Open a connection, send only the request line and headers, and return the socket."""
         connection = socket.create_connection(("127.0.0.1", self.ports["n1"]), 60)
         proof = [f"Authorization: Bearer {token(f'AKIA{who.upper()}')}"] if who != "nobody" else []
         headers += tuple(map(": ".join, routing_headers(target).items()))
@@ -73,7 +73,7 @@ class Node(Nodes):
 
 
 class Reader(NamedTuple):
-    """A route that reads a body of up to `size_bytes` from `who`, and has `reserved_bytes` when it begins to."""
+    """A route that reads a body of `size_bytes` from the caller `who`, after reserving `reserved_bytes` of memory."""
 
     who: str
     method: str
@@ -107,7 +107,7 @@ def all_routes() -> Iterator[tuple[str, str]]:
 
 @pytest.fixture(scope="module")
 def readers(node: Node) -> list[Reader]:
-    """A node sends `100 Continue` when it begins to read a body. The other routes answer without reading one."""
+    """Return the routes that read a body, for each caller. They are recognised by their `100 Continue`."""
     found = []
     for who in ("nobody", "bob", "alice"):
         for method, target in all_routes():
@@ -123,7 +123,10 @@ def readers(node: Node) -> list[Reader]:
 
 @contextmanager
 def within_limits(node: Node) -> Iterator[ExitStack]:
-    """After the block, while its connections are still open: Bob is served, and the node has stayed small."""
+    """Assert that the load in the block neither starves another tenant nor exceeds the node's memory limit.
+
+    Yields a stack for the load's connections, which stay open while the other tenant is served.
+    """
     Path(f"/proc/{node.pid('n1')}/clear_refs").write_text("5")  # resets the peak
     with ExitStack() as connections:
         yield connections
@@ -136,7 +139,10 @@ def within_limits(node: Node) -> Iterator[ExitStack]:
 
 
 def flood(node: Node, reader: Reader, is_finished: bool) -> None:
-    """Send CROWD bodies at once, as far as the node takes them. They are the JSON that is largest when decoded."""
+    """Send CROWD bodies at once, and assert that the node stays within its limits.
+
+    The bodies are the JSON that grows most when decoded. Unless `is_finished` is true, each lacks its last byte.
+    """
     body = (b'{"updates":[' + b"{}," * (reader.size_bytes // 3 - 10) + b"{}]}").ljust(reader.size_bytes)
     with within_limits(node) as connections:
         begun = (node.begin(*reader[:3], f"Content-Length: {len(body)}") for _ in range(CROWD))
@@ -175,13 +181,17 @@ def test_no_route_reads_a_large_body_that_it_could_refuse_by_the_head(readers: l
         (Reader("alice", "POST", TABLE, MIB // 4), True),
     ],
 )
-def test_a_crowd_of_bodies_on_each_kind_of_route(node: Node, reader: Reader, is_finished: bool) -> None:
+def test_a_flood_of_bodies_on_each_kind_of_route_stays_within_the_memory_limit(
+    node: Node, reader: Reader, is_finished: bool
+) -> None:
     flood(node, reader, is_finished)
 
 
 @pytest.mark.deep
 @pytest.mark.parametrize(("method", "target"), list(all_routes()))
-def test_a_crowd_of_bodies_on_every_route(node: Node, readers: list[Reader], method: str, target: str) -> None:
+def test_a_flood_of_bodies_on_any_route_stays_within_the_memory_limit(
+    node: Node, readers: list[Reader], method: str, target: str
+) -> None:
     for who in ("nobody", "alice"):
         reader = next((each for each in readers if each[:3] == (who, method, target)), None)
         flood(node, reader or Reader(who, method, target, min(SIZES_BYTES)), is_finished=False)
@@ -189,7 +199,7 @@ def test_a_crowd_of_bodies_on_every_route(node: Node, readers: list[Reader], met
             flood(node, reader, is_finished=True)
 
 
-def test_responses_that_nobody_reads(node: Node) -> None:
+def test_unread_responses_stay_within_the_memory_limit(node: Node) -> None:
     node.ok("alice", "POST", f"{NAMESPACE}/tables", new("large"))
     for name in "abc":
         node.ok("alice", "POST", f"{NAMESPACE}/tables/large", setting(**{name: "x" * 3 * MIB}))
@@ -225,7 +235,7 @@ def test_endless_commits_take_half_of_the_workers_until_their_client_disconnects
 
 
 @pytest.mark.parametrize("who", ["nobody", "alice"])
-def test_a_crowd_of_the_largest_grpc_messages(node: Node, who: str) -> None:
+def test_a_flood_of_the_largest_grpc_messages_stays_within_the_memory_limit(node: Node, who: str) -> None:
     proof = [("authorization", f"Bearer {token('AKIAALICE')}")] * (who == "alice")
     encoded = messages.PutObjectRequest(metadata={f"{n:x}": "" for n in range(350_000)}).SerializeToString()
     with within_limits(node) as connections:

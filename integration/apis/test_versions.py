@@ -62,7 +62,7 @@ def test_a_deleted_version_is_gone_and_the_others_are_not(nodes: Nodes) -> None:
     assert get(nodes, "n3", "cut", "?version=1").body == b"0"
 
 
-def test_a_marker_hides_what_is_kept_beneath_it(nodes: Nodes) -> None:
+def test_a_delete_marker_hides_older_versions_but_keeps_them(nodes: Nodes) -> None:
     put(nodes, "n1", "hidden", b"beneath")
     marker = nodes.ask("n2", "DELETE", blob("hidden") + "?versioned=true").json
     assert marker["delete_marker"] is True
@@ -90,7 +90,7 @@ def test_a_retry_returns_the_version_that_the_first_attempt_made(nodes: Nodes) -
     assert (retry["version"], retry["blob_id"]) == (first["version"], first["blob_id"])
 
 
-def test_start_and_end_name_the_bytes_from_one_up_to_the_other(nodes: Nodes) -> None:
+def test_start_and_end_select_a_half_open_byte_range(nodes: Nodes) -> None:
     body = bytes(range(256)) * 400
     put(nodes, "n1", "ranged", body)
     put(nodes, "n1", "ranged", b"newer")
@@ -108,7 +108,7 @@ def test_start_and_end_name_the_bytes_from_one_up_to_the_other(nodes: Nodes) -> 
 @pytest.mark.parametrize(
     "query", ["?version=x", "?version=0", "?version=-1", "?start=a", "?end=-1", "?versioned=maybe"]
 )
-def test_what_names_no_version_is_refused_clearly(nodes: Nodes, query: str) -> None:
+def test_an_invalid_version_or_range_parameter_is_refused(nodes: Nodes, query: str) -> None:
     put(nodes, "n1", "asked", b"x")
     method = "DELETE" if "versioned" in query else "GET"
     reply = nodes.ask("n1", method, blob("asked") + query)

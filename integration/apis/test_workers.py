@@ -88,7 +88,7 @@ class Connection:
 
 @pytest.fixture
 def to_each(nodes: Nodes) -> Iterator[list[Connection]]:
-    """A connection to each worker."""
+    """Yield one connection to each of the two HTTP workers."""
     with ExitStack() as stack:
         by_worker: dict[str, Connection] = {}
         while len(by_worker) < 2:
@@ -154,7 +154,7 @@ def test_a_reload_of_keys_and_certificate_reaches_every_worker(nodes: TlsNodes, 
             assert "-w" in str(secure.getresponse().getheader("x-amberio-request-id"))
 
 
-def test_a_rate_limit_is_that_of_the_node_and_not_of_each_worker(nodes: Nodes, to_each: list[Connection]) -> None:
+def test_all_workers_of_a_node_share_one_rate_limit(nodes: Nodes, to_each: list[Connection]) -> None:
     alices = {"Authorization": f"Bearer {presets.token('AKIAALICE')}"}
     assert to_each[0].ask("PUT", "/of-alice", headers=alices) == 200
     assert nodes.request("PUT /_admin/v1/limits/alice", b'{"requests_per_s": 0.01}').status == 200

@@ -23,7 +23,7 @@ CHAP = [
 REFUSED = (1, 10)
 SHORT_SUITES = "ALL.iSCSI*,ALL.Pr[io]*,ALL.Re[ps]*,ALL.ReadCap*,ALL.Inquiry,ALL.Mode*,ALL.*.BeyondEol,ALL.*.ZeroBlocks"
 SUITES = "ALL" if os.environ.get("CLIENT_JOBS") == "full" else SHORT_SUITES
-"""All of them write a gigabyte, one durable request after another: `make volumes`."""
+"""The libiscsi suites to run. The full set (`make volumes`) writes a gigabyte in sequential durable requests."""
 SKIPPED = re.compile(
     r"(EXTENDEDCOPY|RECEIVE_?COPY_?RESULTS?|WRITEATOMIC16|READDEFECTDATA1[02]) is not implemented|--allow-sanitize"
     r"|not removable|not write-protected|LBPPB < 2|does not support 0-blocks"

@@ -35,7 +35,7 @@ SERVERS = {
     "s3backer": ("s3backer", "CACHE=--blockCacheSize=0; " + S3BACKER, True),
     "s3backer-cache": ("s3backer", S3BACKER, False),
 }
-"""Its package, its command, and whether what is flushed survives `kill -9`."""
+"""The servers by name: the package, the command, and whether flushed data survives `kill -9`."""
 
 
 @pytest.mark.parametrize(

@@ -25,7 +25,7 @@ pytestmark = pytest.mark.gate
 
 @pytest.fixture
 def cloud(moto: Moto, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> BucketClient:
-    """A bucket with one object, and the variables of a user who can reach it."""
+    """Return a bucket in moto with one object, and set the AWS environment variables that give access to it."""
     for name, value in {
         "AWS_ACCESS_KEY_ID": "CLOUD",
         "AWS_SECRET_ACCESS_KEY": ORIGIN_SECRET,
@@ -48,7 +48,7 @@ def command(directory: Path, line: str) -> list[str]:
 
 @contextmanager
 def cache(directory: Path, cloud: BucketClient, options: str = "") -> Iterator[tuple[BucketClient, str]]:
-    """Yields a client with the printed key, and all that was printed."""
+    """Run `amberio cache`, and yield a client that uses the printed key, and the command's output."""
     with server(directory / "output", *command(directory, f"s3://{cloud.bucket} {options}")) as started:
         started.wait_until_printed("amberio origin status")
         shell = dict(re.findall(r"AWS_(\w+)=(\S+)", started.printed))
@@ -60,7 +60,7 @@ def cache(directory: Path, cloud: BucketClient, options: str = "") -> Iterator[t
 
 
 def mistake(directory: Path, line: str) -> str:
-    """The one line with which the command fails, after any progress and the node's log."""
+    """Run an `amberio cache` that must fail, and return its one error line, ignoring progress and log warnings."""
     had_data = (directory / "data").exists()
     ended = subprocess.run([*PROGRAM, *command(directory, line)], capture_output=True, text=True, timeout=120)
     lines = [line for line in ended.stderr.splitlines() if not re.search(r"\(\d+ s\)$|Z \[warning", line)]

@@ -69,7 +69,7 @@ def test_requests_at_the_origin_do_not_depend_on_what_it_holds(nodes: Nodes, mot
     assert [cost(client.put, key, b"ours") for key in ("k0", "new", "k1")] == [2, 2, 3], "k1 must be admitted first"
 
 
-def test_lists_and_conditions_see_the_origin_under_what_is_not_shipped(nodes: Nodes, moto: Moto) -> None:
+def test_lists_and_conditions_see_the_origin_merged_with_unshipped_changes(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, "in", mode="write_back")
     client, expected = bucket.clients[0], fill(bucket.origin, "a", "in/") | fill(bucket.origin, "c", "in/")
     bucket.origin.put("outside")
@@ -89,7 +89,7 @@ def test_lists_and_conditions_see_the_origin_under_what_is_not_shipped(nodes: No
     assert contents(bucket.origin, "in/") == expected
 
 
-def test_attaching_ships_what_exists_and_destroys_nothing_at_the_origin(nodes: Nodes, moto: Moto) -> None:
+def test_attaching_ships_existing_objects_and_destroys_nothing_at_the_origin(nodes: Nodes, moto: Moto) -> None:
     bucket = unattached(nodes, moto)
     (client := bucket.clients[0]).create_bucket()
     expected = fill(client, "ours") | fill(bucket.origin, "theirs")
@@ -173,7 +173,7 @@ def test_changes_after_the_start_of_a_detach_do_not_reach_the_origin(nodes: Node
 
 @pytest.mark.parametrize("fault", [None, "lose"])
 @pytest.mark.parametrize("change", ["tags", "delete"])
-def test_a_shipment_that_was_overtaken_does_not_stay(nodes: Nodes, moto: Moto, change: str, fault: Any) -> None:
+def test_a_delayed_shipment_does_not_undo_a_newer_change(nodes: Nodes, moto: Moto, change: str, fault: Any) -> None:
     def delay_first_put(request: dict[str, Any]) -> Any:
         if request["REQUEST_METHOD"] != "PUT" or not request["PATH_INFO"].endswith("/k") or arrived.is_set():
             return None
@@ -265,7 +265,7 @@ def test_a_read_only_origin_is_read_and_refuses_writes(nodes: Nodes, moto: Moto)
     assert contents(client) == theirs
 
 
-def test_what_would_be_unsafe_is_refused(nodes: Nodes, moto: Moto) -> None:
+def test_unsafe_origin_settings_are_refused(nodes: Nodes, moto: Moto) -> None:
     bucket, other = attached(nodes, moto, mode="write_back"), unattached(nodes, moto)
     assert b"detach it" in bucket.ask("POST origin", mode="shared").body
     assert b"overlaps" in bucket.ask("POST origin", url=bucket.settings("within")["url"]).body

@@ -23,7 +23,7 @@ pytestmark = pytest.mark.gate
 
 LARGE = random.Random(1).randbytes(24 * MIB + 123)
 OVERHEAD_BYTES = 2 * MIB
-"""Besides the write-ahead logs and the reserve, whose sizes are fixed (docs/internals/origins.md)."""
+"""The disk space allowed for overhead, besides the fixed write-ahead logs and reserve (docs/internals/origins.md)."""
 
 
 def cluster(root: Path, nodes: int, lifetime_s: int, size_bytes: int = 1024 * MIB) -> Nodes:
@@ -114,7 +114,7 @@ def test_cold_readers_of_up_to_a_mebibyte_share_one_request(nodes: Nodes, moto: 
 
 
 @pytest.mark.parametrize("size_bytes", [1000, 100_000])
-def test_what_is_warmed_and_pinned_is_read_without_the_origin(nodes: Nodes, moto: Moto, size_bytes: int) -> None:
+def test_warmed_and_pinned_objects_are_read_without_the_origin(nodes: Nodes, moto: Moto, size_bytes: int) -> None:
     bucket = cold(nodes, moto, "cluster", body := LARGE[:size_bytes])
     bucket.origin.put("theirs", body)
     bucket.clients[0].put("written", body)
@@ -126,7 +126,9 @@ def test_what_is_warmed_and_pinned_is_read_without_the_origin(nodes: Nodes, moto
 
 
 @pytest.mark.parametrize("size_bytes", [1000, 100_000])
-def test_each_node_confirms_all_that_it_evicts_with_a_list(nodes: Nodes, moto: Moto, size_bytes: int) -> None:
+def test_each_node_confirms_its_evictions_in_bulk_by_listing_the_origin(
+    nodes: Nodes, moto: Moto, size_bytes: int
+) -> None:
     bucket = attached(nodes, moto, mode="write_through")
     for number in range(24):
         bucket.clients[0].put(f"{number}", LARGE[number : number + size_bytes])
@@ -147,7 +149,7 @@ def test_the_status_counts_each_replica_of_a_body_until_it_is_evicted(nodes: Nod
     wait_until(lambda: (status := bucket.admin("GET cache"))["cached_bytes"] == status["pinned_bytes"] == 3 * 200_000)
 
 
-def test_what_is_invalidated_is_looked_up_again_unless_it_was_written_here(nodes: Nodes, moto: Moto) -> None:
+def test_invalidated_keys_are_looked_up_again_unless_the_cluster_wrote_them(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, mode="write_through")
     client = bucket.clients[1]
     client.put("a/written", b"ours")
@@ -162,7 +164,9 @@ def test_what_is_invalidated_is_looked_up_again_unless_it_was_written_here(nodes
     assert {key: client.get(key) for key in expected} == expected
 
 
-def test_only_what_a_late_request_could_replace_waits_for_its_finalization(nodes: Nodes, moto: Moto) -> None:
+def test_eviction_waits_for_finalization_only_if_a_late_request_could_replace_the_object(
+    nodes: Nodes, moto: Moto
+) -> None:
     bucket = attached(nodes, moto, mode="write_through")
     histories = {"other": b"abc", "same": b"ddd", "returned": b"efe"}
     for key, history in histories.items():
@@ -219,7 +223,7 @@ def test_an_operator_resolves_conflicts_either_way(nodes: Nodes, moto: Moto) -> 
 def test_the_disk_holds_the_limit_after_several_times_as_much(
     tmp_path: Path, moto: Moto, size_bytes: int, is_small: bool
 ) -> None:
-    """With the default request lifetime, which does not pass. Each key is written twice, and some are then deleted."""
+    """Each key is written twice, and some are then deleted, all within the default request lifetime."""
 
     def fits() -> bool:
         return max(on_disk(own, name) for name in own.names) <= 1.2 * limit_bytes + OVERHEAD_BYTES

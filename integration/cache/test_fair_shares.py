@@ -55,7 +55,10 @@ def begin_cold_reads(bucket: Attached, moto: Moto, stack: ExitStack) -> list[soc
 
 
 def until_all_have_ended(readers: list[socket.socket]) -> None:
-    """A node cannot tell a half-closed connection from a closed one, and this way the test sees each request end."""
+    """Half-close each connection, and assert that the node ends its request.
+
+    The node treats a half-closed connection as closed, while the test can still read the response.
+    """
     for reader in readers:
         reader.shutdown(socket.SHUT_WR)
     assert all(b"closed its connection" in reader.makefile("rb").read() for reader in readers)
@@ -75,7 +78,7 @@ def test_reads_at_a_stalled_origin_stay_in_its_share_and_end_with_their_clients(
         assert node.request(f"GET /{bucket.name}/warm").status == 200
 
 
-def test_all_that_may_wait_for_a_stalled_default_origin_stays_in_its_share(tmp_path: Path, moto: Moto) -> None:
+def test_requests_that_wait_for_a_stalled_default_origin_stay_within_its_share(tmp_path: Path, moto: Moto) -> None:
     moto.reset()
     (origin := BucketClient(moto.client, "stalled-default")).create_bucket()
     s3 = {"bucket": origin.bucket, "credentials": {"access_key_id": "key", "secret_access_key": "secret"}}

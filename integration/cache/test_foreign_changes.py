@@ -19,7 +19,7 @@ TAGS = b"<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagg
 
 
 def edit(origin: BucketClient, key: str, body: bytes) -> None:
-    """As tools do that keep the metadata of an object."""
+    """Overwrite an object at the origin but keep its metadata, as some tools do."""
     origin.put(key, body, Metadata=origin.head_object(Key=key)["Metadata"])
 
 
@@ -75,7 +75,7 @@ def test_a_changed_object_that_is_not_cached_is_a_conflict(
     wait_until(lambda: "conflict" in nodes.amberio("cluster", "status").err)
 
 
-def test_metadata_of_the_cluster_on_other_bytes_does_not_describe_them(nodes: Nodes, moto: Moto) -> None:
+def test_cluster_metadata_copied_onto_a_foreign_object_is_not_trusted(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, mode="write_through")
     bucket.clients[0].put("ours", b"ours")
     bucket.origin.put("theirs", b"else", Metadata=bucket.origin.head_object(Key="ours")["Metadata"])

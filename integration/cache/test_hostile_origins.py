@@ -64,7 +64,7 @@ def test_garbage_is_neither_a_success_nor_a_500(
 
 @pytest.mark.parametrize("mode", ["shared", "write_through"])
 @pytest.mark.parametrize("body", ["404 page not found", "<Error><Code>NoSuchBucket</Code></Error>"])
-def test_a_404_that_is_not_about_the_key_is_no_absence(nodes: Nodes, moto: Moto, mode: str, body: str) -> None:
+def test_an_unrelated_404_is_not_taken_for_a_missing_key(nodes: Nodes, moto: Moto, mode: str, body: str) -> None:
     bucket = attached(nodes, moto, mode=mode)
     bucket.clients[0].put("written", b"body")
     bucket.origin.put("unread", b"body")

@@ -88,7 +88,7 @@ def test_the_origin_itself_refuses_to_delete_a_locked_version(bucket: Attached, 
             assert found.get("ObjectLockLegalHoldStatus", "OFF") == hold
 
 
-def test_so_it_does_for_an_evicted_object_from_before_versioning(nodes: Nodes, store: Any) -> None:
+def test_the_origin_also_locks_an_evicted_object_from_before_versioning(nodes: Nodes, store: Any) -> None:
     bucket = Attached(nodes, name := unique_name("locked-"), BucketClient(store, name))
     bucket.origin.create_bucket(ObjectLockEnabledForBucket=True)
     bucket.admin("PUT origin", **bucket.settings(), mode="write_through")
@@ -116,7 +116,7 @@ def test_a_version_that_waits_for_valid_credentials_gets_its_lock(nodes: Nodes, 
     assert refusal(bucket.origin.delete_object, **native(bucket, "k")[0])
 
 
-def test_no_body_is_left_to_a_native_version_that_the_origin_lets_expire(bucket: Attached) -> None:
+def test_a_body_is_stored_separately_if_the_origin_expires_old_versions(bucket: Attached) -> None:
     rule = {"Status": "Enabled", "Filter": {"Prefix": "k"}, "NoncurrentVersionExpiration": {"NoncurrentDays": 1}}
     bucket.origin.put_bucket_lifecycle_configuration(LifecycleConfiguration={"Rules": [rule]})
     bucket.origin.put(".amberio/linked")  # as if the rule had come after other versions

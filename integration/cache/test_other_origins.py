@@ -38,7 +38,7 @@ def port(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
 
 @pytest.fixture(scope="module")
 def nodes(port: int, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
-    """A cluster for each origin: it must not outlive the one that has its checkpoint."""
+    """Yield a new cluster for each origin, because a cluster must not outlive the origin that has its checkpoint."""
     with running(Nodes(tmp_path_factory.mktemp("nodes"), 3, preset=ADMINISTERED)) as cluster:
         yield cluster
         assert [name for name in cluster.names if "Traceback" in cluster.log(name)] == []
@@ -61,7 +61,7 @@ def attached_to(nodes: Nodes, port: int, name: str, mode: str) -> Attached:
 @pytest.mark.parametrize("size_bytes", [0, 100, MIB + 1, len(BODY)])
 def test_objects_pass_in_both_directions(bucket: Attached, size_bytes: int) -> None:
     def with_trailer(params: dict[str, Any], **_: object) -> None:
-        """As boto3 does over TLS."""
+        """Send the checksum in a trailer, as boto3 does over TLS."""
         params["context"]["checksum"]["request_algorithm"]["in"] = "trailer"
 
     body, folder, client = BODY[:size_bytes], f"{size_bytes} +ü/", bucket.clients[1]
@@ -144,7 +144,7 @@ def test_a_deleted_key_that_the_origin_cannot_have_holds_nothing_up(bucket: Atta
 
 
 def test_a_folder_marker_is_written_again_and_deleted_without_its_objects(bucket: Attached) -> None:
-    """SeaweedFS makes a directory of it, which has no metadata."""
+    """SeaweedFS turns a folder marker into a directory, which has no metadata."""
     client = bucket.clients[0]
     for key in ("folder/", "folder/", "folder/k", "folder/"):
         client.put(key)
@@ -154,7 +154,7 @@ def test_a_folder_marker_is_written_again_and_deleted_without_its_objects(bucket
 
 
 def test_a_body_under_the_key_of_a_folder_is_shipped_or_refused(nodes: Nodes, port: int) -> None:
-    """SeaweedFS acknowledges it, and stores `a/` as `a/a`."""
+    """SeaweedFS acknowledges a body under the key `a/`, but stores it as `a/a`."""
     bucket = attached_to(nodes, port, f"folders-{port}", "write_through")
     client, body = bucket.clients[0], BODY[:MIB]
     bucket.origin.put("p/uncached", body)

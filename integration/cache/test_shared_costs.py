@@ -53,7 +53,7 @@ def test_a_write_is_one_request_and_leaves_the_object_cached(nodes: Nodes, moto:
 
 
 @pytest.mark.parametrize("span", ["-4096", f"{len(LARGE) - 4096}-{len(LARGE) - 1}", f"{len(LARGE) - 4096}-"])
-def test_a_footer_costs_its_pages(nodes: Nodes, moto: Moto, span: str) -> None:
+def test_reading_the_end_of_an_object_fetches_only_those_pages(nodes: Nodes, moto: Moto, span: str) -> None:
     bucket = attached(nodes, moto)
     bucket.origin.put("k", LARGE)
     moto.reset()
@@ -76,7 +76,7 @@ def test_twelve_cold_readers_share_one_fetch_and_the_cluster_keeps_one_copy(node
     assert status["saved_bytes"] == 11 * len(LARGE)
 
 
-def test_a_client_that_reads_range_after_range_is_prefetched_for(nodes: Nodes, moto: Moto) -> None:
+def test_sequential_range_reads_are_prefetched(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto)
     bucket.origin.put("k", LARGE[: 4 * MIB])
     moto.reset()

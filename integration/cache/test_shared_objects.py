@@ -82,7 +82,7 @@ def test_every_kind_of_write_is_seen_at_once_through_every_node(nodes: Nodes, mo
 
 
 @pytest.mark.parametrize("how", ["ttl 0", "ttl", "no-cache", "invalidate"])
-def test_what_others_add_replace_and_delete_is_seen(nodes: Nodes, moto: Moto, how: str) -> None:
+def test_direct_writes_and_deletes_at_the_origin_become_visible(nodes: Nodes, moto: Moto, how: str) -> None:
     bucket = attached(nodes, moto, ttl_s={"ttl 0": 0, "ttl": 0.2}.get(how, 3600))
     client = bucket.clients[1]
     assert client.get("k") is None

@@ -95,7 +95,7 @@ def test_nothing_cached_outlasts_its_origin(nodes: Nodes, moto: Moto) -> None:
     assert bucket.origin.listed() == ["first/k", "second/k"]
 
 
-def test_what_is_warmed_is_read_without_a_request_until_it_is_evicted_unless_pinned(nodes: Nodes, moto: Moto) -> None:
+def test_warmed_objects_are_served_from_the_cache_and_pinned_ones_survive_eviction(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, "p")
     bodies = {f"w/{number:02} +": bytes(number) for number in range(66)} | {"w/large": bytes(65 * MIB), "w/z": b"z"}
     for key, body in (*bodies.items(), ("other", b"other")):

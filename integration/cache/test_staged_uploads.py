@@ -19,7 +19,7 @@ from integration.support.presets import ADMINISTERED
 pytestmark = pytest.mark.gate
 
 BODY = random.Random(1).randbytes(9 * MIB)
-"""Two parts."""
+"""A body that is large enough for two parts."""
 XML_BYTES = 8 * KIB
 
 
@@ -81,7 +81,7 @@ def test_an_upload_has_the_clients_parts_and_etag_at_the_origin(nodes: Nodes, mo
 def test_an_encrypted_upload_is_sent_once_and_its_object_is_enough_to_read_it(
     nodes: Nodes, moto: Moto, mode: str, sizes_mib: tuple[int, ...]
 ) -> None:
-    """One size is a PUT."""
+    """A case with a single size uses PutObject. The others use a multipart upload."""
     bucket = attached(nodes, moto, mode="write_through")
     s3, at = bucket.clients[0].s3, {"Bucket": bucket.name, "Key": "k"}
     parts = {2 * at + 1: encrypting.content(size * MIB + at) for at, size in enumerate(sizes_mib)}
@@ -105,7 +105,7 @@ def test_an_encrypted_upload_is_sent_once_and_its_object_is_enough_to_read_it(
 @pytest.mark.deep
 def test_after_a_crash_shipments_resume_however_slow_and_outdated_ones_are_aborted(tmp_path: Path, moto: Moto) -> None:
     def is_interrupted(key: str) -> bool:
-        """Has a second shipment begun? Each begins with a probe."""
+        """Return whether a second shipment of a key has begun, as shown by a HEAD after the first PUT."""
         own = [line.split()[0] for line in moto.seen if f"/{key}?" in line]
         return "PUT" in own and "HEAD" in own[own.index("PUT") :]
 

@@ -85,7 +85,7 @@ def test_a_second_sync_does_only_what_has_changed(
     place.holds(bucket, planted)
 
 
-def test_a_large_object_goes_up_in_parts_and_comes_down_with_its_checksum(
+def test_a_large_object_is_uploaded_in_parts_and_downloaded_with_its_checksum(
     place: ClusterUnderTest, bucket: str, aws: Aws, tmp_path: Path
 ) -> None:
     large_bytes = SIZES.large_bytes
@@ -102,7 +102,7 @@ def test_a_large_object_goes_up_in_parts_and_comes_down_with_its_checksum(
 
 
 @on_one_node
-def test_a_large_object_is_copied_in_parts_moved_read_in_ranges_and_lent_by_a_url(
+def test_a_large_object_is_copied_in_parts_moved_and_read_by_range_and_presigned_url(
     place: ClusterUnderTest, bucket: str, aws: Aws, tmp_path: Path
 ) -> None:
     """An object that is copied in parts loses its metadata: this version of the CLI starts the upload without it."""
@@ -143,7 +143,7 @@ def test_a_connection_ends_with_a_response_that_came_instead_of_100_continue(
 
 
 @on_three_nodes
-def test_of_commands_that_race_through_all_nodes_to_make_a_key_exactly_one_wins(
+def test_exactly_one_concurrent_create_wins_across_all_nodes(
     place: ClusterUnderTest, bucket: str, tmp_path: Path
 ) -> None:
     def race(number: int) -> subprocess.CompletedProcess[str]:

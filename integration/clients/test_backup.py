@@ -32,7 +32,7 @@ pytestmark = [pytest.mark.clients, pytest.mark.deep, on_three_nodes]
 
 
 def named(s3: Any, bucket: str, kind: str) -> list[dict[str, str]]:
-    """All `Versions` or all `DeleteMarkers`."""
+    """Return the key and version id of each entry of a bucket. `kind` is "Versions" or "DeleteMarkers"."""
     pages = s3.get_paginator("list_object_versions").paginate(Bucket=bucket)
     return [{"Key": each["Key"], "VersionId": each["VersionId"]} for page in pages for each in page.get(kind, ())]
 

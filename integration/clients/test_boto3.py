@@ -37,7 +37,7 @@ pytestmark = pytest.mark.clients
 PARTS = TransferConfig(multipart_threshold=8 * MIB, multipart_chunksize=8 * MIB)
 
 
-def test_a_tree_goes_up_and_comes_down_by_the_transfer_manager(
+def test_the_transfer_manager_uploads_and_downloads_a_directory_tree(
     place: ClusterUnderTest, bucket: str, tmp_path: Path
 ) -> None:
     planted = plant(tmp_path / "up", SIZES.files)
@@ -59,7 +59,7 @@ def test_a_tree_goes_up_and_comes_down_by_the_transfer_manager(
     assert_same(tree(tmp_path / "down"), planted)
 
 
-def test_a_large_object_goes_up_in_parts_and_comes_down_with_its_checksum(
+def test_a_large_object_is_uploaded_in_parts_and_downloaded_with_its_checksum(
     place: ClusterUnderTest, bucket: str, tmp_path: Path
 ) -> None:
     large_bytes = SIZES.large_bytes
@@ -81,7 +81,7 @@ def test_a_large_object_goes_up_in_parts_and_comes_down_with_its_checksum(
 def test_parts_are_checked_by_every_algorithm_of_the_transfer_manager(
     place: ClusterUnderTest, bucket: str, tmp_path: Path, algorithm: str
 ) -> None:
-    """Except for CRCs, the checksum is one of the parts' checksums; botocore verifies what it can when it reads."""
+    """Except for CRCs, an object's checksum is computed over its parts' checksums. botocore verifies it if it can."""
     md5 = large_file(tmp_path / "up", 9 * MIB)
     client = place.client()
     client.upload_file(str(tmp_path / "up"), bucket, "large", ExtraArgs={"ChecksumAlgorithm": algorithm}, Config=PARTS)
@@ -91,7 +91,7 @@ def test_parts_are_checked_by_every_algorithm_of_the_transfer_manager(
     assert head[f"Checksum{algorithm}"].endswith("-2") == (head["ChecksumType"] == "COMPOSITE")
 
 
-def test_reads_at_random_bring_the_bytes_that_are_there(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
+def test_random_range_reads_return_the_right_bytes(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
     large_file(tmp_path / "up", SIZES.large_bytes)
     place.client().upload_file(str(tmp_path / "up"), bucket, "large", Config=PARTS)
     pieces = spans(SIZES.large_bytes, SIZES.reads)
@@ -108,9 +108,7 @@ def test_reads_at_random_bring_the_bytes_that_are_there(place: ClusterUnderTest,
             assert got["Body"].read() == file.read(length)
 
 
-def test_of_writers_that_race_through_all_nodes_to_make_a_key_exactly_one_wins(
-    place: ClusterUnderTest, bucket: str
-) -> None:
+def test_exactly_one_concurrent_create_wins_across_all_nodes(place: ClusterUnderTest, bucket: str) -> None:
     """If a node is killed, that happens during one of the races, and it is the preferred replica of that race's key."""
     keys = [f"race {number}" for number in range(SIZES.races)]
     doomed = keys[len(keys) // 2] if place.kills else None

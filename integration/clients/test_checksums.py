@@ -35,14 +35,14 @@ def checksum(algorithm: str, body: bytes) -> str:
 
 @pytest.fixture(params=["plain", "tls-and-sse-c"])
 def way(request: pytest.FixtureRequest, nodes: TlsNodes) -> tuple[Any, dict[str, Any]]:
-    """A client, and the arguments that name the object."""
+    """Return a client and the arguments that address the object: over plain HTTP, or over TLS with SSE-C."""
     nodes.client().put_object(**SOURCE, Body=BODY)
     if request.param == "plain":
         return nodes.client(), AT
     return nodes.by_tls(nodes.files["certificate_file"]), AT | CUSTOMER
 
 
-def test_puts_and_copies(way: tuple[Any, dict[str, Any]]) -> None:
+def test_puts_and_copies_support_every_checksum_algorithm(way: tuple[Any, dict[str, Any]]) -> None:
     s3, at = way
     for algorithm in DIGESTS:
         name, value = f"Checksum{algorithm}", checksum(algorithm, BODY)
@@ -58,7 +58,7 @@ def test_puts_and_copies(way: tuple[Any, dict[str, Any]]) -> None:
             s3.put_object(**at, Body=b"other", **{name: value})
 
 
-def test_uploaded_and_copied_parts(way: tuple[Any, dict[str, Any]]) -> None:
+def test_uploaded_and_copied_parts_support_every_checksum_algorithm_and_type(way: tuple[Any, dict[str, Any]]) -> None:
     (s3, at), first = way, content(5 * 1024 * 1024)
     for algorithm, kind in KINDS:
         name = f"Checksum{algorithm}"
@@ -76,7 +76,7 @@ def test_uploaded_and_copied_parts(way: tuple[Any, dict[str, Any]]) -> None:
         assert (part.get(name), part["Body"].read()) == (copied[name] if kind == "COMPOSITE" else None, BODY)
 
 
-def test_forms(nodes: TlsNodes) -> None:
+def test_form_uploads_verify_every_checksum_algorithm(nodes: TlsNodes) -> None:
     for algorithm, (body, status) in itertools.product(DIGESTS, ((b"other", 400), (BODY, 204))):
         name, value = f"x-amz-checksum-{algorithm.lower()}", checksum(algorithm, BODY)
         fields = {name: value, "x-amz-checksum-algorithm": algorithm}
@@ -87,7 +87,7 @@ def test_forms(nodes: TlsNodes) -> None:
         assert (response.status, response.headers.get(name)) == (status, value if body == BODY else None), response.data
 
 
-def test_each_setting_of_the_client(nodes: TlsNodes) -> None:
+def test_every_checksum_setting_of_boto3_works(nodes: TlsNodes) -> None:
     for sending, checking in itertools.product(("when_supported", "when_required"), repeat=2):
         s3 = nodes.client(request_checksum_calculation=sending, response_checksum_validation=checking)
         s3.put_object(**AT, Body=BODY)

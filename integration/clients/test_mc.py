@@ -52,7 +52,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
 
 
 def environment_for(url: str, home: Path) -> dict[str, str]:
-    """The alias `node` for this URL."""
+    """Return an environment in which `mc` knows the URL as the alias `node`."""
     return {"HOME": str(home), "MC_HOST_node": url.replace("//", f"//{KEY_ID}:{KEYS[KEY_ID]}@")}
 
 

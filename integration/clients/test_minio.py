@@ -30,7 +30,7 @@ from integration.support.clients import (
 pytestmark = [pytest.mark.clients, pytest.mark.deep]
 
 
-def test_a_tree_goes_up_and_comes_down(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
+def test_a_directory_tree_is_uploaded_and_downloaded(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
     planted = plant(tmp_path / "up", SIZES.files)
     total = size_bytes(tmp_path / "up")
     with place.midway(bucket, planted, total // 2) as url, place.figure("minio", "tree up", total, len(planted)):
@@ -41,10 +41,10 @@ def test_a_tree_goes_up_and_comes_down(place: ClusterUnderTest, bucket: str, tmp
     assert_same(tree(tmp_path / "down"), planted)
 
 
-def test_a_large_object_goes_up_in_parts_comes_down_and_is_read_at_random(
+def test_a_large_object_is_uploaded_in_parts_downloaded_and_read_at_random_offsets(
     place: ClusterUnderTest, bucket: str, tmp_path: Path
 ) -> None:
-    """It does not use S3's checksums: each part is signed with its SHA-256, or sent with its MD5."""
+    """The client does not use S3's checksums: each part is signed with its SHA-256, or sent with its MD5."""
     large_bytes, key = SIZES.large_bytes, "large//one"
     md5, named = large_file(tmp_path / "up", large_bytes), {"bucket": bucket, "key": key}
     with place.midway(bucket, [key], large_bytes // 2) as url, place.figure("minio", "large up", large_bytes):
@@ -65,7 +65,7 @@ def test_a_large_object_goes_up_in_parts_comes_down_and_is_read_at_random(
 
 
 @on_one_node
-def test_objects_are_described_copied_composed_listed_lent_and_removed(
+def test_objects_are_described_copied_composed_listed_presigned_and_removed(
     place: ClusterUnderTest, bucket: str, tmp_path: Path
 ) -> None:
     large_file(tmp_path / "up", 5 * MIB)

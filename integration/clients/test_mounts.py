@@ -43,7 +43,7 @@ UPLOADS_S = 300.0
 
 @contextmanager
 def mounted(client: str, url: str, bucket: str, home: Path) -> Iterator[Path]:
-    """A new mount, with empty caches."""
+    """Mount a bucket with s3fs or rclone and empty caches, and yield the mount point."""
     need("s3fs", "fusermount3=fuse3")
     (point := home / "mount").mkdir(parents=True)
     command = ["s3fs", bucket, str(point), "-f", "-o", f"url={url},use_path_request_style,multipart_size=5"]

@@ -29,7 +29,7 @@ pytestmark = [pytest.mark.clients, pytest.mark.deep]
 EACH = 8
 
 
-def test_a_tree_goes_up_and_comes_down(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
+def test_a_directory_tree_is_uploaded_and_downloaded(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
     planted = plant(tmp_path / "up", SIZES.files)
     total = size_bytes(tmp_path / "up")
     with place.midway(bucket, planted, total // 2) as url, place.figure("obstore", "tree up", total, len(planted)):
@@ -40,17 +40,17 @@ def test_a_tree_goes_up_and_comes_down(place: ClusterUnderTest, bucket: str, tmp
     assert_same(tree(tmp_path / "down"), planted)
 
 
-def test_a_large_stream_goes_up_in_parts_with_checksums_comes_down_and_is_read_at_random(
+def test_a_large_stream_is_uploaded_in_parts_downloaded_and_read_at_random_offsets(
     place: ClusterUnderTest, bucket: str, tmp_path: Path
 ) -> None:
     large_round_trip("obstore", place, bucket, tmp_path)
 
 
 @on_one_node
-def test_objects_are_described_copied_renamed_listed_by_pages_lent_and_deleted(
+def test_objects_are_described_copied_renamed_listed_presigned_and_deleted(
     place: ClusterUnderTest, bucket: str
 ) -> None:
-    """It accepts no key with an empty segment (`//`), nor with `.` or `..` as a segment."""
+    """obstore accepts no key with an empty segment (`//`), or with `.` or `..` as a segment."""
     keys = [*(f"folder/{name}" for name in ("a b", "a+b", "größe", "100%", "h#sh", "deep/er")), "folder z"]
     seen = library("obstore.objects", url=place.urls[0], bucket=bucket, keys=keys)
     assert sum(seen["pages"]) == 6 and len(seen["pages"]) == 3
@@ -63,9 +63,7 @@ def test_objects_are_described_copied_renamed_listed_by_pages_lent_and_deleted(
 
 
 @on_three_nodes
-def test_of_writers_that_race_through_all_nodes_to_make_a_key_exactly_one_wins(
-    place: ClusterUnderTest, bucket: str
-) -> None:
+def test_exactly_one_concurrent_create_wins_across_all_nodes(place: ClusterUnderTest, bucket: str) -> None:
     keys = [f"race {number}" for number in range(SIZES.races)]
     with place.figure("obstore", "races", 0, len(keys)):
         winners = library("obstore.race", urls=place.urls, bucket=bucket, keys=keys, racers=SIZES.racers)
@@ -75,9 +73,7 @@ def test_of_writers_that_race_through_all_nodes_to_make_a_key_exactly_one_wins(
         assert body == b"%d" % winners[key][0]
 
 
-def test_no_change_is_lost_among_writers_that_put_back_what_they_read_if_it_is_still_so(
-    place: ClusterUnderTest, bucket: str
-) -> None:
+def test_concurrent_compare_and_swap_writers_lose_no_update(place: ClusterUnderTest, bucket: str) -> None:
     """If a node is killed, it is the one that the object prefers, and the writers use the other two. obstore retries by
     itself, so a write that it reports as refused may have taken effect at its own first attempt.
     """

@@ -38,7 +38,7 @@ resource "terraform_data" "rival" {
   }
 }
 """
-"""The last one starts a second OpenTofu while the first holds the lock."""
+"""An OpenTofu configuration whose last resource starts a second OpenTofu while the first holds the state lock."""
 
 
 def test_the_state_is_locked_during_an_apply_and_found_through_every_node(
@@ -66,7 +66,7 @@ def test_the_state_is_locked_during_an_apply_and_found_through_every_node(
 
 @pytest.mark.parametrize("job", ["bucket", "iam"])
 def test_no_plan_finds_anything_to_change_after_it_was_applied(job: str, tmp_path: Path) -> None:
-    """The provider has 1.3 GB, and waits minutes."""
+    """This test is expensive: the AWS provider takes 1.3 GB, and waits for minutes."""
     tofu, provider = (
         from_conda_forge("tofu", "opentofu"),
         from_conda_forge(PROVIDER, pattern=f"plugins/**/{PROVIDER}_*"),

@@ -98,7 +98,7 @@ class Database:
 
 @pytest.fixture
 def database(place: ClusterUnderTest) -> Iterator[Database]:
-    """Not under `tmp_path`, which the user postgres cannot enter."""
+    """Yield a database in a directory outside `tmp_path`, because the user postgres cannot enter `tmp_path`."""
     need("pg_ctlcluster=postgresql", "pgbackrest")
     with tempfile.TemporaryDirectory() as home:
         shutil.copy(place.nodes.root / "node.pem", Path(home, "ca.pem"))

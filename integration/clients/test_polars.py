@@ -39,7 +39,7 @@ def test_a_large_frame_is_written_in_parts_and_read_whole_and_by_a_filter(place:
 
 
 @on_one_node
-def test_a_filter_reads_only_the_groups_of_rows_that_it_may_leave(place: ClusterUnderTest, bucket: str) -> None:
+def test_a_filter_reads_only_the_row_groups_that_may_match(place: ClusterUnderTest, bucket: str) -> None:
     rows = 1_000_000
     named = {"bucket": bucket, "rows": rows}
     library("polars.write", url=place.urls[0], **named)

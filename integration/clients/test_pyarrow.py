@@ -28,7 +28,7 @@ from integration.support.encrypting import encrypt_by_default, selected
 pytestmark = [pytest.mark.clients, pytest.mark.deep]
 
 
-def test_a_tree_goes_up_and_comes_down(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
+def test_a_directory_tree_is_uploaded_and_downloaded(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
     planted = plant(tmp_path / "up", SIZES.files)
     total = size_bytes(tmp_path / "up")
     with place.midway(bucket, planted, total // 2) as url, place.figure("pyarrow", "tree up", total, len(planted)):
@@ -39,7 +39,7 @@ def test_a_tree_goes_up_and_comes_down(place: ClusterUnderTest, bucket: str, tmp
     assert_same(tree(tmp_path / "down"), planted)
 
 
-def test_a_large_stream_goes_up_in_parts_comes_down_and_is_read_at_random(
+def test_a_large_stream_is_uploaded_in_parts_downloaded_and_read_at_random_offsets(
     place: ClusterUnderTest, bucket: str, tmp_path: Path
 ) -> None:
     large_round_trip("pyarrow", place, bucket, tmp_path)
@@ -58,7 +58,7 @@ def test_a_partitioned_dataset_is_written_and_read_whole_and_by_filters(place: C
 
 
 @on_one_node
-def test_it_is_a_file_system(place: ClusterUnderTest, bucket: str) -> None:
+def test_file_system_operations_work_on_a_bucket(place: ClusterUnderTest, bucket: str) -> None:
     seen = library("pyarrow.file_system", url=place.urls[0], bucket=bucket, other=f"{bucket}-other")
     deep = f"{bucket}/deep"
     directories = dict.fromkeys((deep, f"{deep}/er", f"{deep}/er/est"), "Directory")

@@ -69,7 +69,9 @@ def test_a_second_sync_does_only_what_has_changed(place: ClusterUnderTest, bucke
     place.holds(bucket, planted)
 
 
-def test_a_large_object_goes_up_in_parts_and_comes_down(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
+def test_a_large_object_is_uploaded_in_parts_and_downloaded(
+    place: ClusterUnderTest, bucket: str, tmp_path: Path
+) -> None:
     """rclone sends and compares MD5s: those of parts as headers, that of the whole object as metadata."""
     large_bytes = SIZES.large_bytes
     md5, there = large_file(tmp_path / "up", large_bytes), f"s3:{bucket}/large one"
@@ -84,7 +86,7 @@ def test_a_large_object_goes_up_in_parts_and_comes_down(place: ClusterUnderTest,
     assert md5_of(tmp_path / "down") == md5
 
 
-def test_reads_at_random_through_a_file_system_bring_the_bytes_that_are_there(
+def test_random_reads_through_the_file_system_layer_return_the_right_bytes(
     place: ClusterUnderTest, bucket: str, tmp_path: Path
 ) -> None:
     """`rclone serve http` reads through the same layer as `rclone mount`, and needs no FUSE."""
@@ -109,7 +111,7 @@ def test_reads_at_random_through_a_file_system_bring_the_bytes_that_are_there(
 
 
 @on_one_node
-def test_an_object_is_copied_there_renamed_read_in_pieces_and_lent_by_a_url(
+def test_an_object_is_copied_renamed_and_read_by_range_and_presigned_url(
     place: ClusterUnderTest, bucket: str, tmp_path: Path
 ) -> None:
     [url], size, there = place.urls, 17 * 1024 * 1024, f"s3:{bucket}"

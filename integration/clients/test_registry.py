@@ -58,7 +58,7 @@ def blobs_in(image: Path) -> set[str]:
 
 @contextmanager
 def registry(url: str, bucket: str, configuration: Path) -> Iterator[str]:
-    """Run a registry; yields what the names of its images begin with."""
+    """Run a Docker registry on a bucket, and yield the `docker://` prefix of its images."""
     [port] = free_ports(1)
     configuration.write_text(recipe("Docker registry", url, bucket))
     environment = keys_of(REGISTRY_HTTP_ADDR=f"127.0.0.1:{port}", REGISTRY_LOG_LEVEL="error")

@@ -76,7 +76,7 @@ def use_buckets(aws: S3Api) -> None:
 
 
 def manage_properties(aws: S3Api) -> None:
-    """As Terraform does: each reads back exactly as it was put, and no change of another one disturbs it."""
+    """Put, read and remove each bucket property as Terraform does, and assert that none disturbs another."""
 
     def check(each: Property, value: Any) -> None:
         found = aws(f"get-{each.name}")

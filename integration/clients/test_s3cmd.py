@@ -53,7 +53,7 @@ def s3cmd(tmp_path: Path) -> S3cmd:
 
 
 def sent(output: str) -> int:
-    """The number of objects that a sync made. Of files with equal bytes, it uploads one and copies the others."""
+    """Return the number of objects that a sync created. s3cmd uploads identical files once, and copies the rest."""
     return output.count("upload: ") + output.count("remote copy: ")
 
 
@@ -85,7 +85,7 @@ def test_a_second_sync_does_only_what_has_changed(
     place.holds(bucket, planted)
 
 
-def test_a_large_object_goes_up_in_parts_and_comes_down(
+def test_a_large_object_is_uploaded_in_parts_and_downloaded(
     place: ClusterUnderTest, bucket: str, s3cmd: S3cmd, tmp_path: Path
 ) -> None:
     """s3cmd does not use S3's checksums; it sends MD5s, and compares those that it receives."""
@@ -100,10 +100,10 @@ def test_a_large_object_goes_up_in_parts_and_comes_down(
 
 
 @on_one_node
-def test_an_object_is_copied_moved_described_and_fetched_from_where_it_was_left(
+def test_an_object_is_copied_moved_and_described_and_its_download_resumes(
     place: ClusterUnderTest, bucket: str, s3cmd: S3cmd, tmp_path: Path
 ) -> None:
-    """Its `signurl` supports only Signature Version 2."""
+    """`s3cmd signurl` supports only Signature Version 2."""
     [url], size, there = place.urls, 9 * 1024 * 1024, f"s3://{bucket}"
     md5 = large_file(tmp_path / "up", size)
     s3cmd(url, "put", "--add-header", "x-amz-meta-a:b", "--mime-type", "text/x-ours", "up", f"{there}/a+b//c d")

@@ -27,7 +27,7 @@ from integration.support.clients import (
 pytestmark = [pytest.mark.clients, pytest.mark.deep]
 
 
-def test_a_tree_goes_up_and_comes_down(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
+def test_a_directory_tree_is_uploaded_and_downloaded(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
     planted = plant(tmp_path / "up", SIZES.files)
     total = size_bytes(tmp_path / "up")
     with place.midway(bucket, planted, total // 2) as url, place.figure("s3fs", "tree up", total, len(planted)):
@@ -38,14 +38,14 @@ def test_a_tree_goes_up_and_comes_down(place: ClusterUnderTest, bucket: str, tmp
     assert_same(tree(tmp_path / "down"), planted)
 
 
-def test_a_large_file_is_written_in_parts_and_read_in_turn_and_at_random(
+def test_a_large_file_is_written_in_parts_and_read_sequentially_and_at_random_offsets(
     place: ClusterUnderTest, bucket: str, tmp_path: Path
 ) -> None:
     large_round_trip("s3fs", place, bucket, tmp_path)
 
 
 @on_one_node
-def test_it_is_a_file_system(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
+def test_file_system_operations_work_on_a_bucket(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
     large_file(tmp_path / "up", 2 * MIB)
     seen = library("s3fs.files", url=place.urls[0], bucket=bucket, path=str(tmp_path / "up"))
     names = ["/2", "/deep/second", "/empty", "/e\u0301", "/first", "/moved", "/\u00e9"]
@@ -59,9 +59,7 @@ def test_it_is_a_file_system(place: ClusterUnderTest, bucket: str, tmp_path: Pat
 
 
 @on_three_nodes
-def test_of_writers_that_race_through_all_nodes_to_make_a_key_exactly_one_wins(
-    place: ClusterUnderTest, bucket: str
-) -> None:
+def test_exactly_one_concurrent_create_wins_across_all_nodes(place: ClusterUnderTest, bucket: str) -> None:
     keys = [f"race {number}" for number in range(SIZES.races)]
     with place.figure("s3fs", "races", 0, len(keys)):
         winners = library("s3fs.race", urls=place.urls, bucket=bucket, keys=keys, racers=SIZES.racers)

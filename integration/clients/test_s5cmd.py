@@ -50,7 +50,7 @@ def test_a_tree_is_synchronised_and_removed_by_a_wildcard(place: ClusterUnderTes
     place.holds(bucket, {name: md5 for name, md5 in planted.items() if not name.startswith("folder 1/")})
 
 
-def test_a_large_object_goes_up_is_moved_and_comes_down(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
+def test_a_large_object_is_uploaded_moved_and_downloaded(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
     large_bytes, there = SIZES.large_bytes, f"s3://{bucket}"
     md5 = large_file(tmp_path / "up", large_bytes)
     with place.midway(bucket, ["a+b"], large_bytes // 2) as url, place.figure("s5cmd", "large up", large_bytes):

@@ -193,7 +193,7 @@ def test_new_values_count_only_while_peers_present_them_together(polls: str, agr
 
 @dataclass
 class Reconfigured(Nodes):
-    """A node gets the `day_s` of the time at which it starts. Starting waits only for its port."""
+    """A cluster whose nodes take the current `day_s` when they start. A start waits only for any HTTP response."""
 
     day_s: int = 1
     waits_for_peers: bool = False

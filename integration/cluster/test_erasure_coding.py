@@ -37,7 +37,7 @@ class Coded(Nodes):
         return sorted((self.root / "disks").glob(f"{node}/slots/*/{folder}/*[!p]"))  # not .tmp
 
     def shards_of(self, path: str, at: str = "n1") -> tuple[int, int]:
-        """The verified shards of an object's weakest stripe, and the nodes that it may lose."""
+        """Return the number of verified shards in an object's weakest stripe, and of node losses that it survives."""
         found = self.amberio("durability", path, "--json", at=at).json
         return (found["copies"]["shards"] or {"verified": 0})["verified"], found["survives"]["nodes"]
 

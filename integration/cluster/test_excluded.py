@@ -49,7 +49,10 @@ async def exclude(nodes: Nodes, node: str, cluster_id: str) -> None:
 
 
 def is_excluded(nodes: Nodes, node: str) -> bool:
-    """Does it report that within a second? At first it knows only that the others have closed their links."""
+    """Return whether a node reports within a second that its peers have excluded it.
+
+    At first, the node knows only that they have closed their links.
+    """
     end_s = time.monotonic() + 1
     while time.monotonic() < end_s:
         health = nodes.ask(node, "GET", HEALTH)

@@ -44,7 +44,10 @@ def parts(nodes: Nodes, node: str) -> set[Path]:
 
 
 def repair(nodes: Nodes, node: str, slot: int, **options: object) -> Reply:
-    """Wait while the source is unreachable: a node that has just started reaches others before they have dialled it."""
+    """Ask a node to repair a slot, and return the response. A 503 is retried for up to 20 seconds.
+
+    The source may be unreachable at first: a node that has just started reaches others before they have dialled it.
+    """
     end_s = time.monotonic() + 20
     while True:
         reply = nodes.ask_as_node(node, "POST", f"/internal/v1/slots/{slot}/heal/repair", json.dumps(options).encode())
@@ -94,7 +97,7 @@ def test_a_node_that_was_away_catches_up_with_heads_versions_tombstones_and_part
 
 
 def healed(nodes: Nodes, node: str) -> dict[str, float]:
-    """A node's healing counters since it started: paths behind, healed, errors."""
+    """Return a node's healing counters by name, such as the paths that were behind or healed, and the errors."""
     text = nodes.scrape(node).decode()
     return {name: float(value) for name, value in re.findall(r"^amberio_healing_(\w+)_total (\S+)", text, re.MULTILINE)}
 
@@ -117,7 +120,7 @@ def test_a_node_that_was_away_catches_up_with_uploads_that_are_not_complete(node
         assert time.monotonic() < deadline_s and not found["errors"], found
 
 
-def test_repair_says_what_is_behind_and_then_repairs_it(apart: Nodes) -> None:
+def test_a_dry_run_counts_stale_objects_and_a_repair_updates_them(apart: Nodes) -> None:
     paths = change_without(apart, "n2", "apart", 10)
     apart.start("n2")
     behind = [path for number, path in enumerate(paths) if number % 5 != 4]
@@ -173,7 +176,7 @@ def forgetting(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
 
 
 def rows(nodes: Nodes, node: str, paths: list[str]) -> set[str]:
-    """Those of these paths that have any row in a node's database."""
+    """Return the subset of the paths that have a row in a node's database."""
     with sqlite3.connect(f"file:{nodes.disk(node) / 'registers.db'}?mode=ro", uri=True) as database:
         return {path for (path,) in database.execute("SELECT path FROM registers")} & set(paths)
 
@@ -183,7 +186,7 @@ def wait_until_forgotten(nodes: Nodes, paths: list[str]) -> None:
 
 
 @pytest.mark.deep
-def test_what_is_deleted_everywhere_is_forgotten_and_may_be_written_again(forgetting: Nodes) -> None:
+def test_a_tombstone_on_all_replicas_is_collected_and_its_path_can_be_rewritten(forgetting: Nodes) -> None:
     paths = [f"gone/{number}" for number in range(8)]
     for path in paths:
         forgetting.put("n1", path, b"before")
@@ -202,7 +205,7 @@ def test_what_is_deleted_everywhere_is_forgotten_and_may_be_written_again(forget
 
 
 @pytest.mark.deep
-def test_a_node_that_was_away_keeps_the_others_from_forgetting_and_brings_nothing_back(
+def test_a_down_node_delays_tombstone_collection_and_resurrects_nothing(
     forgetting: Nodes,
 ) -> None:
     paths = [f"late/{number}" for number in range(4)]

@@ -42,7 +42,7 @@ class Joining(Nodes):
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Joining]:
-    """n1 and n2 start, and agree through Redis; n3 joins."""
+    """Yield a cluster in which n1 and n2 agree on the configuration through Redis, and n3 joins them."""
     directory = tmp_path_factory.mktemp("joining")
     with redis_server(directory, "--requirepass", PASSWORD) as redis, running(_nodes(directory, redis)) as started:
         yield started
@@ -88,7 +88,7 @@ def test_a_node_joins_with_nothing_but_the_secret(nodes: Joining) -> None:
     assert (nodes.elsewhere("n3") / "cluster.json").exists() and not nodes.disk("n3").exists()
 
 
-def test_what_a_joining_node_keeps_has_no_secrets_in_it(nodes: Joining) -> None:
+def test_a_joining_node_stores_and_logs_no_secrets(nodes: Joining) -> None:
     """Neither the cluster's secret nor the registry's password is in its directory or in any log."""
     for file in (nodes.elsewhere("n3") / "joined.json", nodes.elsewhere("n3") / "cluster.json"):
         assert SECRET not in file.read_text() and PASSWORD not in file.read_text()

@@ -29,7 +29,7 @@ class Scattered(Nodes):
         self.routes = {"n1": {"n2": nowhere}, "n2": {"n1": nowhere}}
 
     def start(self, *nodes: str) -> None:
-        """Start them with `--init` the first time: they cannot ask each other whether their disks are new."""
+        """Start nodes, running `--init` first on new disks, as the nodes cannot all ask each other about those."""
         for node in nodes or self.names:
             if not self.disk(node).exists():
                 subprocess.run([*self.command(node), "--init"], check=True, timeout=60)
@@ -46,13 +46,13 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
 
 
 def seen_from(nodes: Nodes, node: str, other: str) -> str:
-    """The status of `other` according to `node`."""
+    """Return the status that `node` reports for the node `other`."""
     listed = nodes.ask(node, "GET", "/_/api/v1/nodes").json["nodes"]
     return str({item["node_id"]: item["status"] for item in listed}[other])
 
 
 def order(nodes: Nodes, node: str, path: str) -> list[str]:
-    """The replicas of a path in the order that `node` gives, the first one to ask first."""
+    """Return the replicas of a path in the order of preference that `node` reports."""
     return list(nodes.ask(node, "GET", f"/_/api/v1/slots/resolve?path={path}").json["replicas"])
 
 

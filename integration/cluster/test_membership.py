@@ -120,7 +120,7 @@ def test_a_cluster_that_has_replaced_a_node_is_verified_with_the_traces_of_that_
 
 @pytest.fixture
 def earlier_version(tmp_path: Path) -> dict[str, str]:
-    """The environment in which a node runs the code of BEFORE_MEMBERSHIP."""
+    """Return the environment in which a node runs the commit BEFORE_MEMBERSHIP. Skip the test if git lacks it."""
     code = subprocess.run(["git", "archive", BEFORE_MEMBERSHIP, "impl"], capture_output=True, check=False)
     if code.returncode:
         pytest.skip(f"this copy of the repository lacks the commit {BEFORE_MEMBERSHIP}")

@@ -1,4 +1,4 @@
-"""A node that cannot belong to its cluster: its operator, the others' and load balancers learn why (A2)."""
+"""Tests that a node which its cluster refuses shows the reason in its health check and in both sides' logs (A2)."""
 
 import json
 import time
@@ -25,7 +25,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
 
 
 def refusals(nodes: Nodes, node: str) -> list[dict[str, str]]:
-    """The refused links in a node's log, except handshakes that a starting node abandoned."""
+    """Return a node's log records of refused links, except handshakes that a starting node abandoned."""
     lines = [json.loads(line) for line in nodes.log(node).splitlines() if line.startswith("{")]
     refused = (line for line in lines if line["event"] in ("refused a link", "cannot link to a node"))
     return [line for line in refused if line["reason"] != "silence"]

@@ -19,13 +19,13 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
 
 
 def apart(nodes: Nodes, path: str) -> tuple[str, str]:
-    """A node without a replica of the path, and one with."""
+    """Return a node that is not a replica of the path, and a node that is."""
     replicas = nodes.replicas(path)
     return next(name for name in nodes.names if name not in replicas), replicas[0]
 
 
 @pytest.mark.parametrize("path", PATHS)
-def test_a_write_is_not_in_doubt_because_others_have_written_much_since_the_last_one(nodes: Nodes, path: str) -> None:
+def test_a_write_succeeds_after_many_writes_through_another_coordinator(nodes: Nodes, path: str) -> None:
     outside, inside = apart(nodes, path)
     assert nodes.put(outside, path, b"first").status == 201
     for number in range(RECENT_WRITES_MAX + 1):
@@ -35,7 +35,7 @@ def test_a_write_is_not_in_doubt_because_others_have_written_much_since_the_last
 
 
 @pytest.mark.parametrize("path", PATHS)
-def test_a_retry_of_what_another_node_has_finished_is_called_a_replay(nodes: Nodes, path: str) -> None:
+def test_a_retry_through_another_coordinator_is_reported_as_a_replay(nodes: Nodes, path: str) -> None:
     path = f"retried/{path}"
     outside, inside = apart(nodes, path)
     assert nodes.put(outside, path, b"first").status == 201

@@ -25,7 +25,7 @@ def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
         yield nodes
 
 
-def test_what_one_node_wrote_every_node_reads(nodes: Nodes) -> None:
+def test_a_write_through_one_node_is_readable_through_every_node(nodes: Nodes) -> None:
     for number, writer in enumerate(NODES):
         path = f"written/{number}"
         assert nodes.put(writer, path, b"by " + writer.encode()).status == 201
@@ -67,14 +67,14 @@ def race(nodes: Nodes, path: str, **headers: str) -> list[Reply]:
     return replies
 
 
-def test_of_creators_that_race_from_all_coordinators_exactly_one_wins(nodes: Nodes) -> None:
+def test_exactly_one_concurrent_create_wins_across_all_nodes(nodes: Nodes) -> None:
     for number in range(20):
         replies = race(nodes, f"raced/{number}", If_None_Match="*")
         assert sorted(reply.status for reply in replies) == [201, 412, 412]
         assert nodes.get("n1", f"raced/{number}").headers["x-amberio-generation"] == "1"
 
 
-def test_of_replacers_that_race_with_one_etag_exactly_one_wins(nodes: Nodes) -> None:
+def test_exactly_one_concurrent_overwrite_of_the_same_etag_wins(nodes: Nodes) -> None:
     for number in range(20):
         etag = nodes.put("n1", f"replaced/{number}", b"first").headers["etag"]
         replies = race(nodes, f"replaced/{number}", If_Match=etag)
@@ -100,14 +100,14 @@ def test_a_retry_with_its_write_id_returns_the_first_outcome_even_after_later_wr
     assert nodes.get("n1", "retried").body == b"theirs"
 
 
-def test_a_list_from_any_node_has_what_was_acknowledged_before(nodes: Nodes) -> None:
+def test_a_list_from_any_node_includes_all_acknowledged_writes(nodes: Nodes) -> None:
     for number in range(30):
         nodes.put(NODES[number % 3], f"listed/{number:02}", b"x")
         seen = nodes.page(NODES[(number + 1) % 3], prefix="listed/", limit="1000")["items"]
         assert [item["path"] for item in seen] == [f"listed/{at:02}" for at in range(number + 1)]
 
 
-def test_a_list_goes_on_where_its_page_ended_in_the_order_of_bytes(nodes: Nodes) -> None:
+def test_list_pages_continue_in_byte_order(nodes: Nodes) -> None:
     names = ["paged/a", "paged/a/b", "paged/é", "paged/z", "paged/😀", "paged/Z"]
     for name in names:
         nodes.put("n1", name, b"x")
@@ -129,7 +129,7 @@ SIZES = (0, 1, 4096, 65_536, 65_537, 8 * 1024 * 1024, 8 * 1024 * 1024 + 1)
 
 
 @pytest.mark.parametrize("size_bytes", SIZES)
-def test_a_body_of_any_size_comes_back_as_it_went(nodes: Nodes, size_bytes: int) -> None:
+def test_a_body_of_any_size_is_read_back_unchanged(nodes: Nodes, size_bytes: int) -> None:
     body = (bytes(range(251)) * (size_bytes // 251 + 1))[:size_bytes]
     path = f"sized/{size_bytes}"
     assert nodes.put("n1", path, body).json["size_bytes"] == size_bytes

@@ -34,12 +34,15 @@ class Place:
     directory: Path
 
     def registry(self, namespace: str) -> Registry:
-        """The registry itself; the embedded one is the data directory."""
+        """Return the registry of a namespace. The embedded registry is a file in the data directory."""
         own = msgspec.structs.replace(self.settings, namespace=namespace)
         return registry_of(own) or DirectoryFile(self.directory / namespace)
 
     def agree(self, namespace: str, starter: int, wanted: Wanted) -> AgreedCluster:
-        """One start of a node. With the embedded registry, all starters share a data directory."""
+        """Agree on the cluster's configuration as a starting node does, and return the result.
+
+        With the embedded registry, all starters share a data directory.
+        """
         settings = msgspec.structs.replace(self.settings, namespace=namespace)
         registry = registry_of(settings)
         disk = self.directory / namespace if registry is None else self.directory / f"{namespace}-{starter}"
@@ -83,7 +86,7 @@ def together(work: Callable[[int], object]) -> list[object]:
 # -- the contract
 
 
-def test_of_racing_writers_one_wins_and_all_get_its_record(place: Place) -> None:
+def test_one_concurrent_writer_wins_and_all_get_its_record(place: Place) -> None:
     """A7: the first one wins."""
     registry = place.registry("race")
     outcomes = together(lambda starter: registry.create(b"%d" % starter))
@@ -93,7 +96,7 @@ def test_of_racing_writers_one_wins_and_all_get_its_record(place: Place) -> None
     assert registry.create(b"late") == (outcomes[0][0], False)  # type: ignore[index]
 
 
-def test_of_racing_starters_one_makes_the_cluster_and_those_who_want_another_are_refused(place: Place) -> None:
+def test_one_starting_node_creates_the_cluster_and_nodes_with_other_settings_are_refused(place: Place) -> None:
     """A6: half of them want a different write quorum; whichever wins, no node runs with a configuration that lost."""
     outcomes = together(lambda starter: place.agree("starters", starter, WANTED if starter % 2 else OTHER))
     agreed = [each for each in outcomes if isinstance(each, AgreedCluster)]
@@ -103,7 +106,7 @@ def test_of_racing_starters_one_makes_the_cluster_and_those_who_want_another_are
     assert all("min_write_replicas is " in text and "initialised with" in text for text in refused)
 
 
-def test_each_difference_to_what_was_agreed_on_is_named(place: Place) -> None:
+def test_each_difference_from_the_agreed_configuration_is_reported(place: Place) -> None:
     place.agree("differences", 1, WANTED)
     changed = msgspec.structs.replace(WANTED, factor=2, min_write_replicas=2, sites=WANTED.sites[:2])
     with pytest.raises(ConfigError) as raised:
@@ -156,7 +159,7 @@ def test_a_registry_that_lost_the_record_gets_it_again_from_a_copy(redis: RedisS
     assert agree(DirectoryFile(tmp_path / "b"), registry, wanted) == AgreedCluster(alone.cluster, False)
 
 
-def test_a_copy_of_another_cluster_than_the_registrys_is_refused(redis: RedisSettings, tmp_path: Path) -> None:
+def test_a_local_cluster_record_that_differs_from_the_registry_is_refused(redis: RedisSettings, tmp_path: Path) -> None:
     registry = registry_of(RegistrySettings("redis", "mixed", redis=redis))
     assert registry is not None
     agree(DirectoryFile(tmp_path / "a"), registry, OTHER)
@@ -168,7 +171,7 @@ def test_a_copy_of_another_cluster_than_the_registrys_is_refused(redis: RedisSet
 # -- authentication and transport
 
 
-def test_redis_by_tls_with_a_password(tmp_path: Path) -> None:
+def test_a_redis_registry_supports_tls_and_a_password(tmp_path: Path) -> None:
     tls = {name: str(file) for name, file in certificate(tmp_path, "redis").items()}
     with redis_server(tmp_path, "--requirepass", PASSWORD, tls=tls) as settings:
         trusting = msgspec.structs.replace(settings, ca_file=Path(tls["certificate_file"]))
@@ -184,7 +187,7 @@ def test_redis_by_tls_with_a_password(tmp_path: Path) -> None:
             _create(RegistrySettings("redis", redis=msgspec.structs.replace(right, ca_file=None)))
 
 
-def test_etcd_with_a_password(tmp_path: Path) -> None:
+def test_an_etcd_registry_supports_a_password(tmp_path: Path) -> None:
     with etcd_server(tmp_path) as settings:
         lock_etcd(settings.endpoints[0])
         right = msgspec.structs.replace(settings, username=USER, password=PASSWORD)

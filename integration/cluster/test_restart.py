@@ -57,7 +57,7 @@ def assert_all_there(nodes: Nodes, acknowledged: dict[str, bytes], *readers: str
 
 
 @pytest.mark.deep
-def test_with_one_node_dead_everything_goes_on_at_the_others(nodes: Nodes) -> None:
+def test_the_other_nodes_keep_serving_while_one_is_dead(nodes: Nodes) -> None:
     for victim in ("n1", "n3"):
         before = write_some(nodes, f"before-{victim}", 10)
         nodes.kill(victim)
@@ -74,7 +74,7 @@ def test_with_one_node_dead_everything_goes_on_at_the_others(nodes: Nodes) -> No
 
 
 @pytest.mark.deep
-def test_without_a_quorum_every_response_says_what_became_of_the_request(nodes: Nodes) -> None:
+def test_without_a_quorum_every_response_states_a_failed_or_unknown_outcome(nodes: Nodes) -> None:
     nodes.put("n1", "quorumless", b"before")
     nodes.kill("n2")
     nodes.kill("n3")
@@ -194,7 +194,7 @@ def test_under_load_no_kill_loses_a_write_or_lets_a_read_go_back(nodes: Nodes) -
         assert int(nodes.get("n2", path).body) in (value, value + 1)
 
 
-def test_a_node_that_hangs_is_gone_around_and_comes_back(nodes: Nodes) -> None:
+def test_a_hung_node_is_bypassed_and_serves_again_when_it_resumes(nodes: Nodes) -> None:
     os.kill(nodes.pid("n3"), signal.SIGSTOP)
     try:
         meanwhile = {}
@@ -259,7 +259,7 @@ def test_a_node_that_is_stopped_finishes_its_requests_and_exits_with_0(nodes: No
     idle.close()
 
 
-def test_the_traces_of_all_these_incarnations_are_whole_valid_and_name_only_causes_that_are_there(nodes: Nodes) -> None:
+def test_the_traces_of_all_incarnations_are_complete_valid_and_without_dangling_causes(nodes: Nodes) -> None:
     ids: set[str] = set()
     causes: set[str] = set()
     files = sorted((nodes.root / "traces").iterdir())

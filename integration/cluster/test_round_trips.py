@@ -22,7 +22,7 @@ class Tapped:
         self._taps = taps
 
     def frames(self) -> Counter[str]:
-        """The frames that crossed since the last call, in both directions."""
+        """Wait until the links are quiet, and count the frames of each kind since the last call, in both directions."""
         # a quorum does not wait for the third replica's answer
         wait_until(lambda: all(tap.is_quiet() for tap in self._taps.values()))
         total: Counter[str] = Counter()
@@ -32,7 +32,7 @@ class Tapped:
         return total
 
     def system_requests(self) -> int:
-        """How often n1 has asked another node about system paths so far."""
+        """Return the number of requests about system paths that n1 has sent to other nodes."""
         return sum(tap.system_requests for tap in self._taps.values())
 
 
@@ -106,7 +106,7 @@ OBJECT = {"Bucket": "trips", "Key": "key"}
     ],
 )
 def test_an_s3_request_is_one_round_trip(tapped: Tapped, operation: str, arguments: dict[str, str], frame: str) -> None:
-    """Beside lease renewals and background jobs, which depend on time, and not on the number of requests."""
+    """Lease renewals and background jobs are excluded, because they depend on time and not on the request count."""
     s3 = tapped.nodes.client()
     s3.create_bucket(Bucket="trips")
     s3.put_object(**OBJECT)
@@ -121,7 +121,7 @@ def test_an_s3_request_is_one_round_trip(tapped: Tapped, operation: str, argumen
 
 
 def test_a_part_is_one_round_trip(tapped: Tapped) -> None:
-    """Its upload is read before the write and again after it, but under a lease."""
+    """The upload's record is read before and after a part is written, but a read lease makes both reads local."""
     s3 = tapped.nodes.client()
     s3.create_bucket(Bucket="trips")
     part = OBJECT | {"UploadId": s3.create_multipart_upload(**OBJECT)["UploadId"], "PartNumber": 1}

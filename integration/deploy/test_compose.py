@@ -43,7 +43,7 @@ FILES = sorted(
 
 
 def mounts(file: str, service: Any) -> dict[str, Path]:
-    """The files of the repository that a service gets, by their paths in its container."""
+    """Return the repository files that a service mounts, keyed by their paths in the container."""
     pairs = (each.split(":")[:2] for each in service.get("volumes", ()) if each.startswith("."))
     return {target: (ROOT / file).parent / source for source, target in pairs}
 
@@ -57,7 +57,7 @@ def nodes_of(file: str) -> dict[str, Settings]:
 
 
 def with_stand_in(service: Any) -> Any:
-    """The service with an image that is here; None for Grafana. Entry points do what those of the real images do."""
+    """Return the service with a local substitute for its image and entry point, or None for Grafana."""
     match service["image"].partition(":")[0]:
         case "amberio":
             return service | {"image": need_image()}
@@ -78,7 +78,7 @@ def with_stand_in(service: Any) -> Any:
 
 
 class Project:
-    """A Compose file under a name of its own. `urls` has the published port of each service."""
+    """A Compose project with a unique name. `urls` maps each service to the URL of its published port."""
 
     def __init__(self, file: str, scratch: Path) -> None:
         tree, self.urls = written(ROOT / file), {}
@@ -104,7 +104,7 @@ class Project:
         return done.stdout
 
     def ask(self, service: str, method: str, target: str, body: bytes | None = None) -> bytes | None:
-        """The body of the response; None unless it is a success."""
+        """Send a request to a service, and return the response's body, or None if the request fails."""
         try:
             reply = urllib3.request(method, self.urls[service] + target, body=body, retries=False, timeout=60)
         except urllib3.exceptions.HTTPError:
@@ -112,7 +112,7 @@ class Project:
         return reply.data if reply.status < 300 else None
 
     def until(self, service: str, method: str, target: str, body: bytes | None = None) -> bytes:
-        """The same, once it is a success."""
+        """Repeat a request to a service until it succeeds, and return the response's body."""
         responses: list[bytes | None] = []
 
         def succeeds() -> bool:

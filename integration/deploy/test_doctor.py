@@ -29,7 +29,7 @@ from integration.upgrade.mixed import Mixed
 from tracegen.backends.spawning import free_ports
 
 OF_THIS_MACHINE = ("disks", "fsync", "files")
-"""What these find depends on where the tests run."""
+"""The checks whose findings depend on the machine that runs the tests."""
 
 
 @dataclass(frozen=True)
@@ -38,7 +38,7 @@ class Report:
     findings: list[dict[str, str]]
 
     def has(self, check: str, severity: str, *texts: str, node: str = "n1") -> bool:
-        """Is there such a finding, whose text and remedy have all of these?"""
+        """Return whether a finding with this node, check and severity has all `texts` in its text or remedy."""
         wanted = {"node": node, "check": check, "severity": severity}
         found = (f"{each['text']} {each['remedy']}" for each in self.findings if wanted.items() <= each.items())
         return any(all(text in each for text in texts) for each in found)
@@ -49,7 +49,7 @@ class Report:
 
 
 def report_of(ended: CommandResult) -> Report:
-    """What holds for every report is checked here."""
+    """Return doctor's report, after asserting that it has no secret, the right exit code and all remedies."""
     assert not any(secret in ended.out + ended.err for secret in (SECRET, ORIGIN_SECRET, PASSWORD, "PRIVATE KEY"))
     severities = {each["severity"] for each in ended.json}
     assert ended.code == (1 if "error" in severities else 2 if "unchecked" in severities else 0)
@@ -87,14 +87,14 @@ def moto(cloud: Moto) -> Moto:
 # -- the machine
 
 
-def test_it_leaves_a_machine_as_it_was(tmp_path: Path) -> None:
+def test_doctor_leaves_no_files_behind(tmp_path: Path) -> None:
     report = before_start(Nodes(tmp_path, 1))
     assert report.problems == [] and report.has("configuration", "ok") and report.has("clocks", "skipped")
     assert any("fsync takes" in each["text"] for each in report.findings)
     assert [file.name for file in tmp_path.rglob("*")] == ["n1.yaml"]
 
 
-def test_people_get_each_remedy_below_its_finding(tmp_path: Path) -> None:
+def test_each_remedy_is_printed_below_its_finding(tmp_path: Path) -> None:
     nodes = Nodes(tmp_path, 1, disk_names=("a", "b"))
     lines = nodes.amberio("doctor", "--config", nodes.config("n1")).out.splitlines()
     (at,) = (at for at, line in enumerate(lines) if "are on one device" in line)
@@ -119,20 +119,20 @@ def test_a_check_that_hangs_is_unchecked(tmp_path: Path, monkeypatch: pytest.Mon
         os.close(writer)
 
 
-def test_a_disk_that_is_no_directory(tmp_path: Path) -> None:
+def test_a_disk_path_that_is_not_a_directory_is_an_error(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     assert before_start(Nodes(tmp_path, 1, disks={"n1": tmp_path / "file/n1"})).has("disks", "error", "Not a directory")
 
 
 @pytest.mark.parametrize("name", ["bind_addr", "peer_bind_addr"])
-def test_an_address_of_another_machine(tmp_path: Path, name: str) -> None:
+def test_a_bind_address_of_another_machine_is_an_error(tmp_path: Path, name: str) -> None:
     node = {"node_id": "n1", "bind_addr": "127.0.0.1:8080", "disks": [{"path": "n1"}], name: "192.0.2.1:8081"}
     report = before_start(Nodes(tmp_path, 1, more={"initial_cluster": {"nodes": [node]}}))
     assert report.has("configuration", "error", f"{name} 192.0.2.1:8081 is not an address of this machine")
 
 
 @pytest.mark.gate
-def test_disks_that_are_missing_empty_or_new_since_the_last_start(tmp_path: Path) -> None:
+def test_missing_emptied_and_unusable_new_disks_are_errors(tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 1, disk_names=("a", "b", "c"))) as nodes:
         home = nodes.disk("n1")
     for name in "bc":
@@ -163,7 +163,7 @@ def test_a_disk_that_has_failed_in_a_running_node_is_an_error(tmp_path: Path) ->
 
 
 @pytest.mark.gate
-def test_a_disk_in_memory_that_is_full_and_then_read_only(tmp_path: Path, small_disk: Path) -> None:
+def test_a_tmpfs_full_or_read_only_disk_is_an_error(tmp_path: Path, small_disk: Path) -> None:
     nodes = Nodes(tmp_path, 1, disks={"n1": small_disk})
     report = before_start(nodes)
     assert report.has("fsync", "error", "tmpfs", "reboot") and report.has("disks", "error", "GiB are free")
@@ -198,7 +198,7 @@ MOUNTS = r"""21 1 8:1 / / rw,relatime shared:1 - ext4 /dev/sda1 rw
         ("/container/n1", [("warning", "overlay")]),
     ],
 )
-def test_a_file_system_that_may_lose_synced_writes(path: str, expected: list[tuple[str, str]]) -> None:
+def test_a_file_system_that_may_lose_synced_writes_is_reported(path: str, expected: list[tuple[str, str]]) -> None:
     found = list(check_mount(Path(path), mount_of(Path(path), MOUNTS)))
     for finding, (severity, text) in zip(found, expected, strict=True):
         assert finding.severity == severity and text in finding.text
@@ -209,7 +209,7 @@ def test_an_fsync_is_neither_too_slow_nor_too_fast(median_s: float, severity: st
     assert check_latency(Path("/srv"), median_s).severity == severity
 
 
-def test_a_file_limit_below_the_configured_connections(tmp_path: Path) -> None:
+def test_a_file_limit_below_the_configured_connections_is_a_warning(tmp_path: Path) -> None:
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     report = before_start(Nodes(tmp_path, 1, limits={"connections_max": hard}))
     assert report.has("files", "warning", f"LimitNOFILE={hard + 1024}")
@@ -232,7 +232,7 @@ def with_tls(root: Path, files: dict[str, Path]) -> Nodes:
         ("10.0.0.1", 100, ("warning", "not for 127.0.0.1")),
     ],
 )
-def test_the_dates_and_names_of_a_certificate(
+def test_the_dates_and_names_of_a_certificate_are_checked(
     address: str, days: float, expected: tuple[str, str] | None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     issuer = authority(tmp_path, "ca")
@@ -241,7 +241,7 @@ def test_the_dates_and_names_of_a_certificate(
     assert len(report.problems) == bool(expected) and report.has("certificates", *expected or ("ok",))
 
 
-def test_an_unknown_authority_an_open_key_and_the_key_of_another_certificate(tmp_path: Path) -> None:
+def test_an_untrusted_authority_and_an_exposed_or_mismatched_key_are_reported(tmp_path: Path) -> None:
     files = signed(tmp_path, "node", authority(tmp_path, "ca"), ["127.0.0.1"])
     nodes = with_tls(tmp_path, files)
     assert before_start(nodes).has("certificates", "warning", "does not trust", "intermediate")
@@ -251,7 +251,7 @@ def test_an_unknown_authority_an_open_key_and_the_key_of_another_certificate(tmp
     assert before_start(nodes).has("certificates", "error", "not the key")
 
 
-def test_a_certificate_for_nodes_from_another_authority(tmp_path: Path) -> None:
+def test_a_peer_certificate_from_another_authority_is_an_error(tmp_path: Path) -> None:
     files = of_an_authority(tmp_path, "ours") | {"ca_file": authority(tmp_path, "other").certificate_file}
     report = before_start(Nodes(tmp_path, 1, listeners=("peer",), more={"peer_tls": files}))
     assert report.has("certificates", "error", "nodes would refuse it")
@@ -279,14 +279,14 @@ def with_exclusive_origin(root: Path, endpoint: str, bucket: str = "archive") ->
     return Nodes(root, 1, more={"archive": {"archive_type": "s3", "s3": s3}})
 
 
-def test_an_origin_that_ignores_a_condition_is_left_empty(moto: Moto, tmp_path: Path) -> None:
+def test_an_origin_that_ignores_a_condition_is_reported_and_left_empty(moto: Moto, tmp_path: Path) -> None:
     report = before_start(with_exclusive_origin(tmp_path, moto.url))
     assert report.has("origins", "warning", "ignores CompleteMultipartUpload If-Match") and report.has("clocks", "ok")
     assert "Contents" not in moto.client.list_objects_v2(Bucket="archive")
     assert "Uploads" not in moto.client.list_multipart_uploads(Bucket="archive")
 
 
-def test_an_origin_that_cannot_be_used(moto: Moto, tmp_path: Path) -> None:
+def test_an_unusable_origin_is_an_error(moto: Moto, tmp_path: Path) -> None:
     nowhere = f"http://127.0.0.1:{free_ports(1)[0]}"
     assert before_start(with_exclusive_origin(tmp_path, nowhere.replace("//", f"//user:{PASSWORD}@"))).code
     assert before_start(with_exclusive_origin(tmp_path, nowhere)).has("origins", "error", "cannot be reached")
@@ -301,7 +301,7 @@ def test_an_origin_that_cannot_be_used(moto: Moto, tmp_path: Path) -> None:
     assert before_start(with_exclusive_origin(tmp_path, moto.url)).has("origins", "error", "500")
 
 
-def test_a_directory_that_is_no_origin(tmp_path: Path) -> None:
+def test_an_origin_directory_with_foreign_files_is_an_error(tmp_path: Path) -> None:
     nodes = Nodes(tmp_path, 1, more={"archive": presets.DIRECTORY_ARCHIVE})
     assert before_start(nodes).problems == []
     (tmp_path / "archive/holiday.jpg").touch()
@@ -309,7 +309,7 @@ def test_a_directory_that_is_no_origin(tmp_path: Path) -> None:
 
 
 @pytest.mark.gate
-def test_a_registry_and_a_log_in_redis(tmp_path: Path) -> None:
+def test_a_registry_and_a_log_in_redis_are_checked(tmp_path: Path) -> None:
     with redis_server(tmp_path, "--requirepass", PASSWORD, "--appendonly", "yes") as redis:
 
         def with_password(password: str) -> Nodes:
@@ -330,7 +330,7 @@ def test_a_registry_and_a_log_in_redis(tmp_path: Path) -> None:
 
 
 @pytest.mark.gate
-def test_a_registry_in_etcd_that_has_another_cluster(tmp_path: Path) -> None:
+def test_an_etcd_registry_that_holds_another_cluster_is_an_error(tmp_path: Path) -> None:
     with etcd_server(tmp_path) as etcd:
         more = {"registry": {"backend": "etcd", "etcd": {"endpoints": etcd.endpoints}}}
         nodes = Nodes(tmp_path / "first", 1, more=more)
@@ -358,7 +358,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
 
 @pytest.fixture
 def nodes(cluster: Nodes) -> Iterator[Nodes]:
-    """The cluster; what a test changes in the file of n1 is undone."""
+    """Yield the shared cluster, and restore the configuration file of n1 after the test."""
     yield cluster
     cluster.per_node.clear()
     cluster.config("n1")
@@ -378,7 +378,7 @@ def test_a_sound_cluster_has_no_problem_and_is_not_disturbed(nodes: Nodes) -> No
 
 
 @pytest.mark.gate
-def test_it_needs_its_permission(nodes: Nodes) -> None:
+def test_doctor_needs_the_examine_node_permission(nodes: Nodes) -> None:
     viewer = nodes.user("viewer", ["admin:Get*"], ["*"])
     refused = nodes.amberio("doctor", **viewer)
     assert refused.code == 2 and "admin:ExamineNode" in refused.err
@@ -397,13 +397,13 @@ def test_it_needs_its_permission(nodes: Nodes) -> None:
         ({"peer_tls": None}, "peer_tls"),
     ],
 )
-def test_a_peer_that_would_refuse_the_node(nodes: Nodes, changed: presets.Sections, expected: str) -> None:
+def test_settings_that_a_peer_would_refuse_are_an_error(nodes: Nodes, changed: presets.Sections, expected: str) -> None:
     nodes.per_node["n1"] = changed
     assert before_start(nodes).has("peers", "error", "n2 at", expected)
 
 
 @pytest.mark.gate
-def test_a_peer_with_another_authority_or_at_the_address_of_another(nodes: Nodes, tmp_path: Path) -> None:
+def test_a_peer_with_the_wrong_authority_or_node_id_is_an_error(nodes: Nodes, tmp_path: Path) -> None:
     nodes.per_node["n1"] = {"peer_tls": of_an_authority(tmp_path, "others")}
     assert before_start(nodes).has("peers", "error", "the handshake fails", "one authority")
     nodes.per_node["n1"] = {"routes": {"n2": f"127.0.0.1:{nodes.listener_ports['n3', 'peer']}"}}
@@ -416,14 +416,14 @@ def test_a_peer_that_has_not_started_is_unchecked(tmp_path: Path) -> None:
 
 
 @pytest.mark.gate
-def test_a_file_with_which_a_node_would_not_start_again(nodes: Nodes) -> None:
+def test_a_configuration_that_would_prevent_a_restart_is_an_error(nodes: Nodes) -> None:
     nodes.per_node["n1"] = {"initial_cluster": {"replication": {"total_slots": 32}}}
     nodes.config("n1")
     assert while_running(nodes, "--node", "n1").has("configuration", "error", "total_slots is 32", "set it back")
 
 
 @pytest.mark.deep
-def test_a_wrong_clock(nodes: Nodes, moto: Moto, tmp_path: Path) -> None:
+def test_clock_skew_is_reported(nodes: Nodes, moto: Moto, tmp_path: Path) -> None:
     need("faketime")
     fake = ("env", "FAKETIME_FORCE_MONOTONIC_FIX=0", "faketime", "-m", "--exclude-monotonic", "-f")
     report = in_a_process(nodes, *fake, "+5m")
@@ -446,7 +446,7 @@ def test_each_node_tests_the_origin_of_a_bucket(nodes: Nodes, moto: Moto) -> Non
 
 
 @pytest.mark.gate
-def test_a_node_that_is_down(nodes: Nodes) -> None:
+def test_a_node_that_is_down_is_reported(nodes: Nodes) -> None:
     nodes.kill("n3")
     wait_until(lambda: while_running(nodes).has("peers", "error", "n3 at", "start n3", node="n2"))
     assert while_running(nodes).has("node", "unchecked", "--config", node="n3")

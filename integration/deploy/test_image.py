@@ -38,7 +38,7 @@ def inspected(node: Containers) -> Any:
     return json.loads(subprocess.check_output(["docker", "inspect", node.label.name("n1")], timeout=60))[0]
 
 
-def test_it_has_our_commands_and_states_its_version(node: Containers) -> None:
+def test_the_image_has_our_commands_and_states_its_version(node: Containers) -> None:
     for command in ("amberio", "checker"):
         assert inside(node, command, "--version") == f"{command} {version('amberio')}\n"
     assert inspected(node)["Config"]["Labels"]["org.opencontainers.image.version"] == version("amberio")
@@ -49,18 +49,18 @@ def test_the_node_is_not_root_and_cannot_change_its_program(node: Containers) ->
     assert inside(node, "find", "/opt/amberio", "/usr/local/bin", "-writable") == ""
 
 
-def test_it_has_no_zfec(node: Containers) -> None:
+def test_the_image_does_not_include_zfec(node: Containers) -> None:
     assert inside(node, "find", "/opt/amberio/packages", "-maxdepth", "1", "-iname", "zfec*") == ""
 
 
 @pytest.mark.parametrize("feature", FEATURES)
-def test_it(feature: Callable[[Nodes], None], node: Containers) -> None:
+def test_each_feature_works_in_the_image(feature: Callable[[Nodes], None], node: Containers) -> None:
     feature(node)
 
 
-def test_it_sends_spans(node: Containers, collector: tuple[str, list[Any]]) -> None:
+def test_the_container_exports_spans(node: Containers, collector: tuple[str, list[Any]]) -> None:
     wait_until(lambda: collector[1])
 
 
-def test_docker_finds_it_healthy(node: Containers) -> None:
+def test_docker_reports_the_container_as_healthy(node: Containers) -> None:
     wait_until(lambda: inspected(node)["State"]["Health"]["Status"] == "healthy", every_s=0.5)

@@ -22,7 +22,7 @@ from tracegen.backends.docker import engine
 
 FILES = ROOT / "examples/deploy/systemd"
 EXPOSURE_MAX = 20
-"""Of 100, by `systemd-analyze security`. A unit without any confinement has over 90."""
+"""The highest allowed score of `systemd-analyze security`, out of 100. An unconfined unit scores over 90."""
 MANUAL = "docs/operate/deploy.md#systemd"
 BOOT = """
 apt-get update && apt-get install --yes --no-install-recommends systemd dbus procps
@@ -34,7 +34,10 @@ for own in $(findmnt --list --submounts --noheadings --output TARGET /sys/fs/cgr
 done
 exec /lib/systemd/systemd
 """
-"""Makes the image look like a machine where the wheel is installed. Its systemd sees only the container's cgroups."""
+"""A script that makes the image look like a machine where the wheel is installed.
+
+The machine's systemd sees only the container's cgroups.
+"""
 
 
 def run(*command: object) -> str:

@@ -56,7 +56,7 @@ def lock(tmp_path: Path) -> LockRun:
 
 
 def swarm(keep: Path, *arguments: str) -> tuple[int, dict[str, Any]]:
-    """The exit code and the tally of `tracegen sim`, without what differs between any two runs."""
+    """Run `tracegen sim`, and return its exit code and its JSON summary without timings or absolute paths."""
     result = CliRunner().invoke(
         tracegen.cli.main.app,
         ["sim", "--no-shrink", "--json", "--runs", str(keep), *MUTANT, *arguments],
@@ -73,7 +73,7 @@ def swarm(keep: Path, *arguments: str) -> tuple[int, dict[str, Any]]:
 
 
 def files(folder: Path) -> dict[str, bytes | None]:
-    """Every file and folder below this one; run.json without its timings."""
+    """Return the contents of all files below a folder, with None for folders. Timings are removed from run.json."""
     found = {str(path.relative_to(folder)): path.read_bytes() if path.is_file() else None for path in folder.rglob("*")}
     for name, text in found.items():
         if name.endswith("run.json"):
@@ -81,7 +81,7 @@ def files(folder: Path) -> dict[str, bytes | None]:
     return found
 
 
-def test_a_swarm_with_a_worker_killed_midway_comes_to_what_this_machine_comes_to(
+def test_a_swarm_with_a_worker_killed_midway_gives_the_same_results_as_a_local_one(
     two_workers: Farm, tmp_path: Path
 ) -> None:
     arguments = ("--seeds", SEEDS)
@@ -95,7 +95,7 @@ def test_a_swarm_with_a_worker_killed_midway_comes_to_what_this_machine_comes_to
 
 
 def verdict(lock: LockRun, *arguments: str) -> tuple[int, dict[str, Any]]:
-    """The exit code and the verdict of `checker verify`, without its timings."""
+    """Run `checker verify`, and return its exit code and its verdict without timings."""
     result = CliRunner().invoke(
         checker.cli.main.app,
         ["verify", str(lock.path), "--manifest", str(lock.manifest), "--jvms", "2", "--json", *arguments],
@@ -128,7 +128,7 @@ def test_a_call_that_kills_every_worker_is_named_and_given_up(two_workers: Farm)
         cluster.call(RemoteCall("seeds 1 to 3", os._exit, (1,)))
 
 
-def test_a_cluster_that_has_lost_all_workers_is_not_waited_for_for_ever(
+def test_a_call_times_out_if_the_cluster_has_lost_all_workers(
     two_workers: Farm, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(dask_cluster, "ALONE_S", 0.5)
@@ -149,7 +149,7 @@ def test_a_worker_with_other_code_is_refused_by_name(two_workers: Farm, monkeypa
         cluster.call(RemoteCall("a sum", sum, ([1, 2],)))
 
 
-def test_a_waiting_caller_gets_an_error_when_all_calls_are_taken_back(two_workers: Farm) -> None:
+def test_a_waiting_caller_gets_an_error_when_all_calls_are_cancelled(two_workers: Farm) -> None:
     with connect(two_workers.address) as cluster:
         stopping = threading.Timer(0.5, cluster.stop)
         stopping.start()
@@ -159,7 +159,7 @@ def test_a_waiting_caller_gets_an_error_when_all_calls_are_taken_back(two_worker
         wait_until(lambda: not two_workers.busy())
 
 
-def test_ctrl_c_ends_a_swarm_and_takes_back_its_seeds(two_workers: Farm, tmp_path: Path) -> None:
+def test_ctrl_c_ends_a_swarm_and_cancels_its_seeds(two_workers: Farm, tmp_path: Path) -> None:
     # a shell's background job, as CI may use, ignores SIGINT, and so do its children
     heeding = "import signal as s; s.signal(s.SIGINT, s.default_int_handler); import tracegen.__main__ as t; t.main()"
     command = [sys.executable, "-c", heeding, "sim", "--seeds", "1..9999", "--cluster", two_workers.address]
@@ -174,7 +174,7 @@ def test_ctrl_c_ends_a_swarm_and_takes_back_its_seeds(two_workers: Farm, tmp_pat
     wait_until(lambda: not two_workers.busy())
 
 
-def test_a_scheduler_that_dies_ends_what_waits_for_it(tmp_path: Path) -> None:
+def test_pending_calls_fail_when_the_scheduler_dies(tmp_path: Path) -> None:
     with farm(tmp_path) as own:
         own.add("one")
         with connect(own.address) as cluster, pytest.raises(CannotCheck, match="is gone, and all running tasks"):
@@ -184,7 +184,10 @@ def test_a_scheduler_that_dies_ends_what_waits_for_it(tmp_path: Path) -> None:
 
 
 def refused(lock: LockRun, tmp_path: Path, address: str, *more: str) -> list[str]:
-    """The errors of both commands for an unusable cluster; each must exit with 2 and print one line."""
+    """Run `tracegen sim` and `checker verify` on an unusable cluster, and return their errors.
+
+    Both must exit with 2.
+    """
     lock.turns(1)
     lock.write()
     sim = CliRunner().invoke(
@@ -206,7 +209,7 @@ def refused(lock: LockRun, tmp_path: Path, address: str, *more: str) -> list[str
         ("no such host", "missing port number"),
     ],
 )
-def test_an_address_where_no_scheduler_answers_is_a_mistake_in_one_line(
+def test_an_unreachable_scheduler_is_reported_in_one_line(
     lock: LockRun, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, address: str, why: str
 ) -> None:
     monkeypatch.setattr(dask_cluster, "CONNECT_S", 0.5)
@@ -232,7 +235,7 @@ def test_without_dask_the_commands_say_what_to_install(
     assert len(lines) == 2 and all("pip install 'amberio[cluster]'" in line for line in lines)
 
 
-def test_what_belongs_to_this_machine_is_refused_beside_a_cluster(lock: LockRun, tmp_path: Path) -> None:
+def test_local_only_options_are_refused_with_a_cluster(lock: LockRun, tmp_path: Path) -> None:
     sim = CliRunner().invoke(tracegen.cli.main.app, ["sim", "--jobs", "2", "--cluster", "tcp://127.0.0.1:1"])
     assert sim.exit_code == 2 and "--jobs is for the processes of this machine" in sim.stderr
     lock.turns(1)

@@ -46,14 +46,17 @@ TOOLCHAINS = {  # what it needs, how its driver is built, and how that is run
 
 @dataclass(frozen=True)
 class Driver:
-    """A built driver."""
+    """A built test program that writes a trace with the emitter of one language."""
 
     command: Sequence[str]
     folder: Path
 
     @contextmanager
     def started(self, run: Path, node: str, ticks: int, free_bytes: int = 1 << 30) -> Iterator[subprocess.Popen[str]]:
-        """Continue the relay of a run. The kernel cuts off the write that takes its file beyond `free_bytes`."""
+        """Start the driver after the run's last events, and yield its process.
+
+        The kernel truncates the write that takes the trace file beyond `free_bytes`.
+        """
         found = events(run)
         last = [max((each.fields.get("count", 0), each.id) for each in found if each.key == lane) for lane in LANES]
         arguments = [str(run / "traces"), node, str(ticks), *(f"{count}:{cause}" for count, cause in last)]
@@ -72,12 +75,12 @@ class Driver:
                 process.kill()
 
     def finish(self, run: Path, node: str, ticks: int, free_bytes: int = 1 << 30) -> str:
-        """Its output, when it has ended by itself."""
+        """Run the driver until it exits, and return its output."""
         with self.started(run, node, ticks, free_bytes) as process:
             return process.communicate(timeout=120)[0]
 
     def kill(self, run: Path, node: str, after: int) -> list[str]:
-        """Kill it while it writes, after at least this many ticks. Returns the ids that it has printed."""
+        """Run the driver, kill it after at least `after` ticks, and return the event ids that it printed."""
         with self.started(run, node, ENDLESS) as process:
             lines = list(itertools.islice(process.stdout, after))
             process.kill()

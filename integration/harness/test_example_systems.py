@@ -36,7 +36,7 @@ PACKAGES = {
 
 @pytest.fixture
 def runs() -> Iterator[Path]:
-    """Not under `tmp_path`, which the user postgres cannot enter."""
+    """Yield a directory for runs outside `tmp_path`, because the user postgres cannot enter `tmp_path`."""
     with tempfile.TemporaryDirectory(dir="/tmp") as folder:
         Path(folder).chmod(0o755)
         yield Path(folder)

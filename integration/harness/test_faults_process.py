@@ -16,7 +16,7 @@ def nodes(tmp_path: Path) -> Iterator[Nodes]:
         yield nodes
 
 
-def test_a_minority_that_dies_is_not_missed_and_comes_back_current(nodes: Nodes) -> None:
+def test_the_cluster_serves_without_a_minority_which_returns_current_data_after_a_restart(nodes: Nodes) -> None:
     nodes.put("n1", "kept", b"before")
     nodes.kill("n3")
     assert nodes.get("n2", "kept").body == b"before"

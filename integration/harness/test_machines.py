@@ -11,7 +11,10 @@ ACCEPTOR: Final = ("impl.protocol.tests.test_acceptor_machine", "AcceptorMachine
 PROPOSER: Final = ("impl.protocol.tests.test_proposer_machine", "ProposerMachine", 9000, 50)
 STORAGE: Final = ("impl.storage.tests.test_storage_machine", "StorageMachine", 900, 40)
 FILES: Final = ("impl.storage.tests.test_conformance_engines", "EngineMachine", 300, 15)
-"""Module, class, the most walks, and steps. A test ends at its first finding, so a generous limit costs nothing."""
+"""A state machine: its module, its class, the maximum number of walks, and the steps in a walk.
+
+A test ends at its first finding, so a generous limit costs nothing.
+"""
 NOTICED: Final = {
     ACCEPTOR: (
         "accept-below-promise",
@@ -71,5 +74,5 @@ NOTICED: Final = {
     ("machine", "mutant"),
     [pytest.param(machine, name, id=f"{machine[1]}-{name}") for machine, names in NOTICED.items() for name in names],
 )
-def test_a_machine_notices_what_is_broken(machine: tuple[str, str, int, int], mutant: str) -> None:
+def test_each_state_machine_catches_its_mutants(machine: tuple[str, str, int, int], mutant: str) -> None:
     assert call_with([mutant], is_refuted, *machine)

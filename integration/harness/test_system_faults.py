@@ -75,7 +75,10 @@ needs_fuse = pytest.mark.skipif(not os.access("/dev/fuse", os.W_OK), reason="no 
 
 
 class Relays(System):
-    """A node answers with its pid, or with that of the node at a port. It is a script's child in a new session."""
+    """A system whose nodes reply with their own pid, or relay the pid of the node at a given port.
+
+    Each node is the child of a shell script, in a new session.
+    """
 
     def command(self, node: Node) -> list[object]:
         return ["sh", "-c", '"$@" & wait', "sh", sys.executable, "-S", "-c", RELAY, node.address.port]

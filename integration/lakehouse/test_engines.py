@@ -48,7 +48,7 @@ EACH = 8
 
 
 def nodes_agree(place: ClusterUnderTest, bucket: str) -> set[str]:
-    """The keys of a bucket, checked to be the same at all live nodes."""
+    """Assert that all live nodes list the same keys in a bucket, and return the keys."""
     first, *others = [listed(place.client(node), bucket) for node in place.living]
     for other in others:
         assert_same(other, first)
@@ -76,13 +76,11 @@ def revived(place: ClusterUnderTest) -> str:
 
 
 def slatedb_commits(path: str) -> list[str]:
-    """The keys of its first logs and manifests."""
+    """Return the keys of the first 40 write-ahead logs and manifests of a SlateDB database."""
     return [f"{path}/{kind}" % number for kind in ("wal/%020d.sst", "manifest/%020d.manifest") for number in range(40)]
 
 
-def test_slatedb_finds_all_that_it_logged_compacted_and_left_when_it_collected(
-    place: ClusterUnderTest, bucket: str
-) -> None:
+def test_slatedb_keeps_all_data_through_compaction_and_garbage_collection(place: ClusterUnderTest, bucket: str) -> None:
     keys = 40 * SIZES.files
     size_bytes = keys * 200
     with (
@@ -113,7 +111,7 @@ def test_slatedb_uploads_a_large_table_in_parts(place: ClusterUnderTest, bucket:
     assert engine("slatedb.read", url=revived(place), **named) == written
 
 
-def test_of_slatedb_writers_only_the_one_that_opened_last_can_write(place: ClusterUnderTest, bucket: str) -> None:
+def test_only_the_last_opened_slatedb_writer_can_write(place: ClusterUnderTest, bucket: str) -> None:
     """The others are fenced, and none of their acknowledged writes is lost."""
     with place.midway(bucket, slatedb_commits("fenced"), 150_000) as url, place.figure("slatedb", "fence", 0, WRITERS):
         seen = engine(
@@ -171,7 +169,7 @@ def test_zerofs_finds_what_was_flushed_before_it_was_killed(
 # -- Icechunk: arrays with commits
 
 
-def test_icechunk_commits_that_race_are_all_there_or_refused(place: ClusterUnderTest, bucket: str) -> None:
+def test_concurrent_icechunk_commits_are_either_kept_or_refused(place: ClusterUnderTest, bucket: str) -> None:
     turns = SIZES.races
     with (
         place.midway(bucket, ["arrays/refs/branch.main/ref.json"], 50_000 * turns) as url,
@@ -231,7 +229,7 @@ def test_deltalake_processes_that_append_through_several_nodes_lose_no_row_and_n
 # -- Lance: columns with versions and indices
 
 
-def test_lance_versions_that_processes_race_for_are_each_one_commit_and_find_what_they_index(
+def test_concurrent_lance_appends_each_get_one_version_and_are_found_by_the_index(
     place: ClusterUnderTest, bucket: str
 ) -> None:
     turns, count, uri, other = 5 * SIZES.races, 200, f"s3://{bucket}/rows", 10**6
@@ -270,7 +268,7 @@ def test_lance_versions_that_processes_race_for_are_each_one_commit_and_find_wha
 def test_databend_attaches_a_table_that_it_has_never_seen_by_its_objects_alone(
     place: ClusterUnderTest, bucket: str
 ) -> None:
-    """Its object names are random, so no node is preferred by most of them."""
+    """Databend's object names are random, so no node is the preferred replica for most of them."""
     batches, batch, location = SIZES.races, 50_000, f"s3://{bucket}/lake/"
     with (
         place.midway(bucket, ["lake/"], 4_000_000 * batches) as url,

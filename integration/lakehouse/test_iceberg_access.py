@@ -30,7 +30,7 @@ async def put_policy(lake: Lake, level: str, *statements: Statement) -> None:
 
 
 async def reach(lake: Lake, loaded: Any, location: str) -> list[str]:
-    """What S3 lets the vended credentials in a response do to an object."""
+    """Return which of "Get", "Put" and "Delete" the credentials vended in `loaded` allow on an object."""
     config = loaded["config"]
     session = await lake.directory.credential(config["s3.access-key-id"], config["s3.session-token"])
     may = (await lake.catalog.open("lake", session.identity, PROPERTIES)).authorizer.may
@@ -65,7 +65,7 @@ async def test_each_role_allows_more_than_the_one_before(lake: Lake) -> None:
 
 
 @with_lake
-async def test_a_denial_from_above_is_obeyed_at_load_and_at_vending_and_no_role_replaces_it(lake: Lake) -> None:
+async def test_a_catalog_level_denial_overrides_roles_when_loading_and_vending(lake: Lake) -> None:
     secret = {"StringEquals": {"aws:ResourceTag/class": "secret"}}
     await put_policy(
         lake, "catalog", deny("iceberg:LoadTable", "arn:obio:iceberg:::lake/db/*", Condition=secret, **TO_BOB)
@@ -130,7 +130,7 @@ async def test_vended_credentials_reach_one_table_and_write_only_for_a_writer(la
 
 
 @with_lake
-async def test_the_storage_key_is_not_lent_for_a_location_that_the_caller_chose(lake: Lake) -> None:
+async def test_storage_credentials_are_not_vended_for_a_location_that_the_caller_chose(lake: Lake) -> None:
     """The files of a table that was moved out of reach are still below its old name."""
     hidden = await lake.ok(f"GET {T}")
     location = hidden["metadata"]["location"]

@@ -56,7 +56,7 @@ async def _appended(metadata: Any, files: int, now_ms: int, host: JobFiles) -> T
 
 
 def limited(name: str, value: int) -> Any:
-    """A context in which jobs run with another value of a constant in FORMATS."""
+    """Return a context in which worker jobs run with another value of a constant in FORMATS."""
     run = WORKERS.run
     return patch.object(WORKERS, "run", lambda job, host, **how: run(partial(_patched, name, value, job), host, **how))
 
@@ -67,7 +67,7 @@ async def _patched(name: str, value: int, job: Any, host: JobFiles) -> Any:
 
 
 def padded(content: bytes, kind: object, value: object, codec: str = "null") -> bytes:
-    """An Avro file with one more field."""
+    """Return a copy of an Avro file in which every record has an extra field of the given type and value."""
     reader: Any = fastavro.reader(io.BytesIO(content))
     schema, output = json.loads(reader.metadata["avro.schema"]), io.BytesIO()
     schema["fields"].append({"name": "pad", "field-id": 9000, "type": kind})
@@ -77,7 +77,7 @@ def padded(content: bytes, kind: object, value: object, codec: str = "null") -> 
 
 @with_lake
 async def test_the_owner_is_not_tricked_into_registering_a_location_that_a_writer_chose(lake: Lake) -> None:
-    """The storage key would be lent for it, and a purge would empty it."""
+    """Otherwise, storage credentials would be vended for that location, and a purge would empty it."""
     loaded = await lake.ok(f"GET {T}")
     body = {"name": "t", "metadata-location": loaded["metadata-location"], "overwrite": True}
     for location, status in (("s3://lake/secret", 400), ("s3://lake/db", 400), (loaded["metadata"]["location"], 200)):
@@ -143,7 +143,7 @@ async def test_live_files_are_no_orphans_if_a_manifest_list_has_an_empty_block_o
 
 
 @with_lake
-async def test_a_small_avro_file_is_not_decoded_into_much(lake: Lake) -> None:
+async def test_an_avro_decompression_bomb_is_refused(lake: Lake) -> None:
     intact = lake.content(location := await fill(lake))
     for codec in ("deflate", "bzip2"):
         for size_bytes, status in ((10, 200), (2**20, 400)):
@@ -153,7 +153,7 @@ async def test_a_small_avro_file_is_not_decoded_into_much(lake: Lake) -> None:
 
 
 @with_lake
-async def test_an_append_is_not_rebased_if_any_number_of_values_fit_in_no_bytes(lake: Lake) -> None:
+async def test_an_append_is_not_rebased_if_its_manifest_has_an_array_of_zero_width_items(lake: Lake) -> None:
     await lake.ok(f"POST {T}", setting(**REBASING))
     first, late = await lake.append(1), await lake.append(2)
     await lake.ok(f"POST {T}", first)
@@ -169,8 +169,8 @@ async def test_an_append_is_not_rebased_if_any_number_of_values_fit_in_no_bytes(
 
 
 @with_lake
-async def test_a_negative_length_does_not_turn_the_decoder_back(lake: Lake) -> None:
-    """In an array, it would go round for ever."""
+async def test_a_negative_length_in_an_avro_file_is_refused(lake: Lake) -> None:
+    """A negative length would move the decoder backwards, which is an endless loop inside an array."""
     content = padded(lake.content(location := await fill(lake)), {"type": "long", "doc": "x"}, -1)
     await lake.put(location[5:], content.replace(b'"long", "doc": "x"', b'"bytes", "doc": ""'))
     assert await lake.status(f"POST {T}/plan") == 400

@@ -38,7 +38,7 @@ def create(nodes: Nodes, name: str, **fields: object) -> Reply:
 
 
 def setting(value: str, *requirements: dict[str, Any]) -> dict[str, Any]:
-    """A commit that sets a property."""
+    """Return the body of a commit that sets the table property `value`."""
     update = {"action": "set-properties", "updates": {"value": value}}
     return {"requirements": list(requirements), "updates": [update]}
 
@@ -48,7 +48,7 @@ def value(nodes: Nodes, table: str) -> str | None:
     return found["metadata"]["properties"].get("value")
 
 
-def test_a_table_is_for_those_who_may_use_the_objects_below_its_name(nodes: Nodes) -> None:
+def test_table_access_follows_the_rights_to_the_objects_below_its_name(nodes: Nodes) -> None:
     assert create(nodes, "mine").status == 200
     mine = {"namespace": ["db"], "name": "mine"}
     requests = [
@@ -109,7 +109,7 @@ def test_tables_of_a_transaction_change_together_or_not_at_all(nodes: Nodes) -> 
     assert [value(nodes, name) for name in ("one", "two")] == ["both", "both"]
 
 
-def test_a_commit_that_comes_again_is_done_once(nodes: Nodes) -> None:
+def test_a_retried_commit_is_applied_once(nodes: Nodes) -> None:
     assert create(nodes, "again").status == 200
     key = {"Idempotency-Key": "018f2c3a-0000-7000-8000-000000000001"}
     places = []
@@ -189,7 +189,7 @@ def test_only_metadata_is_registered(nodes: Nodes) -> None:
     assert refused.status == 400 and b"no table" not in refused.body
 
 
-def test_a_create_and_a_drop_that_come_again_have_the_first_response(nodes: Nodes) -> None:
+def test_a_retried_create_or_drop_returns_the_first_response(nodes: Nodes) -> None:
     keys = [{"Idempotency-Key": f"018f2c3a-0000-7000-8000-00000000010{number}"} for number in range(2)]
     body = {"name": "twice", "schema": SCHEMA}
     made = [ask(nodes, "POST", "namespaces/db/tables", body, headers=keys[0]) for _ in range(2)]

@@ -29,7 +29,7 @@ async def test_the_metadata_of_a_commit_is_in_the_bucket_and_sequence_numbers_co
 
 
 @with_lake
-async def test_minus_one_selects_what_the_commit_added_even_if_its_id_is_taken_or_it_is_known(lake: Lake) -> None:
+async def test_schema_id_minus_one_selects_the_schema_that_the_commit_added(lake: Lake) -> None:
     for column, wanted in (("a", 1), ("b", 2), ("n", 0)):
         schema = json.loads(json.dumps(SCHEMA).replace('"n"', f'"{column}"')) | {"schema-id": 1}
         updates = [{"action": "add-schema", "schema": schema}, {"action": "set-current-schema", "schema-id": -1}]

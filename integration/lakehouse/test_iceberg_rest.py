@@ -110,7 +110,7 @@ async def test_a_request_without_a_prefix_uses_the_bucket_named_warehouse(lake: 
 
 
 @with_lake
-async def test_a_new_bucket_has_nothing_of_an_earlier_one_of_its_name(lake: Lake) -> None:
+async def test_a_recreated_bucket_starts_with_an_empty_catalog(lake: Lake) -> None:
     await lake.bucket("lake", creation_id="2")
     assert (await lake.ok("GET namespaces"))["namespaces"] == []
     await maintenance.run_pass(lake.catalog, DOCUMENTS)

@@ -40,7 +40,10 @@ class Lake(Nodes):
         return self.request(f"GET {TABLES}/{name}").json
 
     def reads(self, name: str, who: str, *others: str) -> Any:
-        """The rows, and what else can be reached. It must be the same by all ways of access."""
+        """Read a table as `who`, and return its rows and the other access that the reader has.
+
+        Vended credentials, scan planning and remote signing must all give the same result.
+        """
         seen = self.job("read", name=f"db.{name}", who=who, others=others)
         assert seen["vended"] == seen["planned"] == seen["signed"]
         return seen["vended"]
@@ -60,7 +63,7 @@ def lake(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lake]:
 
 
 def query(profile: Any, table: str, share: str = "partners", **body: object) -> Any:
-    """The lines of a response after protocol and metadata, or the status of a refusal."""
+    """Query a shared table, and return the lines after the protocol and metadata, or the HTTP status of an error."""
     url = f"{profile['endpoint']}/shares/{share}/schemas/db/tables/{table}/query"
     reply = urllib3.request(
         "POST", url, json=body, headers={"Authorization": f"Bearer {profile['bearerToken']}"}, timeout=60
@@ -73,7 +76,7 @@ def test_pyiceberg_merges_evolves_branches_and_travels_in_time_and_polars_reads(
     assert lake.job("evolve") == {"emails": emails, "first": [1, 2, 3], "branch": [1, 2, 3, 9], "polars": IDS}
 
 
-def test_duckdb_creates_and_changes_a_table_whose_deleted_rows_nobody_is_shown(lake: Lake) -> None:
+def test_duckdb_creates_and_changes_a_table_and_deleted_rows_stay_hidden(lake: Lake) -> None:
     statements = [
         "CREATE TABLE lake.db.duck AS SELECT id FROM lake.db.orders",
         "DELETE FROM lake.db.duck WHERE id IN (3, 4)",

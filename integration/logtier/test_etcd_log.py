@@ -64,7 +64,11 @@ async def opened(etcd: EtcdSettings, timeout_s: float = 60, **more: Any) -> Asyn
 async def meddling(
     etcd: EtcdSettings, marker: bytes, meddle: Callable[[Forward], Awaitable[object]]
 ) -> AsyncIterator[str]:
-    """The URL of a member that gives each request with `marker` to `meddle`, and hangs up unless that responds."""
+    """Run a proxy for an etcd member, and yield its URL.
+
+    If a request's body contains `marker`, the proxy calls `meddle` with a function that forwards the request, and then
+    drops the connection without a response. Other requests pass through.
+    """
 
     async def handle(request: web.Request) -> web.Response:
         body = await request.read()
@@ -91,7 +95,7 @@ async def meddling(
 
 
 COMMIT = b'"failure":[{'
-"""Only the transactions that change the log's state have it."""
+"""A byte string that occurs only in the etcd transactions that change the log's state."""
 
 
 def blind(token: int, size_bytes: int = 10) -> list[AppendRequest]:
@@ -227,7 +231,7 @@ def test_a_body_that_is_swept_before_its_append_is_uploaded_again(etcd: EtcdSett
     asyncio.run(scenario())
 
 
-def test_a_silent_member_is_left_and_a_watch_follows_to_the_next(etcd: EtcdSettings) -> None:
+def test_requests_and_watches_fail_over_from_a_silent_etcd_member(etcd: EtcdSettings) -> None:
     async def scenario() -> None:
         async with (
             meddling(etcd, b"", lambda _: asyncio.Event().wait()) as silent,
@@ -283,7 +287,7 @@ def test_a_key_that_is_missing_or_corrupt_is_reported(etcd: EtcdSettings, kind: 
     asyncio.run(scenario())
 
 
-def test_a_full_etcd_is_named_and_only_a_node_that_may_maintain_it_does(tmp_path: Path) -> None:
+def test_a_full_etcd_is_reported_and_compacted_only_by_a_node_allowed_to_maintain_it(tmp_path: Path) -> None:
     async def scenario(etcd: EtcdSettings) -> None:
         async with opened(etcd) as log, opened(etcd, maintain=True) as maintainer:
             with pytest.raises((LogUnavailable, OutcomeUnknown), match=r"space quota; run `etcdctl compact`"):
@@ -317,7 +321,7 @@ def test_a_password_is_checked_and_an_expired_token_is_renewed(tmp_path: Path) -
         asyncio.run(scenario(etcd))
 
 
-def test_tls_with_a_client_certificate(tmp_path: Path) -> None:
+def test_the_log_connects_by_tls_with_a_client_certificate(tmp_path: Path) -> None:
     async def append(etcd: EtcdSettings) -> list[int]:
         async with opened(etcd, 3 if etcd != trusted else 60) as log:
             return await log.append(blind(1), BYTES_MAX)

@@ -42,7 +42,7 @@ def test_the_mutant_applies() -> None:
 
 @pytest.mark.deep
 def test_reads_that_a_member_answers_alone_are_caught(tmp_path: Path) -> None:
-    """A node leaves such a member within a second, and each write blocks a client until then. So there are many."""
+    """Many clients are needed: a node leaves an isolated member within a second, and writes block until then."""
     clients, rotation = ClientLoad("register", count=60, rate_per_s=100), Rotation(("log_follower_isolated",), 1.0)
     verdict = in_containers(tmp_path, STALE_READS, clients=clients, rotation=rotation)
     assert verdict.check("trace").status == "refused", verdict.reasons

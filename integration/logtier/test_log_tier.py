@@ -78,7 +78,7 @@ def test_the_past_can_be_read_and_restored_and_a_restore_undone(node: Logged) ->
     assert contents(s3) == after
 
 
-def test_a_changed_table_may_have_files_anywhere_unless_the_operator_knows_better(node: Logged) -> None:
+def test_a_changed_table_blocks_a_prefix_restore_unless_the_prefix_is_declared_outside_tables(node: Logged) -> None:
     def post(path: str, **fields: object) -> None:
         assert node.request(f"POST /iceberg/v1/logged/namespaces{path}", json.dumps(fields).encode()).status == 200
 
@@ -154,7 +154,7 @@ def test_a_presigned_url_does_not_open_the_past(node: Logged, signer: str) -> No
     ("bucket", "seq", "code"),
     [("plain", 1, "InvalidRequest"), ("logged", "x", "InvalidArgument"), ("logged", 10**9, "InvalidArgument")],
 )
-def test_a_sequence_number_that_means_nothing_is_refused(node: Logged, bucket: str, seq: object, code: str) -> None:
+def test_an_invalid_sequence_number_is_refused(node: Logged, bucket: str, seq: object, code: str) -> None:
     with refused(code):
         node.client(at_seq=seq).list_objects_v2(Bucket=bucket)
 

@@ -78,7 +78,7 @@ def test_corruption_in_the_hot_tier_is_healed_and_corruption_in_the_origin_is_re
 
 
 @pytest.mark.parametrize("is_stale", [False, True], ids=["lost", "stale"])
-def test_the_runs_outlive_a_manifest_that_does_not_name_them(tmp_path: Path, is_stale: bool) -> None:
+def test_sorted_runs_survive_a_lost_or_stale_manifest(tmp_path: Path, is_stale: bool) -> None:
     def manifest() -> dict[Path, bytes]:
         return {file: file.read_bytes() for file in (tmp_path / "archive").rglob("manifest*")}
 
@@ -114,7 +114,7 @@ def test_the_runs_outlive_a_manifest_that_does_not_name_them(tmp_path: Path, is_
 
 @contextlib.contextmanager
 def three_nodes(root: Path, backend: str) -> Iterator[tuple[Logged, Callable[[], AbstractContextManager[None]]]]:
-    """A cluster in which n3 is a follower, and a function for a context in which its log is down."""
+    """Yield a cluster in which n3 is a follower, and a context manager that stops its etcd for a block."""
     common = {"followers": ["n3"], "backend": backend, "hot_bytes": 5000, "trace_file": str(root / "log.ndjson")}
     common |= {"follower_lag_s": 600}
     ports = free_ports(2)
@@ -190,7 +190,7 @@ def test_no_increment_is_lost_and_the_past_stays_while_the_shipper_is_killed(tmp
     assert verdict.status == "accepted", verdict
 
 
-def test_a_follower_outside_the_cluster_serves_what_it_is_asked_to_have(tmp_path: Path) -> None:
+def test_a_follower_outside_the_cluster_catches_up_to_the_requested_sequence_number(tmp_path: Path) -> None:
     (tmp_path / "follower").mkdir()
     same_origin = {"archive": {"directory": {"path": tmp_path / "archive"}}}
     with log_in_etcd(tmp_path) as settings, running(primary := Logged(tmp_path, 1, settings=settings)):
@@ -205,7 +205,7 @@ def test_a_follower_outside_the_cluster_serves_what_it_is_asked_to_have(tmp_path
             assert follower.status()["role"] == "follower"
 
 
-def test_of_nodes_with_different_etcd_clusters_only_those_of_one_serve(tmp_path: Path) -> None:
+def test_only_one_of_two_nodes_with_different_etcd_clusters_serves(tmp_path: Path) -> None:
     for name in "ab":
         (tmp_path / name).mkdir()
     with log_in_etcd(tmp_path / "a") as first, log_in_etcd(tmp_path / "b") as second:

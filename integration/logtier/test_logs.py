@@ -50,7 +50,7 @@ async def opened(backend: str, directory: Path) -> AsyncIterator[OrderedLog]:
 
 
 def play(backend: str, directory: Path, *scenarios: Scenario) -> None:
-    """The log restarts between the scenarios."""
+    """Run each scenario on the same log, and restart the log between them."""
 
     async def run() -> None:
         for scenario in scenarios:
@@ -98,7 +98,9 @@ def test_entries_and_marks_outlive_the_process_and_a_trimmed_entry_leaves_its_to
 
 
 @every_backend
-def test_an_entry_is_taken_only_if_its_writer_has_read_the_last_of_its_stripe(backend: str, tmp_path: Path) -> None:
+def test_an_append_conflicts_unless_its_writer_has_read_the_last_entry_of_its_stripe(
+    backend: str, tmp_path: Path
+) -> None:
     def of(stripe: int, read_at: int) -> AppendRequest:
         return AppendRequest(1, stripe, read_at, b"x")
 

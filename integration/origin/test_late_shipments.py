@@ -26,15 +26,15 @@ def put(at_s: float, client: str, key: str) -> Listed:
 
 
 ONCE = tuple(put(0.6, "first", key) for key in KEYS)
-"""Each of these waits for the origin itself."""
+"""A put for each key, which waits directly for the origin."""
 IN_TURN = (*ONCE, *(put(0.7, "second", key) for key in KEYS))
-"""The second puts wait for the first."""
+"""Two puts for each key, of which the second waits for the first."""
 DELETES = tuple(Listed(at_s=1.0, client=f"other-{key}", node="n2", kind="delete", key=key) for key in KEYS)
 
 
 @pytest.mark.parametrize("puts", [ONCE, IN_TURN], ids=["once", "in-turn"])
 @pytest.mark.parametrize("seed", range(1, 4))
-def test_what_hung_on_its_way_to_the_origin_is_not_sent_when_others_rely_on_its_being_dead(
+def test_a_stalled_shipment_is_not_sent_after_its_request_lifetime(
     puts: tuple[Listed, ...], seed: int, tmp_path: Path
 ) -> None:
     hanging = FaultSpec("origin_down", at_s=0.4, for_s=4.0, target="n1", how="stall")

@@ -292,14 +292,14 @@ class Conformance(RuleBasedStateMachine):
         return fetched.about, fetched.start, fetched.stop, b"".join(pieces)
 
     def observed(self, work: Any) -> Any:
-        """What was found: None if nothing is there, an error if an origin with faults gave no answer."""
+        """Return the result of a read: None for a missing object, or the error if a faulty origin did not answer."""
         try:
             return self.run(work)
         except NotAtOrigin:
             return None
 
     def see(self, key: str, about: OriginObject | OriginEntry | Exception | None, body: bytes | None = None) -> None:
-        """Record what is there: it must be one of the possible objects, and is the only one from now on."""
+        """Assert that an observed object is possible for its key, and drop the possibilities that it rules out."""
         if isinstance(about, Exception):
             return
         fitting = [each for each in self.may_be(key) if is_seen(each, about, body)]
@@ -337,7 +337,7 @@ class Conformance(RuleBasedStateMachine):
 
 
 def fits(kept: Kept | None, conditions: dict[str, Any]) -> bool:
-    """May the condition hold for this object?"""
+    """Return whether the conditions may hold for an object of the model. An unknown ETag may match any."""
     if "if_absent" in conditions:
         return kept is None
     if "if_match" in conditions:
@@ -346,7 +346,7 @@ def fits(kept: Kept | None, conditions: dict[str, Any]) -> bool:
 
 
 def is_guessed(kept: Kept | None, conditions: dict[str, Any]) -> bool:
-    """Does the condition ask for an etag that no answer has shown?"""
+    """Return whether an If-Match condition is applied to an object whose ETag no response has shown yet."""
     return "if_match" in conditions and kept is not None and kept.etag is None
 
 
@@ -377,7 +377,7 @@ def test_an_origin_answers_as_a_dict_would(kind: str, moto: Moto) -> None:
 
 pieces = st.text("ax-/0\x7fé\U0001f600", min_size=1, max_size=6) | st.sampled_from((LONG, "x" * 63, "é" * 32, "é" * 33))
 beyond = st.builds(str.__add__, st.sampled_from((LONG, LONG * 2, f"a/{LONG}")), st.text("/-0x", max_size=3))
-"""Names in a directory end after 64 bytes, so a longer one continues in another directory."""
+"""A strategy for long keys. A directory origin continues a name of over 64 bytes in a subdirectory."""
 some_keys = st.lists(pieces, min_size=1, max_size=4).map("".join) | beyond
 many_keys = st.lists(some_keys, min_size=1, max_size=25, unique=True)
 

@@ -45,7 +45,7 @@ class Importing(Nodes):
 
 
 @pytest.mark.deep
-def test_the_same_bytes_in_the_same_generation_are_shipped_as_their_ciphertext_is_another(tmp_path: Path) -> None:
+def test_a_reencrypted_object_is_shipped_even_with_the_same_plaintext_and_generation(tmp_path: Path) -> None:
     with running(first := Importing(tmp_path / "first", 1)):
         assert first.ask("n1", "PUT", "/bucket").status == 200
         for _ in range(2):

@@ -59,7 +59,7 @@ async def read(origin_bucket: OriginBucket, key: str) -> bytes:
 
 
 def there(moto: Moto, origin_bucket: RemoteBucket, key: str) -> bytes | None:
-    """What is really in the bucket."""
+    """Turn off moto's faults, and return the body that it stores under a key, or None."""
     moto.trouble = lambda _: None
     try:
         return moto.client.get_object(Bucket=bucket_of(origin_bucket), Key=key)["Body"].read()
@@ -73,7 +73,7 @@ def uploads(moto: Moto, origin_bucket: RemoteBucket) -> list[Any]:
 
 
 @pytest.mark.parametrize("fault", ("throttle", "fail", "cut", "lose"))
-def test_what_fails_for_a_while_is_done_after_all(fault: Fault, moto: Moto) -> None:
+def test_transient_failures_are_retried(fault: Fault, moto: Moto) -> None:
     async def scenario() -> None:
         origin_bucket = await open_moto(moto, LIMITS)
         for work in (
@@ -142,14 +142,14 @@ def test_a_response_that_is_lost_leaves_the_object_though_put_raised(body: bytes
 
 
 def is_last_of_put(environ: dict[str, Any]) -> bool:
-    """Does this request create the object?"""
+    """Return whether a request creates the object, as PutObject and CompleteMultipartUpload do."""
     query = environ["QUERY_STRING"]
     return (environ["REQUEST_METHOD"] == "PUT" and not query) or (
         environ["REQUEST_METHOD"] == "POST" and "uploadId" in query
     )
 
 
-def test_a_conditional_put_that_finds_its_own_object_is_in_doubt_and_not_refused(moto: Moto) -> None:
+def test_a_retried_conditional_put_that_finds_its_own_object_has_an_unknown_outcome(moto: Moto) -> None:
     async def scenario() -> None:
         origin_bucket = await open_moto(moto, LIMITS)
         moto.trouble = in_turn("lose", None)
@@ -189,7 +189,7 @@ def test_an_upload_that_cannot_be_aborted_is_counted(moto: Moto) -> None:
     asyncio.run(scenario())
 
 
-def test_a_completion_that_says_200_and_means_500_is_a_failure(moto: Moto) -> None:
+def test_a_completion_with_status_200_and_an_error_body_is_a_failure(moto: Moto) -> None:
     async def scenario() -> None:
         origin_bucket = await open_moto(moto, ONCE)
         moto.trouble = lambda environ: "unsaid" if is_last_of_put(environ) else None
@@ -229,7 +229,7 @@ def test_a_large_put_that_is_given_up_leaves_no_upload(moto: Moto) -> None:
     asyncio.run(scenario())
 
 
-def test_bytes_that_are_damaged_on_the_way_are_not_the_end_of_a_body(moto: Moto) -> None:
+def test_a_body_that_is_corrupted_in_transit_fails_the_read(moto: Moto) -> None:
     async def scenario() -> None:
         origin_bucket = await open_moto(moto, LIMITS)
         await origin_bucket.put("a", b"body")
@@ -243,7 +243,7 @@ def test_bytes_that_are_damaged_on_the_way_are_not_the_end_of_a_body(moto: Moto)
     asyncio.run(scenario())
 
 
-def test_a_bucket_that_is_not_there_is_no_missing_object(moto: Moto) -> None:
+def test_a_missing_bucket_is_not_reported_as_a_missing_object(moto: Moto) -> None:
     async def scenario() -> None:
         origin_bucket = open_s3(moto.url, "no-such-bucket", LIMITS)
         for work in (

@@ -42,7 +42,7 @@ def through(moto: Moto, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ti
 
 
 def rows(nodes: TieredNodes, node: str, paths: set[str]) -> set[str]:
-    """Those of these paths that have a row in a node's database."""
+    """Return the subset of the paths that have a row in a node's database."""
     with sqlite3.connect(f"file:{nodes.disk(node) / 'registers.db'}?mode=ro", uri=True) as database:
         return {path for (path,) in database.execute("SELECT path FROM registers")} & paths
 
@@ -51,10 +51,8 @@ def is_import_done(nodes: TieredNodes, node: str) -> bool:
     return bool(nodes.ask(node, "GET", "/_/api/v1/archive").json["discovery"] == "done")
 
 
-def test_what_is_written_back_comes_to_the_origin_under_its_key_with_its_metadata(
-    moto: Moto, back: TieredNodes
-) -> None:
-    """Row R1."""
+def test_write_back_ships_an_object_under_its_key_with_its_metadata(moto: Moto, back: TieredNodes) -> None:
+    """This test covers feature R1."""
     small = back.ask("n1", "PUT", blob("photos/small"), b"small", {"content-type": "text/plain"})
     assert small.status == 201
     assert back.ask("n2", "PUT", "/photos", b"").status == 200
@@ -73,7 +71,7 @@ def test_what_is_written_back_comes_to_the_origin_under_its_key_with_its_metadat
 
 
 def test_an_outage_of_the_origin_costs_no_write_in_write_back_mode(moto: Moto, back: TieredNodes) -> None:
-    """Row R1."""
+    """This test covers feature R1."""
     moto.trouble = lambda _: "cut"
     try:
         for number in range(40):
@@ -89,8 +87,8 @@ def test_an_outage_of_the_origin_costs_no_write_in_write_back_mode(moto: Moto, b
     back.start("n1")
 
 
-def test_what_is_written_through_is_in_the_origin_when_the_client_is_answered(moto: Moto, through: TieredNodes) -> None:
-    """Row A5."""
+def test_write_through_reaches_the_origin_before_it_is_acknowledged(moto: Moto, through: TieredNodes) -> None:
+    """This test covers feature A5."""
     for number, node in enumerate(through.names * 2):
         body = LARGE[number:] if number % 2 else b"%d" % number
         assert through.ask(node, "PUT", blob(f"through/{number % 3}"), body).status == 201
@@ -102,7 +100,7 @@ def test_what_is_written_through_is_in_the_origin_when_the_client_is_answered(mo
 def test_a_write_through_that_the_origin_does_not_take_is_unknown_and_shipped_later(
     moto: Moto, through: TieredNodes
 ) -> None:
-    """Row A5."""
+    """This test covers feature A5."""
     moto.trouble = lambda _: "cut"
     try:
         unknown = through.ask("n1", "PUT", blob("doubt"), b"once", {"x-amberio-write-id": "w1"})
@@ -120,7 +118,7 @@ def test_a_write_through_that_the_origin_does_not_take_is_unknown_and_shipped_la
     wait_until(lambda: through.ask("n1", "PUT", blob("after"), b"").status == 201, "the circuit of n1 stays open")
 
 
-def test_a_lost_response_of_the_origin_is_no_second_object_and_no_lost_one(moto: Moto, through: TieredNodes) -> None:
+def test_an_object_is_shipped_although_the_origins_response_is_lost(moto: Moto, through: TieredNodes) -> None:
     lost: list[str] = []
 
     def lose_one(environ: dict[str, Any]) -> moto_server.Fault | None:
@@ -140,7 +138,7 @@ def test_a_lost_response_of_the_origin_is_no_second_object_and_no_lost_one(moto:
 
 
 def test_parts_that_no_replica_has_come_from_the_origin_once_and_stay(moto: Moto, through: TieredNodes) -> None:
-    """Row A5: read-through, ranged, with many readers."""
+    """Feature A5: concurrent range reads share one fetch from the origin."""
     assert through.ask("n1", "PUT", blob("evicted"), LARGE).status == 201
     through.wait_until_replicated("evicted")
     for node in through.names:
@@ -179,7 +177,7 @@ def test_a_write_replaces_only_what_the_default_origin_had_when_it_was_taken_ove
 
 @pytest.mark.deep
 def test_a_bucket_that_was_there_before_the_cluster_is_taken_over_on_demand(moto: Moto, tmp_path: Path) -> None:
-    """Row A5: import, with bodies fetched on demand; a node is killed meanwhile, and the others continue."""
+    """Feature A5: an import fetches bodies on demand, and continues when a node is killed."""
     nodes = tiered(moto, tmp_path, 3, mode="write_back")
     put = {"Bucket": nodes.bucket, "ContentType": "text/plain", "Metadata": {"who": "before"}}
     for number in range(45):
@@ -228,8 +226,8 @@ def test_a_bucket_that_was_there_before_the_cluster_is_taken_over_on_demand(moto
         assert nodes.ask("n1", "GET", "/old-bucket/large?versionId=null").body == LARGE * 40
 
 
-def test_operators_see_what_is_where_and_origin_and_restore_on_demand(moto: Moto, back: TieredNodes) -> None:
-    """Row B4: the index, with ranges; origin and restore."""
+def test_operators_can_locate_ship_and_restore_objects_on_demand(moto: Moto, back: TieredNodes) -> None:
+    """Feature B4: the origin index shows which ranges of an object are on a node's disks."""
     assert back.ask("n1", "PUT", blob("demand/large"), LARGE * 40).status == 201
     reply = back.ask("n2", "POST", "/_/api/v1/archive/blobs/demand/large")
     assert (reply.status, reply.json["generation"], reply.json["target"]) == (200, 1, "demand/large")
@@ -259,8 +257,8 @@ def test_operators_see_what_is_where_and_origin_and_restore_on_demand(moto: Moto
 
 
 @pytest.mark.deep
-def test_only_what_the_origin_has_leaves_the_disk_and_is_read_all_the_same(moto: Moto, tmp_path: Path) -> None:
-    """Row R1: eviction above a threshold, of confirmed parts only."""
+def test_only_shipped_objects_are_evicted_and_they_stay_readable(moto: Moto, tmp_path: Path) -> None:
+    """Feature R1: above the cache's size limit, only parts that the origin has confirmed are evicted."""
     nodes = tiered(moto, tmp_path, 3, mode="write_back", evict=True)
     nodes.more = {"cache": {"size_bytes": 1_000_000}}
     bodies = {f"evict/{number}": LARGE + b"%d" % number for number in range(12)}
@@ -284,8 +282,10 @@ def test_only_what_the_origin_has_leaves_the_disk_and_is_read_all_the_same(moto:
 
 
 @pytest.mark.deep
-def test_what_is_deleted_is_forgotten_when_it_is_gone_from_the_origin_for_good(moto: Moto, tmp_path: Path) -> None:
-    """Row B5, with an origin: not while the deletion is waiting, nor while an older request may still arrive."""
+def test_a_tombstone_is_collected_only_after_its_deletion_is_finalized_at_the_origin(
+    moto: Moto, tmp_path: Path
+) -> None:
+    """Feature B5: a tombstone stays while its deletion is unshipped, or an older request may still reach the origin."""
     lifetime_s = 4.0
     nodes = tiered(moto, tmp_path, 3, mode="write_back", request_lifetime_s=lifetime_s)
     nodes.more = {"healing": {"every_s": 0.2, "tombstone_grace_s": 0.1, "tombstones_every_s": 0.1}}

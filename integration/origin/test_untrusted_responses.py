@@ -85,7 +85,7 @@ def without(request: HttpRequest, *names: str) -> HttpRequest:
     return replace(request, headers={name: value for name, value in request.headers.items() if name not in names})
 
 
-def test_a_correct_store_passes_the_test_and_keeps_nothing_of_it() -> None:
+def test_a_correct_store_passes_the_probe_and_is_left_empty() -> None:
     store = Store()
     found = store.run(probe(store.client, "token"))
     assert (found.merges_slashes, found.ignored_conditions, found.has_md5_etags) == (False, (), True)
@@ -98,7 +98,7 @@ def test_a_store_that_refuses_empty_segments_is_not_trusted_with_them() -> None:
 
 
 @pytest.mark.parametrize("flaw", [name for name in FLAWS if "ignores" in name])
-def test_the_test_finds_each_ignored_condition(flaw: str) -> None:
+def test_the_probe_finds_each_ignored_condition(flaw: str) -> None:
     store = Store(mode="write_through")
     store.flaw = flaw
     found = store.run(probe(store.client, "token"))
@@ -106,7 +106,7 @@ def test_the_test_finds_each_ignored_condition(flaw: str) -> None:
 
 
 @pytest.mark.parametrize("flaw", [name for name in FLAWS if "merges" in name])
-def test_the_test_finds_slashes_that_only_one_operation_merges(flaw: str) -> None:
+def test_the_probe_finds_slashes_that_only_one_operation_merges(flaw: str) -> None:
     store = Store()
     store.flaw = flaw
     found = store.run(probe(store.client, "token"))
@@ -117,7 +117,7 @@ def test_an_untested_store_is_not_trusted_with_empty_segments() -> None:
     assert Store(is_tested=False).client.origin.may_mistake("a//b")
 
 
-def test_the_test_finds_that_if_match_is_ignored_on_a_missing_key() -> None:
+def test_the_probe_finds_that_if_match_is_ignored_on_a_missing_key() -> None:
     store = Store()
     store.flaw = "write_ignores_missing_key"
     ignored = store.run(probe(store.client, "token")).ignored_conditions

@@ -28,7 +28,7 @@ BLOCK = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 INLINE = re.compile(r"(?<!`)`([^`\n]+)`(?!`)")
 OURS = re.compile(r"(?:[A-Z_]+=\S+ +)*(?:\.venv/bin/)?(tracegen|checker|make|amberio|python -m impl\.\w+) +(.*)")
 OF_SERVER = re.compile(r"(?:start|join|drain|undrain|quickstart) .+")
-"""How the documents call a command of the server in a sentence."""
+"""The pattern of a server command that a sentence mentions without the program's name."""
 APPS = {
     "tracegen": tracegen.cli.main.app,
     "checker": checker.cli.main.app,
@@ -66,11 +66,11 @@ ELSEWHERE = {
     "tracegen s3": "tracegen/systems/s3/tests/test_conformance.py",
     "tracegen run --system": "tracegen/systems/tests/test_systems.py",
 }
-"""Commands, by their beginning, that need more than a shell, or hours; and what runs them, or does the same."""
+"""The prefixes of commands that need more than a shell or take hours, each with the file that covers it."""
 
 
 def called(lines: Iterable[str]) -> Iterator[tuple[str, list[str]]]:
-    """Each call of one of our programs, with its arguments."""
+    """Yield the program and the arguments of each call of our programs in the given shell lines."""
     for line in lines:
         for part in line.split("&&"):
             if found := OURS.fullmatch(part.strip()):
@@ -78,7 +78,7 @@ def called(lines: Iterable[str]) -> Iterator[tuple[str, list[str]]]:
 
 
 def shown_in(text: str) -> list[str]:
-    """The lines of the blocks of a document that have no language: commands, and what they print."""
+    """Return the lines of a document's code blocks that name no language. These hold commands and their output."""
     blocks = [block.replace("\\\n", " ") for language, block in BLOCK.findall(text) if not language]
     return [line for block in blocks for line in block.splitlines()]
 
@@ -92,7 +92,7 @@ def commands_of(program: str) -> Any:
 
 
 def refusal(program: str, arguments: list[str]) -> str:
-    """Why the program does not take these arguments, or ""."""
+    """Return the reason why a program rejects the arguments, or "" if it accepts them."""
     if program == "make":
         return ", ".join({argument for argument in arguments if "=" not in argument} - TARGETS)
     command, *rest = command_line.with_command(arguments) if program in (PROGRAM, "amberio") else arguments
@@ -109,8 +109,8 @@ def refusal(program: str, arguments: list[str]) -> str:
 
 
 @pytest.mark.parametrize("document", DOCUMENTS, ids=lambda file: str(file.relative_to(ROOT)))
-def test_a_command_in_a_document_takes_these_arguments(document: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """In a sentence, a command may lack what it needs."""
+def test_documented_commands_have_valid_arguments(document: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A command that is quoted within a sentence may omit required arguments."""
     monkeypatch.setenv("AMBERIO_ENDPOINT", "http://127.0.0.1:8080")
     text = document.read_text(encoding="utf-8")
     assert [(*call, why) for call in called(shown_in(text)) if (why := refusal(*call))] == []
@@ -142,7 +142,7 @@ def test_a_configuration_in_a_document_can_be_read(document: Path) -> None:
 
 
 def of_overview() -> Iterator[Any]:
-    """The commands of the overview pages that nothing else runs."""
+    """Yield a test parameter for each command of the overview pages that is not covered elsewhere."""
     for program, arguments in called(shown_in(OVERVIEW)):
         command = shlex.join([*program.split(), *arguments])
         if not command.startswith(tuple(ELSEWHERE)):
@@ -156,7 +156,7 @@ def test_a_command_of_the_overview_works(command: str, tmp_path: Path) -> None:
     assert ended.returncode == 0, ended.stdout + ended.stderr
 
 
-def test_what_runs_the_other_commands_of_the_overview_is_there() -> None:
+def test_each_overview_command_that_is_tested_elsewhere_names_an_existing_file() -> None:
     shown = [shlex.join([*program.split(), *arguments]) for program, arguments in called(shown_in(OVERVIEW))]
     for beginning, file in ELSEWHERE.items():
         assert any(command.startswith(beginning) for command in shown), f"no overview has {beginning} any more"

@@ -13,7 +13,7 @@ from tracegen.cli.ci_job import SUMMARY
 
 LINK = re.compile(r"\]\(([^)#\s]+)[^)]*\)")
 CITED = re.compile(r"https://\S+|\b([\w-]+\.md)\b")
-"""The name of a document; a URL matches without one."""
+"""The pattern that captures the name of a Markdown file. URLs match without a capture, so they are skipped."""
 DEFINED = re.compile(r"`([\w./]+\.py)` `([\w.]+)`")
 
 

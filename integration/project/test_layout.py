@@ -40,7 +40,7 @@ AMBERIOS_OWN = {
 
 
 @pytest.mark.parametrize("what", AMBERIOS_OWN)
-def test_only_amberios_package_knows_its(what: str) -> None:
+def test_amberio_specific_names_appear_only_in_amberios_packages(what: str) -> None:
     files = [*sources("tracegen"), *sources("checker")]
     found = [file for file in files if re.search(AMBERIOS_OWN[what], file.read_text(encoding="utf-8"))]
     assert found, "the pattern is out of date"
@@ -48,7 +48,7 @@ def test_only_amberios_package_knows_its(what: str) -> None:
 
 
 def runs_for_ever(function: ast.AST) -> bool:
-    """Is there a loop in it that only an exception ends?"""
+    """Return whether a function has a `while True` loop without a `return`, `break` or `raise`."""
     return any(
         isinstance(loop, ast.While)
         and isinstance(loop.test, ast.Constant)

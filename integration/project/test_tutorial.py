@@ -28,7 +28,7 @@ class Block(NamedTuple):
 
 
 def blocks(title: str) -> Iterator[Block]:
-    """The blocks of one section, in order."""
+    """Yield the code blocks of the tutorial's section whose heading begins with `title`."""
     (section,) = (part for part in TUTORIAL.split("\n## ") if part.startswith(title))
     folder, before = "", ""
     for paragraph, language, text in re.findall(r"((?:[^\n]+\n)*)\n?```(\w*)\n(.*?)```\n", section, re.DOTALL):
@@ -45,7 +45,7 @@ def blocks(title: str) -> Iterator[Block]:
 
 
 def pattern(shown: str) -> re.Pattern[str]:
-    """Matches output like the one that is shown: `…` stands for anything, and each number for any other."""
+    """Return a pattern for the output that a document shows. `…` matches any text, and a number matches any number."""
     lines = []
     for line in shown.splitlines():
         words = re.sub(r"\d[\d,.]*", "0", line).split()
@@ -55,7 +55,7 @@ def pattern(shown: str) -> re.Pattern[str]:
 
 
 def follow(title: str, clone: Clone) -> None:
-    """Do what a section says."""
+    """Follow a section of the tutorial: write its files, run its commands except `make`, and check their output."""
     output = ""
     for block in blocks(title):
         if block.kind == "file":

@@ -84,7 +84,7 @@ def venv(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture
 def shell(venv: Path, tmp_path: Path) -> Shell:
-    """Runs a script with the installed commands, in an empty directory."""
+    """Return a function that runs a script with the installed commands, in an empty directory."""
     return lambda script, exit_code=0: bash(script, tmp_path, {"PATH": f"{venv / 'bin'}:{os.defpath}"}, exit_code)
 
 

@@ -45,7 +45,7 @@ Workload = Generator[None, Nodes, None]
 
 @dataclass
 class NewContainers(Containers, Successor):
-    """The same, started by `amberio recover`."""
+    """A cluster in containers that is started by `amberio recover`."""
 
 
 def bucket(site: Nodes, name: str) -> BucketClient:

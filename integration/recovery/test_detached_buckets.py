@@ -15,7 +15,7 @@ KEYS = ("deleted", "hidden", "kept", "rewritten", "thinned")
 
 
 @pytest.mark.parametrize("forgets", [False, True])
-def test_what_was_deleted_while_a_bucket_was_attached_stays_deleted(tmp_path: Path, forgets: bool) -> None:
+def test_objects_deleted_while_a_bucket_was_attached_stay_deleted(tmp_path: Path, forgets: bool) -> None:
     with moto_server.running() as moto:
         archive = BucketClient(moto.client, f"origin-{forgets:d}")
         archive.create_bucket()

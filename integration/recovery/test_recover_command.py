@@ -55,7 +55,7 @@ def launch(nodes: Successor) -> None:
 
 
 def status_of(nodes: Nodes, target: str) -> int:
-    """That of an anonymous request; 503 also if the node does not listen."""
+    """Return the HTTP status of an anonymous GET at n1, or 503 if the node is unreachable."""
     with suppress(OSError):
         return nodes.ask("n1", "GET", target).status
     return 503

@@ -1,4 +1,4 @@
-"""What the generator's `LoseSite` does not reach: streamed bodies, the costs of an import, and damaged records."""
+"""Tests of recovery beyond the generated action `LoseSite`: streamed bodies, import costs, and damaged records."""
 
 import io
 import random
@@ -47,7 +47,9 @@ def reserved(bucket: Attached, folder: str) -> list[str]:
     return [each["Key"] for each in bucket.origin.list_objects_v2(Prefix=f".amberio/{folder}/").get("Contents", ())]
 
 
-def test_what_no_label_can_say_comes_back_and_old_versions_are_not_waited_for(old: Attached, new: Successor) -> None:
+def test_multipart_objects_and_long_metadata_are_recovered_despite_a_damaged_old_version(
+    old: Attached, new: Successor
+) -> None:
     client = old.clients[0]
     client.upload_fileobj(Fileobj=io.BytesIO(LARGE), Key="parts")
     for body in (b"first", b"second"):

@@ -12,7 +12,7 @@ from integration.support.presets import DIRECTORY_ARCHIVE
 pytestmark = pytest.mark.gate
 
 
-def test_a_recovered_site_keeps_them_up_to_date(tmp_path: Path) -> None:
+def test_a_recovered_site_keeps_objects_shipped_on_demand_up_to_date(tmp_path: Path) -> None:
     def archived() -> bytes:
         return b"".join(read_files(old.root / "archive").values())
 

@@ -28,7 +28,7 @@ class Upgraded(Nodes):
         return [*self.program, *super().command(node)[len(PROGRAM) :]]
 
 
-def test_all_is_back_if_an_upgraded_site_has_reported_no_losses(tmp_path: Path) -> None:
+def test_an_upgraded_site_that_reports_no_losses_is_recovered_completely(tmp_path: Path) -> None:
     with moto_server.running() as moto:
         with running(Upgraded(tmp_path / "old", 1, preset=RECOVERABLE)) as old:
             bucket = attached(old, moto, mode="write_through")

@@ -8,7 +8,7 @@ from integration.support.cluster import Nodes
 from integration.support.s3_fixtures import bucket, everywhere, nodes, outcome, policy_of, refused, s3, who  # noqa: F401
 
 
-def test_a_bucket_is_its_makers_alone(nodes: Nodes, s3: Any, bucket: str) -> None:
+def test_a_new_bucket_is_accessible_only_to_its_owner(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="k", Body=b"x")
     for outsider in (who(nodes, "other"), who(nodes, "nobody")):
         for operation, arguments in (
@@ -35,7 +35,7 @@ def test_a_bucket_is_its_makers_alone(nodes: Nodes, s3: Any, bucket: str) -> Non
     assert s3.get_object(Bucket=bucket, Key="k")["Body"].read() == b"x"
 
 
-def test_everybody_sees_pages_of_their_own_buckets(nodes: Nodes, bucket: str) -> None:
+def test_list_buckets_pages_show_only_the_callers_buckets(nodes: Nodes, bucket: str) -> None:
     names = [f"{bucket}-{number}" for number in range(9)]
     owners = [("owner", "other", "other")[number % 3] for number in range(9)]
     for name, owner in zip(names, owners, strict=True):
@@ -48,7 +48,7 @@ def test_everybody_sees_pages_of_their_own_buckets(nodes: Nodes, bucket: str) ->
         assert len(pages) == -(-len(own) // size)
 
 
-def test_what_is_public_can_be_read_by_everybody_and_no_more(nodes: Nodes, s3: Any, bucket: str) -> None:
+def test_a_public_read_acl_allows_anonymous_reads_and_nothing_else(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="public", Body=b"seen", ACL="public-read")
     s3.put_object(Bucket=bucket, Key="private", Body=b"x")
     upload = s3.create_multipart_upload(Bucket=bucket, Key="uploaded", ACL="public-read")["UploadId"]
@@ -113,7 +113,7 @@ def test_each_version_is_as_public_as_its_own_acl_says(nodes: Nodes, s3: Any, bu
     assert nodes.ask("n1", "DELETE", f"/{bucket}/k?versionId={public}").status == 403
 
 
-def test_tags_are_for_whom_a_policy_lets_read_them(nodes: Nodes, s3: Any, bucket: str) -> None:
+def test_reading_or_copying_tags_needs_its_own_permission(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="k", Body=b"x", Tagging="a=b")
     s3.put_object(Bucket=bucket, Key="untagged", Body=b"x")
     allow = {"Effect": "Allow", "Principal": {"AWS": "AKIABOB"}, "Action": "s3:GetObject", "Resource": "/*"}
@@ -135,7 +135,7 @@ def test_tags_are_for_whom_a_policy_lets_read_them(nodes: Nodes, s3: Any, bucket
     assert outcome(other.put_object_tagging, Bucket=bucket, Key="k", Tagging={"TagSet": []}) == "AccessDenied"
 
 
-def test_acls_say_what_is_so_and_refuse_what_cannot_be(nodes: Nodes, s3: Any, bucket: str) -> None:
+def test_object_and_bucket_acls_are_reported_and_enforced(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="public", Body=b"", ACL="public-read")
     s3.put_object(Bucket=bucket, Key="private", Body=b"", ACL="bucket-owner-full-control")
     s3.copy_object(Bucket=bucket, Key="copy", CopySource={"Bucket": bucket, "Key": "public"})

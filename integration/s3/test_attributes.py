@@ -22,7 +22,7 @@ def attributes(s3: Any, bucket: str, key: str, names: list[str], **more: Any) ->
     return dict(response)
 
 
-def test_an_object_put_at_once_has_all_but_parts(s3: Any, bucket: str) -> None:
+def test_a_single_put_has_every_attribute_except_parts(s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="k", Body=b"body", ChecksumAlgorithm="CRC32")
     crc = base64.b64encode(zlib.crc32(b"body").to_bytes(4, "big")).decode()
     assert attributes(s3, bucket, "k", ALL) == {
@@ -61,7 +61,7 @@ def test_parts_are_listed_in_pages(s3: Any, bucket: str) -> None:
     assert not beyond["IsTruncated"] and "Parts" not in beyond
 
 
-def test_of_parts_that_do_not_make_the_checksum_only_their_number_is_returned(nodes: Nodes, bucket: str) -> None:
+def test_an_upload_with_a_full_object_checksum_reports_only_its_part_count(nodes: Nodes, bucket: str) -> None:
     s3 = nodes.client(request_checksum_calculation="when_required")
     named = {"Bucket": bucket, "Key": "k"}
     named["UploadId"] = s3.create_multipart_upload(**named)["UploadId"]
@@ -86,7 +86,7 @@ def test_invalid_requests_are_refused(nodes: Nodes, s3: Any, bucket: str) -> Non
         s3.get_object_attributes(Bucket=bucket, Key="k", ObjectAttributes=ALL, PartNumberMarker=-1)
 
 
-def test_who_may_not_read_an_object_does_not_get_its_attributes(nodes: Nodes, s3: Any, bucket: str) -> None:
+def test_reading_attributes_needs_the_right_to_read_the_object(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="k", Body=b"body")
     bob = nodes.client(key="AKIABOB")
     for actions, is_allowed in (

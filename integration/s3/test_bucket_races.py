@@ -43,7 +43,9 @@ def concurrently(*calls: Callable[[], object]) -> list[str]:
 
 
 @pytest.mark.parametrize("way", ["put", "copy", "complete"])
-def test_a_write_beside_delete_bucket_is_readable_or_was_refused(nodes: Nodes, s3: Any, bucket: str, way: str) -> None:
+def test_a_write_that_races_with_delete_bucket_is_readable_or_was_refused(
+    nodes: Nodes, s3: Any, bucket: str, way: str
+) -> None:
     clients = everywhere(nodes)
     s3.put_object(Bucket=bucket, Key="source", Body=BODY)
     for round_number in range(ROUNDS):
@@ -87,7 +89,7 @@ def _write(way: str, client: Any, bucket: str, key: str, source: str) -> Callabl
 
 
 @pytest.mark.parametrize("way", ["version", "marker"])
-def test_a_version_beside_delete_bucket_is_there_or_was_refused(nodes: Nodes, s3: Any, way: str) -> None:
+def test_a_version_that_races_with_delete_bucket_is_kept_or_was_refused(nodes: Nodes, s3: Any, way: str) -> None:
     clients = everywhere(nodes)
     for round_number in range(ROUNDS):
         name = next(_names)
@@ -117,7 +119,7 @@ def _make_version(way: str, client: Any, bucket: str, responses: list[str]) -> N
         responses.append(client.delete_object(Bucket=bucket, Key="k")["VersionId"])
 
 
-def test_of_two_that_delete_a_bucket_at_once_one_does(nodes: Nodes, s3: Any) -> None:
+def test_exactly_one_of_two_concurrent_bucket_deletions_succeeds(nodes: Nodes, s3: Any) -> None:
     clients = everywhere(nodes)
     for _ in range(10):
         name = next(_names)
@@ -126,7 +128,7 @@ def test_of_two_that_delete_a_bucket_at_once_one_does(nodes: Nodes, s3: Any) -> 
         assert sorted(codes) == ["", "NoSuchBucket"]
 
 
-def test_a_bucket_takes_its_uploads_with_it(s3: Any) -> None:
+def test_deleting_a_bucket_discards_its_uploads(s3: Any) -> None:
     name = next(_names)
     s3.create_bucket(Bucket=name)
     named = {"Bucket": name, "Key": "k" * 1024}
@@ -150,7 +152,7 @@ SLOW = {
 
 
 @pytest.mark.parametrize("way", SLOW)
-def test_who_sends_slowly_changes_nothing_in_the_next_bucket_of_that_name(nodes: Nodes, s3: Any, way: str) -> None:
+def test_a_slow_request_cannot_change_a_recreated_bucket(nodes: Nodes, s3: Any, way: str) -> None:
     method, key, sub_resource, body = SLOW[way]
     name = next(_names)
     s3.create_bucket(Bucket=name)

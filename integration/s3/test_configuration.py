@@ -142,7 +142,7 @@ def test_versioning_that_is_set_through_one_node_is_set_on_all(nodes: Nodes, s3:
 # -- unsupported configurations
 
 
-def test_configurations_that_are_not_offered_say_so_and_never_fail(nodes: Nodes, bucket: str) -> None:
+def test_an_unsupported_configuration_returns_not_implemented(nodes: Nodes, bucket: str) -> None:
     def ask(method: str, name: str) -> tuple[int, str]:
         request = AWSRequest(method, f"http://127.0.0.1:{nodes.ports['n1']}/{bucket}?{name}")
         S3SigV4QueryAuth(Credentials("AKIAALICE", KEYS["AKIAALICE"]), "s3", "us-east-1").add_auth(request)

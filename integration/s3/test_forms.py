@@ -32,7 +32,7 @@ def signed(
     *conditions: object,
     by: str = "AKIAALICE",
 ) -> dict[str, str]:
-    """The signed fields of a form that allows the upload of a key with these other fields."""
+    """Return the signed fields of a form that allows an upload to `key` with the given fields and conditions."""
     s3 = nodes.client(key=by, signature_version="s3v4")
     given = dict(fields or {})
     exact = [{name: value} for name, value in given.items()]
@@ -72,14 +72,14 @@ def test_a_signed_form_uploads_its_file(nodes: Nodes, s3: Any, bucket: str, size
 
 
 def test_a_form_uploads_its_file_however_boto3_is_configured(nodes: Nodes, s3: Any, bucket: str) -> None:
-    """By default, it signs forms with version 2, because this is not an AWS endpoint."""
+    """By default, boto3 signs forms with Signature Version 2, because the endpoint is not one of AWS."""
     form = nodes.client().generate_presigned_post(bucket, "dir/${filename}")
     assert "signature" in form["fields"]
     assert post(nodes, bucket, form["fields"], b"file", "a.txt").status == 204
     assert s3.get_object(Bucket=bucket, Key="dir/a.txt")["Body"].read() == b"file"
 
 
-def test_a_form_is_answered_as_it_asks(nodes: Nodes, s3: Any, bucket: str) -> None:
+def test_a_form_gets_its_requested_success_status_or_redirect(nodes: Nodes, s3: Any, bucket: str) -> None:
     for requested, status in (("200", 200), ("201", 201), ("204", 204), ("500", 204), ("", 204)):
         reply = post(nodes, bucket, signed(nodes, bucket, "k", {"success_action_status": requested}), b"x")
         assert reply.status == status
@@ -161,7 +161,7 @@ def test_a_file_that_is_too_large_is_refused_before_it_is_all_there(nodes: Nodes
     connection.close()
 
 
-def test_a_form_without_signature_may_do_what_anybody_may(nodes: Nodes, s3: Any, bucket: str) -> None:
+def test_an_unsigned_form_has_the_rights_of_an_anonymous_caller(nodes: Nodes, s3: Any, bucket: str) -> None:
     assert code(post(nodes, bucket, {"key": "in/k"}, b"x")) == "AccessDenied"
     statement = {
         "Effect": "Allow",
@@ -195,6 +195,6 @@ def test_a_large_form_goes_through_a_node_of_little_memory(tmp_path: Path) -> No
 
 
 def split(form: bytes) -> tuple[bytes, bytes]:
-    """The parts of a form before and after its file, which is empty."""
+    """Split an encoded form with an empty file into the bytes before and after the file's content."""
     end = form.rindex(b"\r\n--")
     return form[:end], form[end:]

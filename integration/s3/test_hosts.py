@@ -22,7 +22,7 @@ def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
 
 
 @pytest.mark.parametrize("key", KEYS)
-def test_a_key_may_begin_as_the_other_apis_do_where_the_host_is_the_bucket(nodes: Nodes, key: str) -> None:
+def test_a_virtual_hosted_key_may_look_like_the_path_of_another_api(nodes: Nodes, key: str) -> None:
     to_bucket = {"Host": f"the-bucket.{DOMAIN}:8080"}
     assert nodes.ask("n1", "PUT", f"/{key}", key.encode(), to_bucket).status == 200
     assert nodes.ask("n1", "GET", f"/{key}", headers=to_bucket).body == key.encode()
@@ -30,7 +30,7 @@ def test_a_key_may_begin_as_the_other_apis_do_where_the_host_is_the_bucket(nodes
 
 
 @pytest.mark.parametrize("host", [DOMAIN, "127.0.0.1", f"x{DOMAIN}"])
-def test_at_other_hosts_the_other_apis_are_where_they_were(nodes: Nodes, host: str) -> None:
+def test_the_other_apis_stay_reachable_at_hosts_that_name_no_bucket(nodes: Nodes, host: str) -> None:
     assert nodes.ask("n1", "GET", "/_/api/v1/healthz", headers={"Host": host}).json["status"] == "ok"
     assert b"# HELP amberio_" in nodes.ask("n1", "GET", "/_metrics", headers={"Host": host}).body
 

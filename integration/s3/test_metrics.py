@@ -27,7 +27,7 @@ def counted(nodes: Nodes) -> dict[str, float]:
     return {name: float(value) for name, value in re.findall(r"^(amberio_(?:http|s3)_\S+) (\S+)$", text, re.M)}
 
 
-def test_requests_are_counted_by_what_s3_calls_them(nodes: Nodes) -> None:
+def test_requests_are_counted_by_s3_operation(nodes: Nodes) -> None:
     s3: Any = nodes.client()
     s3.create_bucket(Bucket="bucket")
     s3.put_object(Bucket="bucket", Key="k", Body=bytes(100_000))

@@ -45,7 +45,7 @@ def test_an_upload_in_parts_is_one_object_once_it_is_completed(nodes: Nodes, buc
         clients[0].upload_part(**named, PartNumber=4, Body=b"x")
 
 
-def test_an_upload_is_refused_unless_its_parts_are_as_they_should_be(s3: Any, bucket: str) -> None:
+def test_an_upload_with_invalid_parts_is_refused(s3: Any, bucket: str) -> None:
     named = {"Bucket": bucket, "Key": "k"}
     named["UploadId"] = s3.create_multipart_upload(**named)["UploadId"]
     etags = {number: s3.upload_part(**named, PartNumber=number, Body=b"small")["ETag"] for number in (1, 2)}

@@ -87,7 +87,7 @@ def test_a_policy_says_who_may_do_what(nodes: Nodes, s3: Any, bucket: str, name:
             assert outcome(getattr(client, method), Bucket=bucket, **arguments) == expected, (row, operation)
 
 
-def test_a_policy_is_in_force_everywhere_at_once_and_so_is_its_end(nodes: Nodes, bucket: str) -> None:
+def test_putting_or_deleting_a_policy_takes_effect_on_every_node_at_once(nodes: Nodes, bucket: str) -> None:
     writers = everywhere(nodes)
     writers[0].put_object(Bucket=bucket, Key="k", Body=b"x")
     document = policy_of(bucket, POLICIES["read for all"])
@@ -150,7 +150,7 @@ def test_conditions_see_who_sends_a_request_and_how(nodes: Nodes, s3: Any, bucke
     url = other.generate_presigned_url("get_object", {"Bucket": bucket, "Key": "k"}).split("/", 3)[3]
 
     def ways() -> list[int]:
-        """The statuses of reads by signed header, by presigned URL, from a web page, and by an anonymous client."""
+        """Return the statuses of four reads: signed, presigned, anonymous with a Referer, and anonymous without."""
         signed = 200 if outcome(other.get_object, Bucket=bucket, Key="k") == "ok" else 403
         page = {"Referer": "https://example.org/page"}
         by_url = nodes.ask("n1", "GET", f"/{url}").status
@@ -203,7 +203,7 @@ def test_versions_have_permissions_of_their_own(nodes: Nodes, s3: Any, bucket: s
     assert outcome(other.get_object_attributes, Bucket=bucket, Key="k", **attributes) == "AccessDenied"
 
 
-def test_who_may_only_write_learns_nothing_of_what_is_there(nodes: Nodes, s3: Any, bucket: str) -> None:
+def test_a_write_only_caller_cannot_probe_existing_objects(nodes: Nodes, s3: Any, bucket: str) -> None:
     etag = s3.put_object(Bucket=bucket, Key="k", Body=b"x")["ETag"]
     drop = {"Effect": "Allow", "Principal": {"AWS": "AKIABOB"}, "Action": "s3:PutObject", "Resource": "/*"}
     s3.put_bucket_policy(Bucket=bucket, Policy=policy_of(bucket, [drop]))
@@ -218,7 +218,7 @@ def test_who_may_only_write_learns_nothing_of_what_is_there(nodes: Nodes, s3: An
     assert s3.get_object(Bucket=bucket, Key="k")["Body"].read() == b"y"
 
 
-def test_a_policy_that_is_none_is_refused(s3: Any, bucket: str) -> None:
+def test_a_malformed_policy_is_refused(s3: Any, bucket: str) -> None:
     other = policy_of(f"{bucket}-other", POLICIES["read for all"])
     misspelt = policy_of(bucket, POLICIES["read for all"]).replace("GetObject", "GetObjet")
     for document in ("{}", "nonsense", other, misspelt, "x" * 21_000):

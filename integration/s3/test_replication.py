@@ -65,7 +65,10 @@ def until_status(s3: Any, status: str, **named: str) -> None:
 
 
 def history(s3: Any, bucket: str) -> list[tuple[str, str, datetime, str | None]]:
-    """The key, id, time and ETag of each version and delete marker, newest first. Each is a page, for its order."""
+    """Return the key, id, time and ETag of each version and delete marker, newest first for each key.
+
+    Pages have one entry each, which preserves the order between versions and delete markers.
+    """
     pages = s3.get_paginator("list_object_versions").paginate(Bucket=bucket, MaxKeys=1)
     versions = [each for page in pages for kind in ("Versions", "DeleteMarkers") for each in page.get(kind, ())]
     return [(each["Key"], each["VersionId"], each["LastModified"], each.get("ETag")) for each in versions]

@@ -47,7 +47,7 @@ def test_a_bucket_is_there_on_every_node_from_the_moment_it_is_made_until_it_is_
     first.create_bucket(Bucket="made-here")
 
 
-def test_a_name_is_given_once(nodes: Nodes, s3: Any, bucket: str) -> None:
+def test_a_bucket_name_must_be_valid_and_unique(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="kept", Body=b"x")
     s3.create_bucket(Bucket=bucket)  # allowed, as in us-east-1: tools use this to make sure that their buckets exist
     assert s3.get_object(Bucket=bucket, Key="kept")["Body"].read() == b"x"
@@ -83,7 +83,7 @@ def test_list_buckets_pages_by_prefix(s3: Any) -> None:
 
 
 @pytest.mark.parametrize("size", [0, 1, 64 * 1024, 64 * 1024 + 1, len(LARGE)])
-def test_what_is_put_is_got_from_every_node(nodes: Nodes, bucket: str, size: int) -> None:
+def test_an_object_is_readable_through_every_node(nodes: Nodes, bucket: str, size: int) -> None:
     first, *_ = clients = everywhere(nodes)
     body = LARGE[:size]
     put = first.put_object(Bucket=bucket, Key="k", Body=body)
@@ -134,7 +134,7 @@ def test_metadata_comes_back_as_it_was_put(s3: Any, bucket: str) -> None:
         s3.put_object(Bucket=bucket, Key="k", Body=b"x", StorageClass="OUTPOSTS")
 
 
-def test_what_is_not_there_says_so_and_deleting_it_is_no_error(s3: Any, bucket: str) -> None:
+def test_reading_a_missing_key_returns_404_and_deleting_it_succeeds(s3: Any, bucket: str) -> None:
     with refused("NoSuchKey", 404):
         s3.get_object(Bucket=bucket, Key="never")
     with refused("404", 404):
@@ -184,7 +184,7 @@ def test_writes_keep_to_their_conditions(s3: Any, bucket: str) -> None:
     s3.delete_object(Bucket=bucket, Key="k", IfMatch=second)
 
 
-def test_of_many_who_make_an_object_at_once_one_wins(nodes: Nodes, bucket: str) -> None:
+def test_exactly_one_concurrent_create_wins(nodes: Nodes, bucket: str) -> None:
     clients = everywhere(nodes) * 3
 
     def make(number: int, key: str) -> str:
@@ -337,7 +337,7 @@ def test_a_copy_has_the_same_bytes_and_the_metadata_that_was_asked_for(s3: Any, 
 # -- the rest
 
 
-def test_what_is_not_offered_says_so_in_xml(s3: Any, nodes: Nodes, bucket: str) -> None:
+def test_unsupported_requests_get_an_xml_error(s3: Any, nodes: Nodes, bucket: str) -> None:
     with refused("NotImplemented", 501):
         s3.get_object_torrent(Bucket=bucket, Key="k")
     with refused("NotImplemented", 501):
@@ -378,7 +378,9 @@ def test_native_lists_and_reads_never_show_system_paths(nodes: Nodes, s3: Any, b
 
 
 @pytest.mark.gate
-def test_without_keys_everything_is_denied_unless_everybody_is_let_in(tmp_path_factory: pytest.TempPathFactory) -> None:
+def test_a_node_without_keys_denies_everything_unless_anonymous_access_is_on(
+    tmp_path_factory: pytest.TempPathFactory,
+) -> None:
     closed = Nodes(tmp_path_factory.mktemp("closed"), 1, preset=presets.S3, s3={"credentials_file": ""})
     with running(closed):
         with refused("AccessDenied", 403):
@@ -395,7 +397,7 @@ def test_without_keys_everything_is_denied_unless_everybody_is_let_in(tmp_path_f
         assert off.ask("n1", "GET", "/").json["error"]["code"] == "NoSuchRoute"
 
 
-def test_what_nobody_has_set_reads_as_not_set(s3: Any, bucket: str) -> None:
+def test_unset_bucket_configurations_read_as_their_defaults(s3: Any, bucket: str) -> None:
     assert s3.get_bucket_request_payment(Bucket=bucket)["Payer"] == "BucketOwner"
     for read in (
         s3.get_bucket_logging,

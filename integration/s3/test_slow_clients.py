@@ -41,7 +41,7 @@ def head(method: str, target: str, *headers: str, secret: str = "alice-secret-01
 
 
 def reply(client: socket.socket) -> tuple[bytes, bytes]:
-    """The head and the body of the next response."""
+    """Read the next response from a socket, and return its header block and its body."""
     received = b""
     while b"\r\n\r\n" not in received:
         piece = client.recv(65536)
@@ -55,7 +55,7 @@ def reply(client: socket.socket) -> tuple[bytes, bytes]:
 
 
 def ends(client: socket.socket) -> bytes:
-    """Everything received until the node closes or resets the connection."""
+    """Return all bytes received until the node closes or resets the connection."""
     received = b""
     try:
         while piece := client.recv(65536):
@@ -100,7 +100,7 @@ def test_a_reader_that_does_not_read_is_cut_off(nodes: Nodes) -> None:
         assert len(ends(client)) < 4 * len(LARGE)
 
 
-def test_who_waits_for_100_continue_gets_it_only_if_the_body_is_wanted(nodes: Nodes) -> None:
+def test_a_valid_upload_gets_100_continue(nodes: Nodes) -> None:
     body = bytes(1000)
     expecting = ("Expect: 100-continue", f"Content-Length: {len(body)}")
     with connected(nodes) as client:
@@ -124,7 +124,7 @@ def test_who_waits_for_100_continue_gets_it_only_if_the_body_is_wanted(nodes: No
     ],
     ids=lambda value: value if isinstance(value, str) and value.isalpha() else "",
 )
-def test_who_waits_for_100_continue_is_refused_before_it_sends(
+def test_an_invalid_upload_is_refused_instead_of_getting_100_continue(
     nodes: Nodes, target: str, headers: tuple[str, ...], secret: str | None, refusal: str
 ) -> None:
     expecting = ("Expect: 100-continue", "Content-Length: 1000000", *headers)

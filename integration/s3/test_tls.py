@@ -40,7 +40,7 @@ def s3(nodes: TlsNodes) -> Any:
     return nodes.by_tls(nodes.files["certificate_file"])
 
 
-def test_what_is_put_by_tls_is_read_by_tls_and_without(nodes: TlsNodes, s3: Any) -> None:
+def test_an_object_written_over_tls_is_readable_with_and_without_tls(nodes: TlsNodes, s3: Any) -> None:
     for key, body in (("small", b"body"), ("large", LARGE)):
         s3.put_object(Bucket="bucket", Key=key, Body=body)
         assert s3.get_object(Bucket="bucket", Key=key)["Body"].read() == body
@@ -82,7 +82,7 @@ def test_a_policy_sees_the_version_of_tls(nodes: TlsNodes, s3: Any) -> None:
             assert pool.request("GET", f"{s3.meta.endpoint_url}/modern").status == status
 
 
-def test_who_does_not_know_the_certificate_does_not_talk(nodes: TlsNodes, tmp_path: Path) -> None:
+def test_a_client_that_does_not_trust_the_certificate_cannot_connect(nodes: TlsNodes, tmp_path: Path) -> None:
     other = certificate(tmp_path, "other")
     with pytest.raises(botocore.exceptions.SSLError):
         nodes.by_tls(other["certificate_file"]).list_buckets()
@@ -237,7 +237,7 @@ def test_a_certificate_that_cannot_be_used_is_a_clear_error(tmp_path: Path) -> N
         assert problem in str(refused.value)
 
 
-def test_a_node_does_not_start_with_another_ones_key(tmp_path: Path) -> None:
+def test_a_node_does_not_start_with_the_key_of_another_certificate(tmp_path: Path) -> None:
     files = certificate(tmp_path, "own") | {"key_file": certificate(tmp_path, "other")["key_file"]}
     nodes = TlsNodes(tmp_path / "cluster", 1, files=files)
     command = [sys.executable, "-m", "impl.server", "--config", str(nodes.config("n1")), "--node", "n1"]

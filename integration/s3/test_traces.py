@@ -31,7 +31,7 @@ def test_a_run_of_s3_clients_with_versions_is_a_behaviour_of_the_spec(run: Path)
 
 
 @pytest.mark.parametrize("run", [run_of_simulator], indirect=True, ids=["simulator"])
-def test_clients_did_to_versions_what_s3_can_do_to_them(run: Path) -> None:
+def test_the_workload_covers_each_s3_operation_on_versions(run: Path) -> None:
     succeeded = [each for each in history(run) if each.outcome == "ok"]
     kinds = Counter(each.kind for each in succeeded)
     assert kinds.keys() >= {"put", "mark", "delete", "tag", "copy", "get", "list", "list_versions"}
@@ -43,7 +43,7 @@ def test_clients_did_to_versions_what_s3_can_do_to_them(run: Path) -> None:
     assert all(each.version == each.generation for each in succeeded if each.versioned)
 
 
-def test_the_traces_tell_of_versions_markers_and_amendments(run: Path) -> None:
+def test_the_traces_include_versions_delete_markers_and_amendments(run: Path) -> None:
     traces = load(run, MANIFEST)
     changes = map(traces.record, traces.of_kinds({"Claim", "Propose"}))
     applied = {(each["operation"], each["versioned"]) for each in changes if each["outcome"] == "applied"}
@@ -56,6 +56,6 @@ def test_clients_see_that_a_server_breaks_a_promise_on_versions(mutant: str, tmp
     assert {problem.name for problem in find_anomalies(run)} & {"version-kept", "version-gone", "one-content"}
 
 
-def test_what_only_clients_see_is_refused_though_the_spec_allows_the_traces(tmp_path: Path) -> None:
+def test_the_history_check_catches_a_bug_that_the_traces_do_not_show(tmp_path: Path) -> None:
     verdict = verified(run_of_simulator(tmp_path / "run", SCENARIO, mutants=["version-ignored"]))
     assert (verdict.check("trace").status, verdict.check("history").status) == ("accepted", "refused")

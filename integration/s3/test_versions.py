@@ -42,7 +42,7 @@ def code_of(error: ClientError) -> str:
 
 
 def listed(s3: Any, bucket: str, **more: Any) -> list[tuple[str, str, bool, bool]]:
-    """(key, version id, is it the latest, is it a delete marker), as listed."""
+    """Return (key, version id, is latest, is delete marker) for the listed versions, and then the delete markers."""
     response = s3.list_object_versions(Bucket=bucket, **more)
     both = [(entry, False) for entry in response.get("Versions", ())]
     both += [(entry, True) for entry in response.get("DeleteMarkers", ())]
@@ -60,7 +60,7 @@ def test_each_put_makes_a_version_that_every_node_reads_by_its_id(nodes: Nodes, 
         assert client.head_object(Bucket=versioned, Key="k")["VersionId"] == ids[-1]
 
 
-def test_a_delete_leaves_a_marker_and_everything_beneath_it(s3: Any, versioned: str) -> None:
+def test_a_delete_adds_a_marker_and_keeps_older_versions(s3: Any, versioned: str) -> None:
     first = put(s3, versioned, "k", b"first")
     deleted = s3.delete_object(Bucket=versioned, Key="k")
     assert deleted["DeleteMarker"] is True
@@ -77,7 +77,7 @@ def test_a_delete_leaves_a_marker_and_everything_beneath_it(s3: Any, versioned: 
     assert body_of(s3, versioned, "k") == b"first"
 
 
-def test_a_delete_of_what_never_was_leaves_a_marker_too(s3: Any, versioned: str) -> None:
+def test_deleting_a_missing_key_adds_a_delete_marker(s3: Any, versioned: str) -> None:
     assert s3.delete_object(Bucket=versioned, Key="never")["DeleteMarker"] is True
     assert [(key, latest, marker) for key, _, latest, marker in listed(s3, versioned)] == [("never", True, True)]
 
@@ -93,7 +93,7 @@ def test_deleting_the_newest_version_brings_back_the_one_before(s3: Any, version
     assert listed(s3, versioned) == []
 
 
-def test_what_was_there_before_versioning_is_the_null_version(s3: Any, bucket: str) -> None:
+def test_an_object_from_before_versioning_is_the_null_version(s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="k", Body=b"old")
     assert "VersionId" not in s3.head_object(Bucket=bucket, Key="k")
     versioning(s3, bucket, "Enabled")
@@ -156,7 +156,7 @@ def test_large_versions_copies_and_uploads_keep_their_bytes(s3: Any, versioned: 
     assert body_of(s3, versioned, "k", second) == b"small"
 
 
-def test_conditions_ask_the_version_that_they_are_about(s3: Any, versioned: str) -> None:
+def test_read_conditions_use_the_named_version_and_write_conditions_the_current_one(s3: Any, versioned: str) -> None:
     etag = s3.put_object(Bucket=versioned, Key="k", Body=b"first")["ETag"]
     first = s3.head_object(Bucket=versioned, Key="k")["VersionId"]
     put(s3, versioned, "k", b"second")
@@ -172,7 +172,7 @@ def test_conditions_ask_the_version_that_they_are_about(s3: Any, versioned: str)
     assert body_of(s3, versioned, "k") == b"third"
 
 
-def test_of_many_who_create_one_key_where_versions_are_kept_one_does(nodes: Nodes, versioned: str) -> None:
+def test_exactly_one_concurrent_create_wins_in_a_versioned_bucket(nodes: Nodes, versioned: str) -> None:
     clients = everywhere(nodes)
 
     def create(number: int) -> str | None:

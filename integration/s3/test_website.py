@@ -27,7 +27,10 @@ def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
 
 @pytest.fixture
 def visit(nodes: Nodes, s3: Any, bucket: str) -> Visit:
-    """Asks the website of a bucket in which each object holds its key, and those that end in .html are public."""
+    """Set up a bucket's website, and return a function that sends a request to it.
+
+    Each object's body is its key, and only the keys that end in .html are public.
+    """
     public = {
         "Effect": "Allow",
         "Principal": "*",

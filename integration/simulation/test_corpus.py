@@ -16,7 +16,7 @@ Simulate = Callable[[Case], RunResult]
 
 @pytest.fixture(scope="module")
 def simulate(tmp_path_factory: pytest.TempPathFactory) -> Simulate:
-    """Runs each case only once."""
+    """Return a function that simulates a case, and caches the result for the other tests."""
     return cache(partial(run_case, runs=tmp_path_factory.mktemp("corpus")))
 
 

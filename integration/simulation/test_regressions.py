@@ -1,6 +1,6 @@
 """Seeds that once showed a bug of the server (spec/FOUND.md), or a false positive of the harness.
 
-A change of timing may lead a seed elsewhere, so these are a net, and no substitute for a test of each bug.
+After a change of timing, a seed may no longer reach its bug. These seeds therefore do not replace a test of each bug.
 """
 
 from pathlib import Path

@@ -50,7 +50,7 @@ def test_a_node_that_cannot_open_its_database_says_what_to_do(stopped: Nodes, da
     kept.rename(disk)
 
 
-def test_a_node_that_finds_its_disk_damaged_takes_over_what_the_others_have(tmp_path: Path) -> None:
+def test_a_node_with_a_damaged_database_recovers_from_its_peers(tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 3)) as nodes:
         nodes.put("n1", "kept", b"before")
         nodes.stop("n2")

@@ -75,7 +75,7 @@ class Objects:
 
     @contextmanager
     def load(self, at: str = "n1") -> Iterator[None]:
-        """Write, read and list meanwhile; no request may fail."""
+        """Write, read and list in a thread for the duration of the block, and assert that no request fails."""
         ended, errors = threading.Event(), []
 
         def run() -> None:
@@ -113,12 +113,12 @@ def refusal(nodes: Nodes, *arguments: object) -> str:
 
 
 def unplug(directory: Path) -> None:
-    """At one instant, as a disk goes; deleting its files one by one is corruption instead."""
+    """Remove a disk's directory atomically. Deleting its files one by one would look like corruption instead."""
     shutil.rmtree(directory.rename(directory.with_name("unplugged")))
 
 
 def survived_disks(nodes: Nodes) -> tuple[int, int]:
-    """The exit code of `amberio durability`, and the lost disks that everything survives."""
+    """Return the exit code of `amberio durability`, and the number of lost disks that every slot survives."""
     ended = nodes.amberio("durability", "--json")
     return ended.code, min(of.get("disks", of["nodes"]) for of in ended.json["slots"].values())
 

@@ -34,12 +34,12 @@ def nodes(tmp_path: Path) -> Iterator[Nodes]:
 
 
 def behind(nodes: Nodes, node: str, disk: str = "") -> int:
-    """The number of slots that a disk knows it has lost."""
+    """Return the number of slots that a node's disk records as still having to catch up."""
     return query_number(nodes.disk(node) / disk / "registers.db", "SELECT count(*) FROM behind")
 
 
 def known(nodes: Nodes, node: str, of: str) -> int:
-    """The disk generation of another node, as recorded on this node's disk."""
+    """Return the disk generation that `node` has recorded for the node `of`, or 0 if there is none."""
     return query_number(
         nodes.disk(node) / "registers.db",
         f"SELECT coalesce(max(disk_generation), 0) FROM disk_generations WHERE node = '{of}'",
@@ -94,7 +94,7 @@ def test_one_of_two_nodes_loses_its_disk_and_both_serve_every_acknowledged_write
             assert nodes.put(node, "kept/2", b"again").status == 201
 
 
-def test_a_body_that_is_corrupt_on_the_only_other_node_keeps_the_cluster_from_nothing_else(tmp_path: Path) -> None:
+def test_an_unrecoverable_body_does_not_block_the_recovery_of_other_objects(tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 2)) as nodes:
         assert nodes.put("n1", "good", b"good").status == 201
         before = set(nodes.disk("n1").rglob("slots/**/*"))

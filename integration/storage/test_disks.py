@@ -67,7 +67,7 @@ def test_objects_of_nodes_with_two_disks_outlive_restarts_and_kills(nodes: Nodes
     assert any(b'"disk":2' in line for line in lines)
 
 
-def test_one_full_disk_takes_nothing_from_the_other(tmp_path: Path) -> None:
+def test_a_full_disk_does_not_block_writes_to_the_other_disk(tmp_path: Path) -> None:
     small = tmp_path / "disks" / "n1" / "b"
     small.mkdir(parents=True)
     mounted = _mount(small, "size=3m")

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.gate
 
 LARGE = bytes(range(256)) * 400
 GRACE_S = 3.0
-"""No upload may take longer."""
+"""The grace period before an unreferenced part is collected. No upload in these tests may take longer."""
 
 
 @dataclass
@@ -27,7 +27,7 @@ class KeepingNodes(Nodes):
     preset: Preset = presets.ANONYMOUS_S3
 
     def counted(self, node: str, prefix: str) -> dict[str, float]:
-        """The counters in a node's metrics whose names begin with this prefix."""
+        """Return a node's counters named `PREFIX_NAME_total`, keyed by NAME."""
         text = self.scrape(node).decode()
         return {name: float(value) for name, value in re.findall(rf"^{prefix}_(\w+)_total (\S+)", text, re.MULTILINE)}
 
@@ -93,7 +93,7 @@ def see_a_part_collected(nodes: KeepingNodes, path: str) -> None:
     wait_until(lambda: all(nodes.counted(node, "amberio_gc")["passes"] > passes[node] for node in nodes.names))
 
 
-def test_what_no_head_names_any_more_goes_after_the_grace_time_and_all_else_stays(nodes: KeepingNodes) -> None:
+def test_only_unreferenced_parts_are_collected_after_the_grace_period(nodes: KeepingNodes) -> None:
     kept, older = LARGE + b"kept", LARGE + b"older"
     assert nodes.put("n1", "stays", kept).status == 201
     for body in (older, b"new"):
@@ -135,7 +135,7 @@ def test_a_replica_that_a_read_finds_behind_heals_that_path(nodes: KeepingNodes,
 
 
 def row(nodes: KeepingNodes, node: str, path: str) -> object:
-    """The path's row in a node's own database, or None."""
+    """Return a path's row in a node's own database, or None."""
     with sqlite3.connect(nodes.disk(node) / "registers.db", timeout=20) as database:
         found = database.execute("SELECT accepted_node FROM registers WHERE path = ?", (path,)).fetchone()
     database.close()

@@ -29,13 +29,13 @@ def snapshot(nodes: Nodes, node: str) -> Path:
 
 
 def mark(directory: Path, disk: str = "") -> int:
-    """How far a disk has got: the one in this directory, or another node's, as far as this one knows."""
+    """Return the watermark of the disk in `directory`, or the one that it has recorded for another node's `disk`."""
     key = f"watermark/{disk}" if disk else "watermark"
     return query_number(directory / "registers.db", f"SELECT coalesce(max(value), 0) FROM node WHERE key = '{key}'")
 
 
 def wait_until_outdated(copy: Path, disk: str, observer: Path) -> None:
-    """Wait until another node, with this directory, has recorded that a disk is further than its copy."""
+    """Wait until the directory `observer` records a higher watermark for a disk than the disk's copy has."""
     wait_until(lambda: mark(observer, disk) > mark(copy))
 
 
@@ -115,7 +115,7 @@ def test_a_rolled_back_disk_is_recognised_though_it_lacks_only_the_last_write_be
 
 
 def test_a_rolled_back_disk_beside_an_empty_disk_is_recognised(tmp_path: Path) -> None:
-    """As after a kill between quarantining two disks, or if one disk was replaced and one rolled back."""
+    """This state follows a kill between quarantining two disks, or one disk's replacement and another's rollback."""
     with running(Nodes(tmp_path, 3, disk_names=("a", "b"))) as nodes:
         paths = [f"p/{number}" for number in range(16)]
         for path in paths:

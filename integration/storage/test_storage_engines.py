@@ -19,7 +19,7 @@ BODIES = {f"kept/{number}": bytes([number]) * (10 if number % 3 else 100_000) fo
 
 @dataclass
 class OnEngines(Nodes):
-    """`engines` has those of the nodes that do not use the default."""
+    """A cluster in which `engines` maps nodes to storage engines. Other nodes use the default engine."""
 
     engines: Mapping[str, str] = field(default_factory=dict)
 
@@ -111,7 +111,7 @@ def test_a_node_changes_its_engine_on_an_empty_disk_and_recovers_from_files_remo
 
 
 def test_a_cluster_in_memory_does_under_kills_what_the_specification_allows(tmp_path: Path) -> None:
-    """The simulator has the scenario `engine-files`, but cannot run this one."""
+    """This test uses real processes, because the simulator can run `engine-files` but not `engine-memory`."""
     for command in (["tracegen", "run", "engine-memory", "--no-check", "--out"], ["checker", "verify"]):
         ended = subprocess.run([sys.executable, "-m", *command, tmp_path / "run"], capture_output=True, timeout=300)
         assert ended.returncode == 0, ended.stdout.decode()[-3000:]

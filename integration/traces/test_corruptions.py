@@ -67,11 +67,14 @@ class CheckedCorpus:
     rank: dict[str, int]
 
     def first_at(self, corruption: Corruption) -> str:
-        """The event that must be refused: the first in replay order of those that contradict the corruption."""
+        """Return the id of the event that must be refused: the first in replay order to contradict the corruption."""
         return min((entry.id for entry in corruption.at), key=self.rank.__getitem__)
 
     def refusals(self) -> Iterator[tuple[Corruption, Anomaly]]:
-        """Each corruption with its refusal; another test reports those that were not refused at the right event."""
+        """Yield each corruption that was refused at the right event, with its refusal.
+
+        Another test reports the rest.
+        """
         for number, corruption in enumerate(self.corruptions):
             for refusal in self.refused.get(f"{number:03}", ()):
                 if event_of(refusal).id == self.first_at(corruption):
@@ -184,7 +187,7 @@ def test_every_refusal_names_the_causes_of_the_refused_event(checked: CheckedCor
     assert named >= CORRUPTIONS_MIN // 2
 
 
-def test_nothing_that_leaves_an_allowed_behaviour_is_refused(checked: CheckedCorpus) -> None:
+def test_harmless_changes_to_a_trace_are_accepted(checked: CheckedCorpus) -> None:
     assert [refusal.explanation for refusal in checked.refused.get("har", ())] == []
     assert {why for why, _ in checked.harmless} >= {
         "as it was",
@@ -197,7 +200,7 @@ def test_nothing_that_leaves_an_allowed_behaviour_is_refused(checked: CheckedCor
 
 
 @pytest.mark.parametrize("kind", sorted(OF_ONE_PATH))
-def test_the_hole_of_a_lost_line_cannot_be_checked(kind: str, sources: list[Behaviour], tmp_path: Path) -> None:
+def test_a_trace_with_a_missing_line_cannot_be_checked(kind: str, sources: list[Behaviour], tmp_path: Path) -> None:
     source = next(source for source in sources if source.of(kind))
     behaviour = source.copy()
     run = write(tmp_path / "run", [("path", behaviour)])

@@ -41,7 +41,7 @@ MANIFEST_OF_ALL: Final[Manifest] = dataclasses.replace(
 
 @dataclass(frozen=True)
 class Orders:
-    """Every path of every run in many orders, and the result of replaying each: `replayed` knows them by number."""
+    """Many orders of each path's events, and their replay. `replayed` identifies an order by its index in `orders`."""
 
     traces: Traces
     orders: list["array[int]"]
@@ -91,7 +91,7 @@ def in_many_orders(traces: Traces, corrupted: dict[str, str]) -> Orders:
 
 
 def without_causes(sources: list[Behaviour], kind: str) -> Behaviour:
-    """A copy of the longest behaviour in which events of this kind have no causes, so nothing orders them."""
+    """Return a copy of the longest behaviour in which the events of one kind have no causes to order them."""
     behaviour = max(sources, key=len).copy()
     for number in behaviour.of(kind):
         behaviour.entries[number].causes = []
@@ -99,7 +99,7 @@ def without_causes(sources: list[Behaviour], kind: str) -> Behaviour:
 
 
 def with_one_more(sources: list[Behaviour], kind: str, field: str) -> tuple[Behaviour, TraceEntry]:
-    """A copy of the longest behaviour in which one event's field is too high by one; then that event."""
+    """Return a copy of the longest behaviour with one event's field increased by one, and that event."""
     behaviour = max(sources, key=len).copy()
     numbers = behaviour.of(kind)
     entry = behaviour.entries[numbers[len(numbers) // 2]]
@@ -138,14 +138,14 @@ def test_a_corrupted_run_is_refused_in_every_order_and_at_the_same_event(orders:
         assert refused[path] == [event] * drawn[path]
 
 
-def test_without_the_edges_from_what_a_read_counted_the_verdict_would_be_a_matter_of_luck(orders: Orders) -> None:
+def test_without_the_causes_of_reads_the_verdict_depends_on_the_order(orders: Orders) -> None:
     numbers = [number for number in range(len(orders.orders)) if orders.is_uncaused(number)]
     assert len(numbers) == UNCAUSED_RUNS * ORDERS
     refused = [number for number in numbers if number in orders.replayed.refused]
     assert UNCAUSED_RUNS <= len(refused) < len(numbers)
 
 
-def test_every_order_of_what_is_done_with_the_origin_is_accepted(tmp_path: Path) -> None:
+def test_every_order_of_the_origin_traces_is_accepted(tmp_path: Path) -> None:
     handwritten = [(builder.path, builder.behaviour()) for builder in tiering_traces()]
     checked = in_many_orders(load(write(tmp_path / "traces", handwritten), MANIFEST_OF_ALL), {})
     assert len(checked.orders) >= len(handwritten) * ORDERS // 2

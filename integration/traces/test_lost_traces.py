@@ -45,7 +45,7 @@ Traces = dict[Path, list[Line]]
 
 
 def run_of(nodes: int, folder: Path) -> Path:
-    """A run of a cluster of this size, in which nothing is found."""
+    """Simulate a disk loss in a cluster of the given size, assert that the run passes, and return its directory."""
     file = folder / "lost.toml"
     file.write_text(SCENARIO.format(nodes=nodes))
     run_paths = RunPaths(folder / "run")
@@ -141,7 +141,7 @@ def refusals(verdict: Verdict) -> str:
     return " ".join(f"{refusal.name} {refusal.explanation}" for refusal in refusals_of(verdict))
 
 
-def test_a_valid_run_with_a_lost_disk_is_accepted_and_has_all_there_is(baseline: Path) -> None:
+def test_a_valid_run_with_a_lost_disk_is_accepted_and_has_every_recovery_event(baseline: Path) -> None:
     verdict = verify(baseline, Options())
     assert verdict.status == "accepted", refusals(verdict)
     assert {line["event"] for lines in read(baseline).values() for line in lines} >= OF_A_LOST_DISK

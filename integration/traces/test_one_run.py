@@ -57,7 +57,7 @@ def change_operations(run: Path, is_meant: Callable[[Line], bool], **changed: An
 
 
 def is_ok(*kinds: str) -> Callable[[Line], bool]:
-    """Chooses successful operations."""
+    """Return a predicate that selects the successful operations of the given kinds."""
     return lambda line: line["outcome"] == "ok" and line["kind"] in kinds
 
 
@@ -135,7 +135,7 @@ def test_a_run_whose_history_lost_lines_is_refused(run: Path) -> None:
     assert verdict.status == "refused" and "run.json counts" in problems_of(verdict)[0]
 
 
-def test_a_node_that_ended_cleanly_has_its_stop(run: Path) -> None:
+def test_a_missing_stop_event_after_a_clean_shutdown_is_reported(run: Path) -> None:
     file = max((run / "traces").glob("n1.*.ndjson"))
     file.write_bytes(b"".join(file.read_bytes().splitlines(keepends=True)[:-1]))
     assert any("has no end" in problem for problem in problems_of(verify(run, Options())))

@@ -60,7 +60,7 @@ def replayed(traces: Traces, own: Sequence["array[int]"], checked: Checked, mani
 
 
 def pieces_of(run: Path, count: int, seed: int) -> Iterator[Path]:
-    """Run directories with consecutive parts of a random linear extension."""
+    """Cut a random causal order of a run's events into `count` pieces, and yield a run directory for each."""
     traces = load(run, MANIFEST)
     order, draw = linear_extension(traces, seed), random.Random(seed)
     cuts = [int(len(order) * (number + draw.uniform(-0.4, 0.4)) / count) for number in range(1, count)]
@@ -114,7 +114,7 @@ def test_pieces_refuse_the_same_events_as_the_whole_run(tmp_path: Path) -> None:
 
 @pytest.mark.deep
 @pytest.mark.parametrize("seed", range(3))
-def test_so_they_do_with_real_and_forged_behaviours_in_many_pieces(tmp_path: Path, seed: int) -> None:
+def test_many_pieces_of_real_and_forged_behaviours_get_the_verdict_of_the_whole_run(tmp_path: Path, seed: int) -> None:
     real = behaviours(run_of_simulator(tmp_path / "real", SCENARIO))
     forged = [forgery.behaviour for forgery in forgeries(real)]
     run = write(tmp_path / "run", [(f"path {at}", each) for at, each in enumerate((*real[::4], *forged))], CLUSTER)

@@ -53,7 +53,7 @@ def test_records_that_nobody_touched_are_accepted(runs: tuple[Records, Records],
 def test_responses_and_files_that_were_tampered_with_are_refused_without_a_replay(
     runs: tuple[Records, Records], tmp_path: Path
 ) -> None:
-    """A selection; the slower test below covers the others."""
+    """Only a few kinds of tampering are tried here. The slower test below covers the others."""
     ways = {each.name: each for each in [*tampered_files(*runs), *tampered_operations(runs[0])]}
     accepted = [name for name in A_FEW if not objection(ways[name].records.write(tmp_path / name))]
     assert accepted == []
@@ -62,12 +62,12 @@ def test_responses_and_files_that_were_tampered_with_are_refused_without_a_repla
 @pytest.mark.parametrize(
     "name", ["Read: dropped", "put (failed): dropped", "put (ok): another outcome", "Promise: swapped with its effect"]
 )
-def test_no_pattern_excuses_what_can_be_seen(name: str) -> None:
+def test_detectable_tampering_is_not_listed_as_undetectable(name: str) -> None:
     assert not is_invisible(name)
 
 
 @pytest.mark.deep
-def test_whatever_was_tampered_with_is_refused_unless_nobody_can_see_it(
+def test_all_tampering_is_refused_unless_it_is_listed_as_undetectable(
     runs: tuple[Records, Records], tmp_path: Path
 ) -> None:
     found = objections(tampered(*runs), runs[0], tmp_path)

@@ -17,7 +17,7 @@ EPOCH: Final = 10**12
 
 
 def step(operation: str, *held: int, **fields: Any) -> Step:
-    """A change after which the head has these ids. The etag of a version is its id."""
+    """Return a step after which the head holds the version ids `held`. Each version's ETag is its id."""
     usual = {"outcome": "unchanged" if operation == "read" else "applied", "versioned": operation == "put"}
     head = {"versions": list(held), "etag": str(held[-1]) if held else None, "deleted": not held}
     return {"operation": operation} | usual | head | fields

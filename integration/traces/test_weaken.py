@@ -69,7 +69,7 @@ def test_each_forged_trace_of_healing_is_refused_at_its_end_for_its_condition(tm
     assert corpus.events == sum(len(each.behaviour) for each in forged)
 
 
-def test_what_is_explained_is_a_condition_of_the_spec() -> None:
+def test_every_explained_survivor_is_a_condition_of_the_spec() -> None:
     every = weakenings(MANIFEST)
     for survivor in read_survivors(SURVIVORS):
         assert [one.name for one in every if survivor.is_of(one)], survivor

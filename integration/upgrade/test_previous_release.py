@@ -19,7 +19,7 @@ pytestmark = pytest.mark.deep
 
 
 @pytest.mark.parametrize(("engine", "disks"), [("sqlite", ("a", "b")), ("files", ("",))])
-def test_nothing_keeps_the_previous_release_out_until_finalize_and_then_everything_does(
+def test_the_previous_release_can_run_until_finalize_and_is_refused_afterwards(
     engine: str, disks: tuple[str, ...], tmp_path: Path
 ) -> None:
     with running(

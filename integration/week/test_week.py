@@ -1,4 +1,4 @@
-"""The week passes, and its own rules can fail."""
+"""Tests that the endurance run (week.py) passes, and that its own checks can fail."""
 
 import math
 import re
@@ -20,14 +20,16 @@ COUNTS = st.integers(300, 2000)
 
 
 @pytest.mark.deep
-def test_the_shortest_week_passes(tmp_path: Path) -> None:
+def test_the_shortest_endurance_run_passes(tmp_path: Path) -> None:
     need_engine()
     report = run(0, [], tmp_path)
     assert not report.failures, report
 
 
 @given(COUNTS, st.floats(0, 1000), st.floats(0, 20), st.integers(2, 10))
-def test_warming_up_and_cycles_of_garbage_level_off(count: int, warming: float, garbage: float, period: int) -> None:
+def test_warm_up_and_garbage_cycles_are_not_taken_for_a_leak(
+    count: int, warming: float, garbage: float, period: int
+) -> None:
     samples = [
         warming * (1 - math.exp(-20 * at / count)) + garbage * (at % period > period * 0.7) for at in range(count)
     ]
@@ -41,12 +43,12 @@ def test_a_leak_of_over_three_allowances_does_not_level_off(count: int, allowanc
     assert not MEMORY.levels_off([2 * each + 50 * (at % (10 * period) == 0) for at, each in enumerate(leak)])
 
 
-def test_too_few_samples_show_nothing() -> None:
+def test_too_few_samples_do_not_count_as_levelling_off() -> None:
     assert MEMORY.levels_off([1] * SAMPLES_MIN) and not MEMORY.levels_off([1] * (SAMPLES_MIN - 1))
 
 
 @pytest.mark.parametrize("last", ["second", ABSENT])
-def test_the_ledger_allows_only_what_was_last_acknowledged_or_has_failed_since(last: str) -> None:
+def test_the_ledger_allows_only_the_last_acknowledged_write_or_a_later_failed_one(last: str) -> None:
     ledger = Ledger()
     for value in ("first", last):
         ledger.sent("key", value)

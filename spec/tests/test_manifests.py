@@ -115,7 +115,9 @@ def test_the_model_of_a_refinement_is_in_the_gate_and_applies_each_action_to_all
         ("volume/VolumeSteps.tla", "\\E r : BeginRead(r)", "BeginRead(1)", "check_next is false"),
     ],
 )
-def test_a_broken_link_withdraws_the_claim(tmp_path: Path, file: str, old: str, new: str, reason: str) -> None:
+def test_an_edit_that_disconnects_a_manifest_from_its_spec_withdraws_the_coverage_claim(
+    tmp_path: Path, file: str, old: str, new: str, reason: str
+) -> None:
     changed = shutil.copytree(SPECS, tmp_path / "spec") / file
     changed.write_text(changed.read_text().replace(old, new))
     checks = driver_of(manifests.read(changed.with_name("manifest.toml"))).checks

@@ -1,4 +1,4 @@
-"""The parser has nothing to say against any module of our specs, not even a warning."""
+"""Every TLA+ module of our specs parses without errors or warnings."""
 
 import json
 import subprocess
@@ -29,7 +29,7 @@ Ends == <<>>
 
 
 def write_generated_modules(folder: Path) -> None:
-    """TraceData and TraceEnds, which the checker makes for each run: here for one in which nothing happened."""
+    """Write the modules TraceData and TraceEnds, as the checker would generate them for an empty run."""
     start = {"node": "n1", "incarnation": 1, "seq": 1, "time_ms": 1, "event": "Start"}
     (folder / "traces").mkdir()
     (folder / "traces/n1.1.ndjson").write_text(
@@ -41,7 +41,7 @@ def write_generated_modules(folder: Path) -> None:
 
 
 def parse(folder: Path, modules: list[Path]) -> list[str]:
-    """What the parser says about these modules, except which ones it reads."""
+    """Run the TLA+ parser SANY on modules, and return its output lines except for progress messages."""
     tool = tlc.locate()
     command = [str(tool.java), "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", f"-Djava.io.tmpdir={folder}"]
     command += [f"-DTLA-Library={folder}", "-cp", str(tool.jar), "tla2sany.SANY", *(str(path) for path in modules)]

@@ -11,7 +11,7 @@ from checker.tla import tla_source, tlc
 SUITES: Final = model.read_suites(SPECS)
 REGISTER: Final = SUITES["register"]
 IN_THE_GATE: Final = (REGISTER.mutants[0], SUITES["tiering"].mutants[0])
-"""These show that TLC can refute a model at all. The other spec mutants run every night."""
+"""The spec mutants that the gate runs, to show that TLC can refute a model at all. The others run every night."""
 TIMEOUT_S: Final = 6 * 3600.0
 
 
@@ -64,7 +64,7 @@ def test_every_invariant_has_a_spec_mutant_that_breaks_it(spec: str) -> None:
 
 @pytest.mark.parametrize("spec", sorted(SUITES.keys() - {"membership", "striping"}))
 def test_every_check_of_a_model_belongs_to_a_theorem(spec: str) -> None:
-    """Except for types, and for the checks that a model takes only steps of the protocol."""
+    """Type invariants are exempt, and so are the checks that a model takes only steps of the protocol."""
     for bounded in SUITES[spec].models:
         others = set(bounded.checks).difference(*(promise.checks for promise in results.promises(bounded)))
         assert all(check.endswith(("TypeOK", "Steps", "Spec")) for check in others), bounded.name
@@ -76,8 +76,10 @@ def test_every_spec_mutant_changes_exactly_one_line() -> None:
 
 
 def test_every_model_of_tiering_checks_every_invariant() -> None:
-    """Except for the one with another writer, who may destroy the only copy of a body; and the one in which
-    requests outlive their register, and may undo a later deletion for a while.
+    """The models `foreign` and `dropped` are exempt.
+
+    In `foreign`, another writer may destroy the only copy of a body. In `dropped`, requests outlive their register, and
+    may undo a later deletion for a while.
     """
     models = [each for each in SUITES["tiering"].models if each.module.stem == "TieringMC"]
     assert len({each.invariants for each in models if each.name not in ("foreign", "dropped")}) == 1
@@ -92,6 +94,6 @@ def test_every_model_of_the_register_checks_every_invariant() -> None:
             assert promises | {"TypeOK"} <= set(bounded.invariants), bounded.name
 
 
-def test_the_models_of_commuting_events_check_just_that() -> None:
+def test_the_commutation_models_check_only_the_commutation_lemmas() -> None:
     lemmas = {bounded.checks for bounded in REGISTER.models if bounded.name.startswith("commute")}
     assert lemmas == {("EnabledWithout", "Commute")}

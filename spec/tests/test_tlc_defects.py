@@ -15,7 +15,7 @@ from checker.tla import tlc, tlc_config
 from checker.tla.tlc_patch import LAZY_FUNCTION
 
 REMEDIES_SINCE: Final = date(2026, 12, 31)
-"""Every run from this day on was recorded with the remedies."""
+"""The date from which every recorded run used the workarounds for TLC's defects."""
 SUITES: Final = model.read_suites(SPECS)
 LONG: Final = {
     f"{run.spec}-{run.model}": SUITES[run.spec].model(run.model)
@@ -28,7 +28,7 @@ WALKS: Final = tlc.Walks(count=30, length=60, seed=1)
 
 @pytest.fixture(scope="module")
 def trapped(tmp_path_factory: pytest.TempPathFactory) -> tlc.Tool:
-    """A TLC that fails whenever it defers an EXCEPT, which is where issues 1145 and 1302 begin."""
+    """Return a patched TLC that fails whenever it defers an EXCEPT, which is where its issues 1145 and 1302 begin."""
     tool, folder = tlc.locate(), tmp_path_factory.mktemp("trap")
     with zipfile.ZipFile(tool.jar) as jar, zipfile.ZipFile(folder / "trap.jar", "w") as trap:
         # In both methods takeExcept, `new FcnLambdaValue(this)` becomes `new FcnLambdaValue(null)`.

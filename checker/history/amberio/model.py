@@ -39,16 +39,19 @@ from checker.verdict import HISTORY, Anomaly, Check, run_check
 
 ANOMALIES_PER_PATH_MAX: Final = 8
 LIST_PAGE: Final = 1000
-"""A list of this length may have ended before the last path."""
+"""The number of entries from which a list may be truncated, so that it says nothing about later paths."""
 VOLUME_GUARANTEES: Final = frozenset(Guarantee) - {Guarantee.WRITE_THROUGH}
-"""What Amberio's block volumes guarantee by every protocol: the model `volume`."""
+"""The guarantees that Amberio's block volumes give over every protocol. The model `volume` checks them."""
 
 
 class ClusterRunFile(RunFile, frozen=True):
-    """What else run.json says of a run of Amberio.
+    """The contents of run.json, including the fields that only a run of Amberio has.
 
-    `clients` has the number of each client's last operation. `final_readers` are the clients that read when all faults
-    were healed, each request until it succeeded. With `origin`, the run has a record of the writes that arrived there.
+    Attributes:
+        replication: The configured `factor` and `min_write_replicas`.
+        clients: The number of each client's last operation.
+        final_readers: The clients that read after all faults were healed, repeating each request until it succeeded.
+        origin: The mapping of paths to the origin's keys, if the run has a record of the writes that arrived there.
     """
 
     replication: dict[str, int] = field(default_factory=dict)
@@ -58,7 +61,11 @@ class ClusterRunFile(RunFile, frozen=True):
 
 
 class Generations(Model):
-    """Only the traces show which tombstones were collected and what nodes rewrote: `check` assumes that none were."""
+    """The model that checks Amberio's objects for linearizability, using the generations in responses.
+
+    Use `check_run` if the run has traces. Only traces show collected tombstones and the nodes' own rewrites, so `check`
+    assumes that there were none.
+    """
 
     name = "generations"
     promise = "Each object of a bucket is linearizable, with its conditions, versions, copies and lists."
@@ -101,9 +108,15 @@ class Generations(Model):
 def find_anomalies(
     run: Path, responses: ResponseEvents | None = None, operations: Sequence[ObjectOperation] | None = None
 ) -> list[Anomaly]:
-    """Check a run's history, or its operations if they have already been read. Raises CannotCheck.
+    """Return the anomalies in a run's history. If there are none, every path is linearizable.
 
-    If the result is empty, every path is linearizable and, with `responses`, the traces account for every response.
+    Args:
+        run: The run's directory.
+        responses: The names of the trace events behind responses. If given, the traces must account for every response.
+        operations: The run's operations, or None to read them from the directory.
+
+    Raises:
+        CannotCheck: The run's files cannot be read or are malformed.
     """
     operations = read_operations(run) if operations is None else operations
     forgot = forgotten(run, has_imports=any(map(existing.is_existing, operations)))
@@ -128,7 +141,11 @@ def find_anomalies(
 
 
 def _check_replication(traced: TracedResponses, about: ClusterRunFile) -> Iterator[Anomaly]:
-    """A replay takes these numbers from the traces. They may change during a run, so one read with them is enough."""
+    """Yield an anomaly if no traced read has the replication factor and write quorum that run.json states.
+
+    The replay against the spec takes these numbers from the traces. They may change during a run, so one matching read
+    is enough.
+    """
     factor, needed = about.replication.get("factor"), about.replication.get("min_write_replicas")
     if about.replication and traced.replication and (factor, needed) not in traced.replication:
         text = f"run.json has {factor} replicas, of which a write needs {needed}, but the traces have other numbers"
@@ -136,12 +153,12 @@ def _check_replication(traced: TracedResponses, about: ClusterRunFile) -> Iterat
 
 
 def limitations(operations: Sequence[ObjectOperation], responses: ResponseEvents | None) -> Iterator[str]:
-    """What could not be checked, in words and numbers: an accepted run claims nothing of it."""
+    """Yield notes for the verdict that count the operations that could not be fully checked, and say why."""
     if not operations:
         yield "the history is empty, so no response was checked"
     unknown = sum(operation.outcome == "unknown" for operation in operations)
     if unknown:
-        yield f"{unknown:,} operations had no response, so their results could not be checked"
+        yield f"{unknown:,} operations have an unknown outcome, so their results could not be checked"
     returned = len(operations) - unknown
     if responses is None:
         yield f"the manifest has no [history_options], so {returned:,} responses were not looked for in the traces"
@@ -163,7 +180,11 @@ def limitations(operations: Sequence[ObjectOperation], responses: ResponseEvents
 def check_operations(
     operations: Iterable[ObjectOperation], forgot: Mapping[str, Forgotten] = MappingProxyType({})
 ) -> list[Anomaly]:
-    """Check operations in any order; `forgot` has the tombstones that were forgotten, by path."""
+    """Return the violations of linearizability among operations, which may be given in any order.
+
+    No traces are read. `forgot` has the collected and skipped generations of each path. At most
+    `ANOMALIES_PER_PATH_MAX` anomalies are returned for one path.
+    """
     by_path: defaultdict[str, list[ObjectOperation]] = defaultdict(list)
     with_generations: list[ObjectOperation] = []
     without: list[ObjectOperation] = []
@@ -206,7 +227,10 @@ def _checked(known: PathHistory) -> GenerationOrder:
 
 
 def _by_path(lists: Sequence[ObjectOperation], written: Iterable[str]) -> dict[str, list[tuple[int, ObjectOperation]]]:
-    """What the lists report for each path: its generation, or 0 if a list should have the path and does not."""
+    """Return, for each path, a (generation shown, list operation) pair for each list that covers the path.
+
+    The generation is 0 if the list omits the path. `written` names paths to include even if no list shows them.
+    """
     paths = sorted(set(written).union(path for each in lists for path, _ in each.paths or ()), key=str.encode)
     keys = [path.encode() for path in paths]
     listed: dict[str, list[tuple[int, ObjectOperation]]] = {path: [] for path in paths}
@@ -225,7 +249,7 @@ def _by_path(lists: Sequence[ObjectOperation], written: Iterable[str]) -> dict[s
 
 
 def _miscounted(run: ClusterRunFile, operations: Sequence[ObjectOperation]) -> Iterator[str]:
-    """Where the history differs from what was counted while it was recorded."""
+    """Yield a message for each difference between the history and the counts of operations in run.json."""
     found = Counter[str](operation.outcome for operation in operations)
     found["total"] = len(operations)
     for outcome, count in run.operations.items():
@@ -244,7 +268,10 @@ def _miscounted(run: ClusterRunFile, operations: Sequence[ObjectOperation]) -> I
 
 
 def _unread(run: ClusterRunFile, operations: Sequence[ObjectOperation]) -> Iterator[str]:
-    """What cannot be read when nothing is broken is lost."""
+    """Yield a message for each final read that never succeeded, and for each final reader without operations.
+
+    Final reads are made after all faults are healed, so data that they cannot read is lost.
+    """
     for client in run.final_readers:
         last = {(each.kind, each.path, each.of_version): each for each in operations if each.client == client}
         if not last:

@@ -103,7 +103,7 @@ class _Client:
 
 @st.composite
 def valid_histories(draw: st.DrawFn, operations_max: int = 25, refusals: bool = True) -> list[ObjectOperation]:
-    """The recorded history of clients of a correct register, in the order of their invokes."""
+    """Draw a history of clients of a correct register, sorted by invocation time."""
     small = st.integers(0, 12)
     clients = [_Client(f"c{number}") for number in range(draw(st.integers(1, 4)))]
     planned: list[ObjectOperation] = []
@@ -165,7 +165,10 @@ def _plan(
 
 
 def _execute(planned: Sequence[ObjectOperation], attempts: list[tuple[int, int]]) -> list[ObjectOperation]:
-    """Carry out all attempts in order; an operation's answer is that of its last attempt."""
+    """Apply all attempts to a register in time order, and return the operations with their last responses.
+
+    Each attempt is a pair of its time and the index of its operation in `planned`.
+    """
     register = Register()
     answered = list(planned)
     for at, number in sorted(attempts):
@@ -187,7 +190,7 @@ def _execute(planned: Sequence[ObjectOperation], attempts: list[tuple[int, int]]
 
 @st.composite
 def arbitrary_histories(draw: st.DrawFn, operations_max: int = 6) -> list[ObjectOperation]:
-    """Puts and gets with arbitrary answers; most such histories are wrong, in every possible way."""
+    """Draw puts and gets with arbitrary responses. Most such histories are not linearizable."""
     history = []
     for number in range(draw(st.integers(1, operations_max))):
         invoke_us = draw(st.integers(0, 20))
@@ -237,7 +240,7 @@ def arbitrary_histories(draw: st.DrawFn, operations_max: int = 6) -> list[Object
 
 
 def explainable(history: Sequence[ObjectOperation]) -> bool:
-    """Is there an order of these operations that respects real time, and in which a register gives these answers?"""
+    """Return whether a history is linearizable, by trying every order that respects real time."""
 
     def search(left: frozenset[int], register: Register) -> bool:
         if all(history[at].outcome == "unknown" for at in left):

@@ -1,4 +1,4 @@
-"""Each client's own lines: none is missing or duplicated, and each is consistent in itself."""
+"""Tests that each client's operations in a history are complete, unique and self-consistent."""
 
 import msgspec
 import pytest
@@ -13,7 +13,7 @@ SECOND = msgspec.structs.replace(READ, op=2, invoke_us=20, return_us=30, after=1
 THIRD = msgspec.structs.replace(READ, op=5, invoke_us=31, return_us=40, after=2)
 
 
-def test_one_thing_after_the_other_is_accepted() -> None:
+def test_sequential_operations_of_a_client_are_accepted() -> None:
     assert clients.check([READ, SECOND, THIRD]) == []
 
 
@@ -38,7 +38,9 @@ def test_lines_that_one_client_cannot_have_written_are_refused(lines: list[Objec
 @pytest.mark.parametrize(
     ("condition", "holds"), [("etag_is", True), ("etag_is_not", False), ("exists", True), ("absent", False)]
 )
-def test_a_read_is_shown_the_object_exactly_if_its_condition_holds(condition: str, holds: bool, shown: bool) -> None:
+def test_a_conditional_read_returns_the_object_exactly_if_its_condition_holds(
+    condition: str, holds: bool, shown: bool
+) -> None:
     read = msgspec.structs.replace(
         READ, deleted=False, etag="e", condition=condition, condition_etag="e", sha256="s" if shown else None
     )

@@ -32,7 +32,7 @@ REGISTER = manifests.read(Path(__file__).parents[3] / "spec/register/manifest.to
 
 @settings(max_examples=400, deadline=None)
 @given(valid_histories())
-def test_what_a_correct_register_did_is_accepted(history: list[ObjectOperation]) -> None:
+def test_histories_of_a_correct_register_are_accepted(history: list[ObjectOperation]) -> None:
     assert check_operations(history) == []
 
 
@@ -265,7 +265,7 @@ WRONG = {
 
 
 @pytest.mark.parametrize("what", WRONG)
-def test_this_is_refused_naming_the_operations(what: str) -> None:
+def test_an_invalid_history_is_refused_with_its_witness(what: str) -> None:
     history, rule, operations = WRONG[what]
     anomalies = [anomaly for anomaly in check_operations(history) if anomaly.name == rule]
     assert [sorted(witness_ids(anomaly)) for anomaly in anomalies] == [sorted(operations)]
@@ -331,11 +331,11 @@ RIGHT = {
 
 
 @pytest.mark.parametrize("what", RIGHT)
-def test_this_is_accepted(what: str) -> None:
+def test_a_valid_history_is_accepted(what: str) -> None:
     assert check_operations(RIGHT[what]) == []
 
 
-def test_paths_are_checked_apart() -> None:
+def test_each_path_is_checked_separately() -> None:
     elsewhere = [msgspec.structs.replace(each, path="c") for each in (W1, W2, get("r", 31, 40, 1, "w1"))]
     assert [anomaly.key for anomaly in check_operations([W1, W2, *elsewhere])] == ["c"]
 
@@ -368,15 +368,13 @@ def test_a_run_without_a_history_cannot_be_checked(tmp_path: Path) -> None:
         (msgspec.to_builtins(W1.as_operation()) | {"outcome": "perhaps"}, "history.ndjson:2: .*perhaps"),
     ],
 )
-def test_a_line_that_is_no_operation_cannot_be_checked_and_is_named(
-    tmp_path: Path, line: object, expected: str
-) -> None:
+def test_a_malformed_operation_is_reported_and_gets_no_verdict(tmp_path: Path, line: object, expected: str) -> None:
     with pytest.raises(CannotCheck, match=expected):
         find_anomalies(write_history(tmp_path, W2, line))
 
 
 @pytest.mark.deep
-def test_two_hundred_thousand_operations_are_checked_as_a_few_are() -> None:
+def test_a_valid_history_of_200000_operations_is_accepted() -> None:
     history = []
     for path in range(200):
         for number in range(250):
@@ -397,20 +395,20 @@ def test_a_generation_that_only_the_traces_show_needs_no_write_of_a_client() -> 
     assert check_operations([put("w1", 0, None)], evicted_and_imported) == []
 
 
-def test_more_writes_may_be_unanswered_than_python_recurses_deep() -> None:
+def test_unanswered_writes_may_outnumber_pythons_recursion_limit() -> None:
     count = sys.getrecursionlimit()
     unanswered = [put(f"u{number}", number, None) for number in range(count)]
     (anomaly,) = check_operations([*unanswered, get("r", count, count + 5, count + 1, "u0")])
     assert anomaly.name == "written-once"
 
 
-def test_nothing_may_be_found_where_a_tombstone_was_if_it_was_forgotten() -> None:
+def test_a_deleted_path_may_read_as_never_written_once_its_tombstone_is_collected() -> None:
     history = [*DELETED, get("r2", 60, 70, 0), listing("l1", 60, 70)]
     assert check_operations(history, FORGOT) == []
     assert {anomaly.name for anomaly in check_operations(history)} == {"real-time"}
 
 
-def test_generations_may_be_left_out_only_where_something_was_forgotten() -> None:
+def test_generations_may_be_skipped_only_after_a_tombstone_is_collected() -> None:
     recreated = put("w2", 80, 90, 5, condition="generation_is", condition_generation=0)
     history = [*DELETED, get("r2", 60, 70, 0), recreated, get("r3", 95, 99, 5, "w2")]
     assert check_operations(history, FORGOT) == []
@@ -418,12 +416,12 @@ def test_generations_may_be_left_out_only_where_something_was_forgotten() -> Non
     assert "written-once" in {anomaly.name for anomaly in check_operations(history, made_three)}
 
 
-def test_what_was_written_after_a_tombstone_is_not_lost_because_that_was_forgotten() -> None:
+def test_a_collected_tombstone_does_not_excuse_the_loss_of_a_later_write() -> None:
     history = [*DELETED, put("w2", 52, 55, 5), get("r2", 60, 70, 0)]
     assert {anomaly.name for anomaly in check_operations(history, FORGOT)} == {"real-time"}
 
 
-def test_what_traces_say_was_forgotten_is_read_from_them(tmp_path: Path) -> None:
+def test_collected_tombstones_and_skipped_generations_are_read_from_the_traces(tmp_path: Path) -> None:
     (tmp_path / "traces").mkdir()
     lines = [
         {"event": "Propose", "path": "p", "generation": 1, "outcome": "applied"},
@@ -443,13 +441,13 @@ def test_what_traces_say_was_forgotten_is_read_from_them(tmp_path: Path) -> None
 # -- what cannot be checked -------------------------------------------------------------------------------------------
 
 
-def test_errors_and_write_ids_that_are_not_looked_for_are_counted() -> None:
+def test_error_responses_and_untraced_write_ids_are_counted_as_limitations() -> None:
     failed = put("a", 0, 1, node="n1", outcome="failed", status=503, is_id_traced=False)
     errors, ids = limitations([failed, refused(put("b", 0, 1, node="n1"))], ResponseEvents.of(REGISTER))
     assert errors.startswith("1 of 2 responses are errors") and ids.startswith("1 writes have other ids")
 
 
-def test_what_could_not_be_checked_is_counted_in_words() -> None:
+def test_unchecked_operations_are_counted_as_limitations() -> None:
     operations = [
         put("a", 0, None),
         put("b", 1, 2, 1, node="n1"),
@@ -457,7 +455,7 @@ def test_what_could_not_be_checked_is_counted_in_words() -> None:
         get("d", 3, 4, 1, "b", node="n1"),
     ]
     assert list(limitations(operations, ResponseEvents.of(REGISTER))) == [
-        "1 operations had no response, so their results could not be checked",
+        "1 operations have an unknown outcome, so their results could not be checked",
         "1 of 3 responses name no node, so they were not looked for in the traces",
     ]
     assert list(limitations(operations[1:], None)) == [

@@ -9,11 +9,11 @@ from checker.tests.rules.joins import RIGHT, WRONG
 
 
 @pytest.mark.parametrize("what", WRONG)
-def test_this_is_refused_though_its_history_is_linearizable(what: str, tmp_path: Path) -> None:
+def test_a_linearizable_history_that_contradicts_its_run_is_refused(what: str, tmp_path: Path) -> None:
     assert check_operations(WRONG[what].operations) == []
     assert WRONG[what].checker_in(tmp_path)()
 
 
 @pytest.mark.parametrize("what", RIGHT)
-def test_this_is_accepted(what: str, tmp_path: Path) -> None:
+def test_a_history_that_matches_its_run_is_accepted(what: str, tmp_path: Path) -> None:
     assert RIGHT[what].checker_in(tmp_path)() == []

@@ -13,7 +13,7 @@ def contradicted(writes: list[Arrival], events: list[OriginEvent]) -> list[str]:
 
 
 def ship(seq: int, generation: int, over: str | None = None, *, deleted: bool = False) -> OriginEvent:
-    """A Ship event of n1: this generation replaces the object with this ETag, or creates one."""
+    """Return a Ship event of n1 that replaces the object with the ETag `over`, or creates one if that is None."""
     condition = "absent" if over is None else "etag_is"
     return OriginEvent(
         node="n1",
@@ -29,7 +29,7 @@ def ship(seq: int, generation: int, over: str | None = None, *, deleted: bool = 
 
 
 def put(sent: OriginEvent, etag: str | None, **changed: object) -> Arrival:
-    """The write that arrives for a Ship event, with these fields changed."""
+    """Return the write that the origin receives for a Ship event, with the fields in `changed` overridden."""
     fields: dict[str, object] = {
         "key": "cluster/run/k",
         "generation": sent.generation,
@@ -77,12 +77,12 @@ def test_writes_that_arrive_as_the_traces_say_are_accepted() -> None:
         (delete("e1"), "a deletion arrived with the condition etag_is e1; n1.1.3 says etag_is e2"),
     ],
 )
-def test_a_write_that_asks_for_something_else_than_its_ship_claims_is_refused(write: Arrival, expected: str) -> None:
+def test_a_write_that_differs_from_its_ship_event_is_refused(write: Arrival, expected: str) -> None:
     (line,) = contradicted([write], [SECOND, GONE])
     assert line.startswith(f"run/k: {expected}")
 
 
-def test_a_shipment_that_a_trace_calls_done_was_taken_by_the_origin() -> None:
+def test_a_shipped_event_needs_a_write_that_the_origin_accepted() -> None:
     done = OriginEvent(node="n1", incarnation=1, seq=9, event="Shipped", path="run/k", cause=(FIRST.id,))
     assert contradicted([put(FIRST, "e1")], [FIRST, done]) == []
     expected = ["run/k: n1.1.9 says that the origin took n1.1.1, but it has no record of that"]
@@ -90,7 +90,7 @@ def test_a_shipment_that_a_trace_calls_done_was_taken_by_the_origin() -> None:
     assert contradicted([put(FIRST, None, is_refused=True)], [FIRST, done]) == expected
 
 
-def test_a_late_deletion_may_remove_only_what_has_the_bytes_that_it_saw() -> None:
+def test_a_late_deletion_may_remove_a_newer_object_only_if_the_etag_matches() -> None:
     late = [put(FIRST, "e1"), put(SECOND, "e2"), put(THIRD, "e4")]
     (line,) = contradicted([*late, delete("e2")], ALL)
     assert line == "the origin went back: run/k was at generation 4, and then the deletion of generation 3 removed it"

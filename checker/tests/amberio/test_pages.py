@@ -14,7 +14,7 @@ PATHS = [f"p/{letter}" for letter in "abcde"]
 
 
 def pages_of(limit: int) -> list[Page]:
-    """All pages of a list of PATHS."""
+    """Return all pages of a list of PATHS, with up to `limit` paths on each."""
     starts = range(0, len(PATHS), limit)
     return [
         Page(
@@ -42,7 +42,7 @@ def listed(number: int) -> ObjectOperation:
 
 
 @given(st.lists(st.integers(1, 5), min_size=1, max_size=6), st.data())
-def test_lists_by_pages_of_any_size_explain_each_other_away_never(limits: list[int], data: st.DataObject) -> None:
+def test_interleaved_lists_are_matched_to_their_pages_for_any_page_size(limits: list[int], data: st.DataObject) -> None:
     lists = [listed(number) for number in range(len(limits))]
     waiting = {operation.id: pages_of(limit) for operation, limit in zip(lists, limits, strict=True)}
     traced: list[tuple[int, Page]] = []
@@ -57,7 +57,7 @@ def test_lists_by_pages_of_any_size_explain_each_other_away_never(limits: list[i
     slack = {each: (data.draw(st.integers(0, 9)), data.draw(st.integers(0, 9))) for each in places}
 
     def spans(operation: ObjectOperation) -> tuple[int, int]:
-        """Wider than the actual interval, which the checker does not know."""
+        """Return trace positions that enclose a list's pages loosely, as the checker lacks the exact ones."""
         own, (before, after) = places.get(operation.id, [0, len(traced)]), slack.get(operation.id, (0, 0))
         return own[0] - 1 - before, own[-1] + 1 + after
 

@@ -1,4 +1,4 @@
-"""What a node writes by itself before a path's first version: accounted for only if its trace shows the same body."""
+"""Tests that a node's own rewrite of the null version is accepted only if its trace shows the same body."""
 
 from types import SimpleNamespace
 from typing import Any
@@ -21,7 +21,7 @@ def proposed(generation: int, write_id: str, **fields: Any) -> Any:
 
 
 def anomalies(brought_back: Any) -> list[str]:
-    """The rules that the history breaks, given what a node proposed as generation 2."""
+    """Return the names of the rules that HISTORY breaks if a node proposed `brought_back` as generation 2."""
     proposals = {(PATH, 1): proposed(1, "a", condition="none"), (PATH, 2): brought_back, (PATH, 3): proposed(3, "b")}
     served: Any = SimpleNamespace(proposals=proposals)
     return [anomaly.name for anomaly in check_operations([*HISTORY, *rewrites(served, HISTORY)])]
@@ -44,5 +44,5 @@ def test_a_node_may_write_the_null_version_again() -> None:
         {"write_id": "a"},
     ],
 )
-def test_a_generation_that_no_client_asked_for_is_refused_otherwise(differs: dict[str, Any]) -> None:
+def test_any_other_generation_that_no_client_wrote_is_refused(differs: dict[str, Any]) -> None:
     assert anomalies(proposed(2, **{"write_id": "its own", **differs})) == ["written-once"]

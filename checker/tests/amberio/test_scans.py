@@ -1,4 +1,4 @@
-"""What a replica answers to a list is what it has accepted, as of the moment that the response names."""
+"""Tests that a replica's scan response shows exactly the heads it had accepted at the commit that it names."""
 
 import json
 from collections.abc import Iterable
@@ -24,7 +24,7 @@ steps = st.lists(st.tuples(st.sampled_from(PATHS), st.sampled_from(("object", "m
 
 
 def anomalies(*incarnations: Iterable[dict[str, Any]]) -> list[str]:
-    """What the checker says of a node with these events."""
+    """Return the explanations of the scan anomalies of a node, given the events of each of its incarnations."""
     assert RESPONSES is not None and RESPONSES.scans is not None
     with TemporaryDirectory() as run:
         (Path(run) / "traces").mkdir()
@@ -60,10 +60,10 @@ def heads_after(taken: Iterable[tuple[str, str]]) -> Heads:
 
 
 @given(steps, st.data())
-def test_a_response_is_right_if_it_has_just_what_was_accepted_by_then(
+def test_a_scan_response_must_have_exactly_the_heads_accepted_by_its_commit(
     taken: list[tuple[str, str]], data: st.DataObject
 ) -> None:
-    """Wherever the response's own line is: it may be before steps that it includes, and after others."""
+    """The response's position in the trace is irrelevant: it may precede steps that it includes, or follow others."""
     commit = data.draw(st.integers(0, len(taken)))
     asked: dict[str, Any] = {
         "prefix": data.draw(st.sampled_from(("", "b/", "b/2", "d"))),
@@ -92,7 +92,7 @@ def test_a_response_is_right_if_it_has_just_what_was_accepted_by_then(
         assert anomalies_with(shown | {path: round_ + 1}), "an older head, or a newer one"
 
 
-def test_a_node_that_lost_its_disk_has_nothing_before_it_accepts_something_again() -> None:
+def test_a_scan_after_a_disk_loss_must_not_show_the_lost_heads() -> None:
     lost = {"event": "Lose", "slots": None, "total_slots": 16}
     back = {"event": "Back", "commit": 1, "slots": None, "total_slots": 16}
     before = [accept(1, "a")]
@@ -101,24 +101,24 @@ def test_a_node_that_lost_its_disk_has_nothing_before_it_accepts_something_again
     assert anomalies(before, [lost, back, scan_response(1, [("a", 1)])])
 
 
-def test_a_node_that_lost_its_disks_answers_no_list_before_each_of_them_is_back() -> None:
+def test_a_node_must_not_answer_a_scan_before_all_its_lost_disks_have_caught_up() -> None:
     first, second = ({"event": "Back", "commit": 1, "disk": disk, "slots": [disk], "total_slots": 3} for disk in (1, 2))
     (early,) = anomalies([scan_response(0, [], as_of=[[1, 1], [2, 0]]), first, second])
     assert "before it had caught up" in early
     assert anomalies([scan_response(0, [], as_of=[[1, 1], [2, 1]]), first, second]) == []
 
 
-def test_a_response_is_not_checked_if_the_trace_ends_before_what_it_includes() -> None:
+def test_a_scan_response_is_not_checked_if_the_trace_ends_before_its_commit() -> None:
     """The node was killed for good before it had written the step's line."""
     assert anomalies([accept(1, "a"), scan_response(2, [("a", 1), ("b", 2)])]) == []
     assert anomalies([accept(1, "a"), scan_response(1, [("a", 1), ("b", 2)])])
 
 
 @given(st.sets(st.sampled_from(PATHS)), st.sets(st.sampled_from(PATHS)), st.sampled_from((None, "b/2")))
-def test_a_page_has_what_all_responses_have_alike_that_it_was_merged_from(
+def test_a_list_page_must_include_every_head_on_which_its_scan_responses_agree(
     here: set[str], stale: set[str], next_after: str | None
 ) -> None:
-    """Two answers: both have `here` alike; of `stale`, the second one has an older head."""
+    """Two responses agree on the paths in `here`, and have different heads for the paths in `stale`."""
     stale -= here
     first = [accept(number, path) for number, path in enumerate(sorted(here | stale), start=1)]
     heads = {each["path"]: each["commit"] for each in first}

@@ -17,7 +17,7 @@ PATH = "b/k"
 
 @settings(max_examples=600, deadline=None)
 @given(valid_histories())
-def test_what_correct_registers_with_versions_did_is_accepted(history: list[ObjectOperation]) -> None:
+def test_histories_of_correct_versioned_registers_are_accepted(history: list[ObjectOperation]) -> None:
     assert check_operations(history) == []
 
 
@@ -73,7 +73,10 @@ def listed(client: str, at_us: int, *paths: tuple[str, str]) -> ObjectOperation:
 
 
 def listed_versions(client: str, at_us: int, *versions: tuple[int, str]) -> ObjectOperation:
-    """Each version is paired with the write whose body it has; empty for a delete marker."""
+    """Return an operation that lists the given versions, newest first.
+
+    Each version is a pair of its id and the write whose body it has, which is "" for a delete marker.
+    """
     entries = [
         ListedVersion(PATH, version, at == 0, not body, etag_of(body) if body else None)
         for at, (version, body) in enumerate(versions)
@@ -237,7 +240,7 @@ WRONG = {
 
 
 @pytest.mark.parametrize("what", WRONG)
-def test_this_is_refused_naming_the_operations(what: str) -> None:
+def test_an_invalid_history_is_refused_with_its_witness(what: str) -> None:
     history, rule, operations = WRONG[what]
     anomalies = [anomaly for anomaly in check_operations(history) if anomaly.name == rule]
     assert [sorted(witness_ids(anomaly)) for anomaly in anomalies] == [operations]
@@ -330,5 +333,5 @@ RIGHT = {
 
 
 @pytest.mark.parametrize("what", RIGHT)
-def test_this_is_accepted(what: str) -> None:
+def test_a_valid_history_is_accepted(what: str) -> None:
     assert check_operations(RIGHT[what]) == []

@@ -30,7 +30,7 @@ class Version:
 
 @dataclass
 class Path:
-    """One path's head; `keeps` says whether writes make versions of their own."""
+    """A model of one path's versions. If `keeps` is false, each write replaces the null version."""
 
     keeps: bool
     generation: int = 0
@@ -107,7 +107,7 @@ def _applied(paths: dict[str, Path], asked: ObjectOperation) -> ObjectOperation:
 
 @st.composite
 def valid_histories(draw: st.DrawFn, operations_max: int = 12) -> list[ObjectOperation]:
-    """The operations of clients that each do one thing, on paths that either all keep versions or all do not."""
+    """Draw a correct history with one operation per client. Either all paths are versioned or none is."""
     keeps = draw(st.booleans())
     asked: list[tuple[int, ObjectOperation]] = []
     for number in range(draw(st.integers(1, operations_max))):

@@ -12,7 +12,11 @@ Request = tuple[str, Any]
 
 
 class System(NamedTuple):
-    """`requests` are what a client may ask, given a fresh number and a recent state. `step` gives state and result."""
+    """A sequential specification from which histories are generated.
+
+    `requests(random, fresh, state)` returns the possible requests, given an unused number and a recent state.
+    `step(state, function, argument)` returns the next state and the result.
+    """
 
     initial: Any
     requests: Callable[[Random, int, Any], list[Request]]
@@ -58,7 +62,10 @@ def _bank(balances: dict[str, int], function: str, argument: Any) -> tuple[Any, 
 
 
 def transact(lists: dict[int, list[int]], _: str, steps: Any) -> tuple[Any, Any]:
-    """Lists that are no longer used are forgotten, so that long histories stay cheap."""
+    """Apply a list-append transaction, and return the new lists and the steps with their results.
+
+    Lists that are no longer used are dropped, so that long histories stay cheap.
+    """
     after, result = {key: values for key, values in lists.items() if key > steps[0][1] - 20}, []
     for kind, key, value in steps:
         if kind == "append":
@@ -68,7 +75,7 @@ def transact(lists: dict[int, list[int]], _: str, steps: Any) -> tuple[Any, Any]
 
 
 def _transactions(random: Random, fresh: int, _: object) -> list[Request]:
-    """One to four steps on three lists, each of which is retired after about 30 appends."""
+    """Draw a transaction of one to four steps on three lists. Each list is retired after about 30 appends."""
     keys = [fresh // 25 + random.randrange(3) for _ in range(random.randint(1, 4))]
     return [
         ("txn", [random.choice([["append", key, 4 * fresh + n], ["read", key, None]]) for n, key in enumerate(keys)])
@@ -90,7 +97,7 @@ def _on_registers(registers: dict[int, int], _: str, steps: Any) -> tuple[Any, A
 
 
 def as_registers(operation: Operation) -> Operation:
-    """A transaction on lists, as it looks to a client that sees only their last values."""
+    """Convert a transaction on lists into one on registers, each of which holds its list's last value."""
 
     def last(steps: Any) -> Any:
         return steps and [
@@ -150,9 +157,11 @@ SYSTEMS = {
 def simulate(
     system: System, random: Random, count: int, *, clients: int = 4, unknown: float = 0.1, stale: float = 0.0
 ) -> list[Operation]:
-    """Operation n takes effect at time n, with about `clients` in progress. A share `stale` uses an older state.
+    """Return a random history of `count` operations, in which operation n takes effect at time n.
 
-    Half of the unknown operations take effect, which may be after their clients have given up.
+    About `clients` operations are in progress at once. `stale` is the fraction that uses an older state, and `unknown`
+    is the fraction with an unknown outcome. Half of the unknown operations take effect, possibly after their clients
+    have given up.
     """
     states, operations = [system.initial], []
     for now in range(count):
@@ -181,7 +190,7 @@ def simulate(
 
 
 def disturbed(system: System, random: Random) -> list[Operation]:
-    """A tiny history that is wrong about every other time: states are stale, and an operation has moved in time."""
+    """Return a tiny history with stale states and one operation moved in time. About half of these are invalid."""
     history = simulate(system, random, random.randint(3, 7), clients=random.randint(1, 3), unknown=0.2, stale=0.4)
     moved, at = history.pop(random.randrange(len(history))), random.randint(-1, 7)
     return [*history, replace(moved, invoke_us=at, return_us=at + random.randrange(3))]
@@ -192,7 +201,7 @@ def _choices(left: Sequence[Operation]) -> Iterator[tuple[Operation, list[Operat
 
 
 def has_order(system: System, left: Sequence[Operation], state: Any, *, real_time: bool = True) -> bool:
-    """Try every order of the "ok" operations and any of the "unknown" ones."""
+    """Return whether some order of all "ok" operations and any "unknown" ones explains their results."""
     returns = [each.return_us or 0 for each in left if each.outcome == "ok"]
     if not returns:
         return True
@@ -207,12 +216,12 @@ def has_order(system: System, left: Sequence[Operation], state: Any, *, real_tim
 
 
 def conflicts(steps: Any, snapshot: Any, latest: Any) -> bool:
-    """Whether another transaction has appended to one of the same lists since the snapshot."""
+    """Return whether a list that the steps append to has changed since the snapshot."""
     return any(kind == "append" and snapshot.get(key) != latest.get(key) for kind, key, _ in steps)
 
 
 def has_snapshots(left: Sequence[Operation], states: Sequence[Any] = ({},)) -> bool:
-    """Snapshot isolation by its definition: try every order of commits, and every earlier state as a snapshot."""
+    """Return whether the transactions satisfy snapshot isolation, by trying every commit order and snapshot."""
     if all(each.outcome != "ok" for each in left):
         return True
     for each, rest in _choices(left):
@@ -226,7 +235,10 @@ def has_snapshots(left: Sequence[Operation], states: Sequence[Any] = ({},)) -> b
 
 
 def weak_database(random: Random, *, snapshots: bool) -> System:
-    """Snapshot isolation with old snapshots; or read committed, where each list has a snapshot of its own."""
+    """Return a database with snapshot isolation if `snapshots` is true, and with read committed otherwise.
+
+    Snapshots may be old. Under read committed, each list is read from a snapshot of its own.
+    """
 
     def step(states: list[Any], function: str, steps: Any) -> tuple[Any, Any]:
         if snapshots:

@@ -110,7 +110,7 @@ def test_an_anomaly_of_transactions_is_forbidden_from_its_isolation_level_on(
     assert f"`{anomaly}`" in MANUAL
 
 
-def test_the_search_keeps_only_what_matters_of_a_long_history() -> None:
+def test_a_long_history_is_reduced_to_a_small_witness() -> None:
     texts = ["write 1", "read > 1"] * 100 + ["write 2", "read > 2", "write 3", "write 4", "read > 2", "write 5"]
     [anomaly] = check_history(find_model("register"), History([call(*each) for each in enumerate(texts)])).anomalies
     assert [str(each) for each in anomaly.witness] == ["#200 write 2: ok", "#203 write 4: ok", "#204 read → 2"]

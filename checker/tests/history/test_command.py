@@ -120,7 +120,7 @@ def test_a_file_without_a_model_gives_no_verdict(file: Path, source: str) -> Non
 
 
 class Unruly(Model):
-    """Does what its key says."""
+    """A model that reports an anomaly, hangs, exits or raises, depending on the key of the operations."""
 
     def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
         match operations[0].key:
@@ -143,7 +143,7 @@ def test_the_deadline_ends_one_long_step() -> None:
     assert verdict.status == "unchecked" and "the deadline passed" in verdict.reasons[0]
 
 
-def test_a_hard_task_yields_to_the_others_and_continues_without_duplicates(
+def test_a_slow_task_yields_to_the_others_and_continues_without_duplicates(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def hard() -> Iterator[str]:

@@ -58,7 +58,7 @@ WRITERS: dict[str, Callable[[Events], str]] = {
 
 
 def as_events(operations: Sequence[Operation], key: int | None) -> Events:
-    """As Jepsen would record them. Each operation has a process of its own."""
+    """Convert operations into Jepsen's invocation and completion events, with one process per operation."""
     timed = []
     for process, each in enumerate(operations):
         kind = {"ok": "ok", "failed": "fail", "unknown": "info"}[each.outcome]
@@ -123,7 +123,9 @@ def test_a_bank_that_was_opened_before_the_history_is_checked_against_its_first_
         (":value [1 2]}", ":value 1}", "line 5: #4 cas 1 → true has a wrong argument"),
     ],
 )
-def test_what_is_malformed_gets_its_line_and_no_verdict(tmp_path: Path, right: str, wrong: str, message: str) -> None:
+def test_malformed_input_is_reported_with_its_line_and_gets_no_verdict(
+    tmp_path: Path, right: str, wrong: str, message: str
+) -> None:
     (file := tmp_path / "history.edn").write_text(STALE.replace(right, wrong, 1))
     code, output = command(file, "--model", "cas-register")
     assert code == 2 and message in output
@@ -143,7 +145,7 @@ def test_what_is_malformed_gets_its_line_and_no_verdict(tmp_path: Path, right: s
         ),
     ],
 )
-def test_no_line_of_a_log_is_guessed_at_and_only_committed_transactions_count(
+def test_logs_are_parsed_strictly_and_only_committed_transactions_count(
     tmp_path: Path, model: str, lines: str, code: int
 ) -> None:
     text = re.sub(r"0 :(?:ok|fail) (:txn .*)", r"0 :invoke \1\n\g<0>", lines.replace("|", "\n"))

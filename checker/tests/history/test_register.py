@@ -11,7 +11,7 @@ from checker.history.register import Access, contradiction
 
 @st.composite
 def histories(draw: st.DrawFn) -> list[Access]:
-    """A few writes of 1, 2, 3…, some perhaps unanswered, and reads of any value."""
+    """Draw up to three writes of distinct values, some perhaps unanswered, and reads of arbitrary values."""
     writes = draw(st.integers(1, 3))
     found = []
     for number in range(1, writes + draw(st.integers(0, 4)) + 1):

@@ -98,14 +98,14 @@ def broken_by(calls: Sequence[S3Exchange]) -> set[str]:
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_a_trace_breaks_exactly_its_promises(case: str) -> None:
+def test_each_example_history_breaks_exactly_the_expected_promises(case: str) -> None:
     calls, expected = CASES[case]
     assert broken_by(calls) == expected
 
 
 @st.composite
 def histories(draw: st.DrawFn) -> list[S3Exchange]:
-    """A few calls of one key with arbitrary replies, after one write."""
+    """Draw a successful write of one key, followed by a few calls with arbitrary replies."""
     calls, acknowledged, labels = [put(0, draw(st.integers(0, 3)), "0")], ["0"], ["", "0"]
     for start in range(1, draw(st.integers(2, 7))):
         end, label = start + draw(st.integers(0, 3)), str(start)

@@ -53,7 +53,10 @@ def test_a_session_has_one_operation_at_a_time() -> None:
 
 
 def replicated(random: Random, kept: set[str]) -> list[Operation]:
-    """Terry's system: each step goes to a replica, which first learns what the session's guarantees require."""
+    """Return a random history of a replicated store that keeps the session guarantees in `kept` (Terry et al.).
+
+    Each operation goes to a random replica, which first learns the writes that those guarantees require.
+    """
     writes: list[tuple[str, set[int]]] = []
     replicas: list[set[int]] = [set() for _ in range(3)]
     written: dict[str, set[int]] = {client: set() for client in "abc"}

@@ -47,14 +47,17 @@ def checked(name: str, operations: Sequence[Operation]) -> Check:
 
 
 def has_unordered_appends(history: Sequence[Operation]) -> bool:
-    """Whether two transactions appended values to one list that were never read. No graph knows their order."""
+    """Return whether two transactions appended values to one list that were never read, so their order is unknown."""
     read = {value for each in history for kind, _, seen in each.result or () if kind == "read" for value in seen}
     unread = {(key, each.id) for each in history for _, key, value in each.argument if value not in {None, *read}}
     return len(dict(unread)) < len(unread)
 
 
 def agrees(name: str, history: Sequence[Operation], is_explained: Oracle) -> None:
-    """The verdict is the oracle's, and a witness stays unexplained if all other outcomes are unknown."""
+    """Assert that the model `name` gives the same verdict as the brute-force oracle `is_explained`.
+
+    Except for queues, each witness must also stay invalid when all other successful operations become unknown.
+    """
     verdict = checked(name, history)
     if verdict.status != "refused" and "snapshot" in name and has_unordered_appends(history):
         return

@@ -111,7 +111,7 @@ def test_without_a_file_of_spec_mutants_the_command_for_one_model_is_suggested(c
     assert code == 2 and "CounterMC.tla --config" in output
 
 
-def test_a_spec_that_is_as_it_should_be_exits_with_0(counter: Write) -> None:
+def test_a_correct_spec_exits_with_0(counter: Write) -> None:
     code, output = run_command(counter())
     assert "model small 4" in output
     assert "refuted by Small in small" in output
@@ -198,7 +198,7 @@ def test_a_spec_without_models_cannot_be_checked(tmp_path: Path) -> None:
         model.find_models("other", tmp_path)
 
 
-def test_a_configuration_for_one_check_keeps_everything_but_what_was_checked() -> None:
+def test_narrowing_a_configuration_to_one_check_keeps_its_other_settings() -> None:
     config = "\\* Head.\nSPECIFICATION S\nCONSTANTS\n    A = 1 \\* why\n    B <- C\nINVARIANTS\n    I J\nCONSTRAINT K\n"
     assert model.checking_only(config, "J") == (
         "SPECIFICATION S\nCONSTANT\n    A = 1 \n    B <- C\nCONSTRAINT K\nINVARIANT J\n"

@@ -15,7 +15,7 @@ HELD = model.ModelResult("deep", "", distinct_states=4, seconds=1)
 
 @pytest.fixture
 def specs(counter: Write) -> Path:
-    """The counter with a long model, a theorem, an instantiated module, and a module that it does not use."""
+    """Write the counter spec with a long model, a theorem, an instantiated module and an unused module."""
     specs = counter(counter=COUNTER.replace("Next ==", "L == INSTANCE Labels\nNext =="))
     (specs / "counter/CounterMC.deep.cfg").write_text(CONFIG)
     for name in ("Labels", "Unused"):

@@ -1,4 +1,4 @@
-"""`checker weaken` on an unrelated system: weakenings that nothing notices must be explained, and only those."""
+"""Tests of `checker weaken` on a toy lock: exactly the undetected weakenings must have an explanation."""
 
 from pathlib import Path
 
@@ -43,7 +43,7 @@ def explain(lock: LockRun, text: str) -> None:
 
 @pytest.fixture
 def corpus(lock: LockRun) -> LockRun:
-    """Valid use, and one false trace for each condition of the lock."""
+    """Return a run with a valid trace, and one forged trace for each condition of the lock's spec."""
     lock.turns(3)
     lock.add("a", "Make", "made twice", fence=5, by="a")
     lock.add("a", "Make", "made twice", fence=7, by="a")
@@ -115,7 +115,7 @@ def test_the_parts_of_a_condition_are_the_operands_of_its_conjunctions(condition
     assert [condition[begin:end] for begin, end in sorted(parts(condition))] == wanted
 
 
-def test_what_nothing_notices_is_named_and_must_be_explained(corpus: LockRun) -> None:
+def test_an_undetected_weakening_is_reported_and_must_be_explained(corpus: LockRun) -> None:
     result = weaken(corpus)
     assert result.exit_code == 1, result.output
     assert f"{SURVIVOR}: nothing notices" in result.output
@@ -123,14 +123,14 @@ def test_what_nothing_notices_is_named_and_must_be_explained(corpus: LockRun) ->
     assert "only 12 of 13 are noticed; it must be 95%" in result.output
 
 
-def test_a_trace_is_accepted_as_soon_as_the_one_condition_against_it_is_gone(corpus: LockRun) -> None:
+def test_a_forged_trace_is_accepted_once_the_condition_that_refuses_it_is_removed(corpus: LockRun) -> None:
     result = weaken(corpus, "--only", "Take: TRUE instead of holder", "--only", "Give: TRUE")
     assert result.exit_code == 0, result.output
     assert "the corpus accepts 'stolen'" in result.output
     assert "the corpus accepts 'given by another'" in result.output
 
 
-def test_a_step_that_is_not_taken_has_valid_traces_refused(corpus: LockRun) -> None:
+def test_dropping_an_assignment_is_detected_because_valid_traces_are_refused(corpus: LockRun) -> None:
     result = weaken(corpus, "--only", "Make: UNCHANGED fence")
     assert result.exit_code == 0, result.output
     assert "refuses 'door'" in result.output
@@ -145,14 +145,14 @@ def test_an_explained_survivor_is_no_error(corpus: LockRun) -> None:
     )
 
 
-def test_an_explanation_of_what_is_noticed_is_an_error(corpus: LockRun) -> None:
+def test_listing_a_detected_weakening_as_a_survivor_is_an_error(corpus: LockRun) -> None:
     explain(corpus, EXPLAINED + KILLED)
     result = weaken(corpus, "--only", "Give: TRUE")
     assert result.exit_code == 1, result.output
     assert "Give: TRUE instead of holder = n: explained as a survivor, but" in result.output
 
 
-def test_an_explanation_of_a_condition_that_is_not_there_is_an_error(corpus: LockRun) -> None:
+def test_listing_a_nonexistent_condition_as_a_survivor_is_an_error(corpus: LockRun) -> None:
     explain(corpus, EXPLAINED + KILLED.replace("holder = n", "holder = m"))
     result = weaken(corpus)
     assert "survivors.toml: there is no condition 'holder = m' in Give: remove it" in result.output
@@ -184,7 +184,7 @@ def test_a_model_is_tried_unless_it_is_too_large(lock: LockRun, states_max: int,
     assert finding in weaken(lock, "--only", "f > fence", "--model-states", str(states_max)).output
 
 
-def test_a_run_that_is_no_run_cannot_be_checked(lock: LockRun, tmp_path: Path) -> None:
+def test_an_invalid_run_directory_cannot_be_checked(lock: LockRun, tmp_path: Path) -> None:
     result = weaken(lock)
     assert result.exit_code == 2
     assert "could not check" in result.output

@@ -24,7 +24,7 @@ def test_each_scenario_has_its_seeds_and_the_parts_that_only_it_evaluated() -> N
     ]
 
 
-def test_what_stands_behind_a_premise_that_never_held_was_not_evaluated(lock: LockRun) -> None:
+def test_a_consequent_counts_as_evaluated_only_once_its_premise_has_held(lock: LockRun) -> None:
     module = lock.manifest.parent / "Lock.tla"
     module.write_text(module.read_text().replace(LOOSE, SPLIT))
 

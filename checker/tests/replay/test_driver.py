@@ -112,7 +112,7 @@ def test_the_nearest_message_in_a_bag_is_shown(verdict: Verdict) -> None:
     assert first_false(verdict, "empty bag").text == "\\E m \\in DOMAIN network, which is empty"
 
 
-def test_only_what_differs_is_printed(verdict: Verdict, tmp_path: Path) -> None:
+def test_a_failed_comparison_prints_only_the_differences(verdict: Verdict, tmp_path: Path) -> None:
     assert first_false(verdict, "snapshot").differences == ["at [a]: left 2, right 5"]
     assert first_false(verdict, "set of nodes").differences == ["only right has {c}"]
     assert "left:" not in refusal_of(verdict, "snapshot").explanation

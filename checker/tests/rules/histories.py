@@ -1,4 +1,4 @@
-"""False histories, each of which breaks as few rules as it can. They name no node, so no join applies."""
+"""Invalid histories that each break as few rules as possible. They name no node, so no trace is consulted."""
 
 from msgspec.structs import replace
 

@@ -1,4 +1,4 @@
-"""Runs whose history is linearizable, but is not what their traces or run.json say; and valid runs much like them."""
+"""Runs whose linearizable history contradicts their traces or run.json, and similar valid runs."""
 
 from typing import Any
 
@@ -15,7 +15,7 @@ from checker.tests.rules.records import Line, Records
 
 
 def write(ballot: int, write_id: str, generation: int, outcome: str = "applied", **fields: Any) -> list[Line]:
-    """A proposal of a put, and its acknowledgement."""
+    """Return the Propose and Acknowledge events of a put."""
     both = {"path": fields.get("path", PATH), "ballot": [ballot, "n1"], "generation": generation, "outcome": outcome}
     usual = {"operation": "put", "condition": "none", "etag": etag_of(write_id), "versions": [0], "size_bytes": 9}
     return [{"event": "Propose", "write_id": write_id} | both | usual | fields, {"event": "Acknowledge"} | both]
@@ -50,7 +50,7 @@ WZ, TZ = put("w2", 20, 30, 1, node="n1", path=LAST), write(1, "w2", 1, path=LAST
 ITEM, ITEM_V2, ITEM_Z = (PATH, 1, E1, False, [0]), (PATH, 2, E2, False, [0, 2]), (LAST, 1, E2, False, [0])
 LATEST = ListedVersion(PATH, 2, True, False, E2)
 LOST, LOST_DELETE = put("u", 0, None, node="n1"), delete("d", 0, None, node="n1")
-"""A write without a response lets a history explain much that traces do not."""
+"""Writes without a response. They make many histories linearizable that the traces contradict."""
 READ = get("r", 40, 50, 1, "w1", node="n1")
 REFUSED = put("f", 20, 30, node="n1", outcome="failed", status=412, condition="absent")
 REFUSAL = write(2, "f", 1, "refused", condition="absent")
@@ -80,7 +80,7 @@ EVICTED = [
 ]
 NULL_REGISTER = register_of(PATH, 0)
 RELEASED = [*T1, *write(1, "flush", 1, path=NULL_REGISTER), *write(2, "w2", 2, versioned=True, versions=[2])]
-"""The null version is in its register, and not in the head."""
+"""A trace after which the null version is in its version register, and no longer in the head."""
 BOTH, PAGE_V2 = listed(versions=[LATEST, null(E1, is_latest=False)], request="l"), page((PATH, 2, E2, False, [2]))
 
 RIGHT = {

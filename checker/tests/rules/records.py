@@ -1,4 +1,4 @@
-"""Tiny runs, written by hand, and what the checker's own rules say of them. No trace is replayed."""
+"""Tiny handwritten runs, for testing the checker's Python rules without replaying a trace."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -34,7 +34,7 @@ class Records:
     responses: Sequence[LoggedResponse] = ()
 
     def checker_in(self, folder: Path) -> RunChecker:
-        """Write the records to this folder."""
+        """Write the records to a folder, and return a function that checks them and returns its objections."""
         (folder / "traces").mkdir(parents=True)
         traces = Traces(REGISTER, ())
         for node, lines in {"n1": self.trace, **self.others}.items():
@@ -60,7 +60,7 @@ class RegisterRecords:
     operations: Sequence[history.Operation]
 
     def checker_in(self, folder: Path) -> RunChecker:
-        """Write the history to this folder."""
+        """Write the history to a folder, and return a function that checks it and returns its objections."""
         folder.mkdir()
         (folder / history.HISTORY_FILE).write_bytes(msgspec.json.Encoder().encode_lines(self.operations))
         recorded = history.TracedRun(folder, REGISTER, Traces(REGISTER, ()))

@@ -25,7 +25,7 @@ def at(time_us: int, function: str, access: object, outcome: Outcome = "ok", err
 
 
 class SharedHistory:
-    """The origin has OLD from 10 on, and NEW from 20 on."""
+    """A history of one key whose origin holds OLD from time 10, and NEW from time 20."""
 
     def __init__(self, *operations: Operation) -> None:
         self._operations = (at(10, VERSION, OLD), at(20, VERSION, NEW), *operations)

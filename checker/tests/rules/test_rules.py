@@ -1,4 +1,4 @@
-"""Each of the checker's own rules is needed: weakened, it lets a kept corruption through (rules/trial.py)."""
+"""Tests that each of the checker's rules is needed: weakening it lets a corrupted run pass (rules/trial.py)."""
 
 from pathlib import Path
 

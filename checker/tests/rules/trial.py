@@ -21,13 +21,13 @@ from checker.tests.rules.weakening import weakenings
 CORRUPTIONS: Final = histories.RECORDS | joins.WRONG | arrivals.WRONG | shared_buckets.WRONG
 WAIVED: Final[dict[str, str]] = tomllib.loads(Path(__file__).with_name("waived.toml").read_text())
 NOTES: Final = (model.limitations, ObjectOperation.as_operation, ObjectOperation.__str__)
-"""The sentences of these functions refuse nothing."""
+"""The functions that are not weakened, because the text that they return never refuses a run."""
 
 
 def let_through(
     corruptions: Mapping[str, Records | RegisterRecords | shared_buckets.SharedHistory], folder: Path
 ) -> dict[str, str]:
-    """For each weakening, a corruption that is refused without it and accepted with it; "" if there is none."""
+    """Map each weakening's name to a corruption that is accepted only with the weakening, or to "" if none is."""
     checkers = {name: each.checker_in(folder / str(number)) for number, (name, each) in enumerate(corruptions.items())}
     calls = {name: _calls(run_checker) for name, run_checker in checkers.items() if run_checker()}
     names = [each.name for each in pkgutil.walk_packages(history.__path__, f"{history.__name__}.")]
@@ -41,7 +41,7 @@ def let_through(
 
 
 def _calls(run_checker: RunChecker) -> set[int]:
-    """The ids of the code that checks a run: weakening anything else cannot change the verdict."""
+    """Return the ids of the code objects that a check executes. Weakening other code cannot change its verdict."""
     with cProfile.Profile() as profile:
         run_checker()
     return {id(entry.code) for entry in profile.getstats()}
@@ -55,7 +55,7 @@ def _accepts(run_checker: RunChecker) -> bool:
 
 
 def main() -> int:
-    """Print each weakening with its corruption or its argument; return 1 if one has neither."""
+    """Print each weakening with the corruption that it lets through, or its waiver. Return 1 if one has neither."""
     with tempfile.TemporaryDirectory(prefix="rules-") as folder:
         found = let_through(CORRUPTIONS, Path(folder))
     for name, corruption in found.items():

@@ -23,7 +23,7 @@ Edit = tuple[ast.stmt | ast.expr, bool | None]
 
 @dataclass(frozen=True)
 class Weakening:
-    """A function, and its code with one rule weakened. The name has no line number, so that it can be kept."""
+    """A function, and its code with one rule weakened. The name has no line number, so it survives edits."""
 
     name: str
     function: FunctionType
@@ -39,7 +39,7 @@ class Weakening:
 
 
 def weakenings(modules: Sequence[ModuleType]) -> Iterator[Weakening]:
-    """Every weakening of every rule in these modules."""
+    """Yield every weakening of every rule in the given modules."""
     functions = {module: dict(_functions(ast.parse(inspect.getsource(module)).body)) for module in modules}
     reporters = _reporters([each for own in functions.values() for each in own.values()])
     names: Counter[str] = Counter()
@@ -63,7 +63,7 @@ def _functions(body: Sequence[ast.stmt], prefix: str = "") -> Iterator[tuple[str
 
 
 def _reporters(functions: Sequence[ast.FunctionDef]) -> set[str]:
-    """The names of the functions that report, directly or not."""
+    """Return the names of the functions that produce an anomaly or a message, directly or through calls."""
     calls = [(function.name, _called(function)) for function in functions]
     found = {"Anomaly"} | {each.name for each in functions if any(map(_is_sentence, ast.walk(each)))}
     while more := {name for name, called in calls if called & found} - found:
@@ -80,7 +80,7 @@ def _name(node: ast.expr) -> str:
 
 
 def _is_sentence(node: ast.AST) -> bool:
-    """Does it return or yield several words?"""
+    """Return whether an AST node is a `return` or `yield` that contains a string of several words."""
     return isinstance(node, ast.Return | ast.Yield) and any(
         isinstance(each, ast.Constant) and isinstance(each.value, str) and " " in each.value.strip()
         for each in ast.walk(node)
@@ -88,7 +88,7 @@ def _is_sentence(node: ast.AST) -> bool:
 
 
 class _Search:
-    """Finds the edits in the functions of one module."""
+    """A search for the edits that weaken rules in the functions of one module."""
 
     def __init__(self, functions: Sequence[ast.FunctionDef], reporters: set[str]) -> None:
         self._reporters = reporters
@@ -129,7 +129,7 @@ class _Search:
                 yield from self._in_block(getattr(statement, field, ()), function)
 
     def _in_condition(self, node: ast.expr, value: bool, function: ast.FunctionDef) -> Iterator[Edit]:
-        """The edits that give a condition this value more often, but not always."""
+        """Yield the edits that make a condition evaluate to `value` more often, but not always."""
         if (node, value) in self._followed:
             return
         self._followed.add((node, value))
@@ -175,7 +175,7 @@ def _compiled(function: ast.FunctionDef, edit: Edit) -> CodeType:
 
 
 def _edited(node: object, edit: Edit) -> object:
-    """A copy of a tree with the edit made."""
+    """Return a copy of a syntax tree with the edit applied."""
     target, value = edit
     if node is target and isinstance(target, ast.stmt):
         return ast.If(ast.Constant(False), [target], [])  # a generator stays one, even without its only yield

@@ -1,4 +1,4 @@
-"""What TLC is given besides a spec: modules from a search path, our community operators, and JSON values."""
+"""Tests of TLC's inputs besides a spec: modules from a search path, our community operators, and JSON values."""
 
 import zipfile
 from collections.abc import Sequence

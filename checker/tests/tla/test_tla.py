@@ -1,4 +1,4 @@
-"""What explanations parse: a subset of TLA+ source, values that TLC prints, and the shapes that decode them."""
+"""Tests of the parsers behind explanations: for TLA+ source, TLC's printed values, and the shapes of values."""
 
 from pathlib import Path
 
@@ -167,7 +167,7 @@ def test_an_invalid_spec_is_refused_with_its_line_or_a_remedy(body: str, expecte
         ("F(a, b)", None),
     ],
 )
-def test_a_comparison_is_one_and_nothing_else(text: str, parts: tuple[str, str, str] | None) -> None:
+def test_only_a_single_comparison_is_parsed_as_a_comparison(text: str, parts: tuple[str, str, str] | None) -> None:
     assert source.comparison(text) == parts
 
 
@@ -181,7 +181,7 @@ def test_a_comparison_is_one_and_nothing_else(text: str, parts: tuple[str, str, 
         ("F(<<a, b>>, c)", ("F", ["<<a, b>>", "c"])),
     ],
 )
-def test_a_call_is_one_application_and_nothing_else(text: str, call: tuple[str, list[str]] | None) -> None:
+def test_only_a_single_operator_application_is_parsed_as_a_call(text: str, call: tuple[str, list[str]] | None) -> None:
     assert source.call(text) == call
 
 
@@ -219,7 +219,7 @@ def test_values_are_read_as_tlc_prints_them(text: str, value: object) -> None:
     assert parse(text) == value
 
 
-def test_numbers_are_shown_as_what_their_shape_says_they_stand_for() -> None:
+def test_encoded_numbers_are_decoded_by_their_shape_for_display() -> None:
     named = {"visit": "(who: guest, rooms: {room})"}
     shape = parse_shape("[room -> <visit>]", named)
     value = parse("(7 :> <<[who |-> 1, rooms |-> {2, 3}]>> @@ 8 :> <<>>)")

@@ -32,7 +32,7 @@ Spec == Init /\\ [][Next]_x
 
 @pytest.fixture
 def counter(tmp_path: Path) -> Run:
-    """Write the counter's module and configuration, and run TLC on them."""
+    """Return a function that writes the counter's module and configuration, and runs TLC on them."""
 
     def run(config: str = "", limit: int = 5, successor: str = "x + 1", **options: Any) -> tlc.TlcResult:
         module, cfg = tmp_path / "Counter.tla", tmp_path / "Counter.cfg"
@@ -43,7 +43,7 @@ def counter(tmp_path: Path) -> Run:
     return run
 
 
-def test_states_are_counted_and_nothing_is_wrong_when_all_holds(counter: Run) -> None:
+def test_a_correct_model_reports_its_state_counts_and_no_error(counter: Run) -> None:
     outcome = counter()
     assert (outcome.exit_code, outcome.distinct, outcome.generated) == (0, 6, 6)
     assert outcome.violated is None and outcome.error is None and outcome.finished
@@ -67,7 +67,7 @@ def test_a_violated_action_property_is_named(counter: Run) -> None:
     assert (outcome.violated, outcome.error) == ("Growing", None)
 
 
-def test_what_the_spec_prints_is_returned_in_order_and_nothing_else_is(counter: Run) -> None:
+def test_exactly_the_values_that_the_spec_prints_are_returned_in_order(counter: Run) -> None:
     assert counter("CONSTRAINT Says\n", limit=2).printed == ['<<"x", 0>>', '<<"x", 1>>', '<<"x", 2>>']
 
 
@@ -128,18 +128,18 @@ def test_modules_are_found_in_libraries_and_nothing_is_left_beside_the_spec(tmp_
     assert sorted(path.name for path in here.iterdir()) == ["Uses.cfg", "Uses.tla"]
 
 
-def test_a_jar_that_is_not_there_cannot_check(tmp_path: Path) -> None:
+def test_a_missing_jar_is_reported(tmp_path: Path) -> None:
     with pytest.raises(CannotCheck, match=r"--tlc-jar .*absent\.jar: no such file"):
         tlc.locate(tmp_path / "absent.jar")
 
 
-def test_a_file_that_is_no_jar_cannot_check(tmp_path: Path) -> None:
+def test_a_file_that_is_not_a_jar_is_reported(tmp_path: Path) -> None:
     (tmp_path / "text.jar").write_text("hello")
     with pytest.raises(CannotCheck, match="cannot be read as a jar"):
         tlc.locate(tmp_path / "text.jar")
 
 
-def test_a_jar_without_tlc_cannot_check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_jar_without_tlc_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with zipfile.ZipFile(tmp_path / "other.jar", "w") as archive:
         archive.writestr("a/B.class", b"")
     monkeypatch.setenv("TLA2TOOLS_JAR", str(tmp_path / "other.jar"))
@@ -147,7 +147,7 @@ def test_a_jar_without_tlc_cannot_check(tmp_path: Path, monkeypatch: pytest.Monk
         tlc.locate()
 
 
-def test_a_java_that_cannot_be_started_cannot_check(tmp_path: Path) -> None:
+def test_a_failure_to_start_java_is_reported(tmp_path: Path) -> None:
     for name in ("M.tla", "M.cfg"):
         (tmp_path / name).write_text("")
     tool = tlc.Tool(java=tmp_path / "java", jar=tlc.locate().jar)

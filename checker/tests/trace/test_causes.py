@@ -13,7 +13,7 @@ from checker.trace.pack import Packer
 
 
 def first_broken(lock: LockRun) -> BrokenRule | None:
-    """The first broken rule in the traces of the door."""
+    """Return the first rule on causes that the run's only behaviour breaks, or None."""
     manifest = manifests.read(lock.manifest)
     traces = load(lock.write(), manifest)
     [behaviour] = by_key(traces, linear_extension(traces))
@@ -63,7 +63,10 @@ PARTS = 'parts = { taken = ["Take"], made = ["Make"] }, when = { made = "held" }
 
 
 def look_of(lock: LockRun, held: bool, *causes: str) -> BrokenRule | None:
-    """Look at a lock, under a manifest that requires as causes its Take and, if it is held, its Make; the fault."""
+    """Add a Look event with the given causes, and return the first broken rule, or None.
+
+    The manifest requires a Take as a cause, and also a Make if `held` is true.
+    """
     edit_manifest(lock, 'causes = { count = 1, Take = ["fence"] }', f"causes = {{ {PARTS} }}")
     lock.add("a", "Make", "door", fence=5, by="a")
     lock.add("a", "Take", "door", "a.1.2", fence=15, was_fence=5, mode="patient")
@@ -74,7 +77,7 @@ def look_of(lock: LockRun, held: bool, *causes: str) -> BrokenRule | None:
 @pytest.mark.parametrize(
     ("held", "causes"), [(False, ["a.1.3"]), (True, ["a.1.3", "a.1.2"]), (True, ["a.1.2", "a.1.3"])]
 )
-def test_a_cause_of_each_part_is_named_where_the_event_speaks_of_it(
+def test_an_event_with_exactly_its_required_causes_is_accepted_in_any_order(
     lock: LockRun, held: bool, causes: list[str]
 ) -> None:
     assert look_of(lock, held, *causes) is None
@@ -90,9 +93,7 @@ def test_a_cause_of_each_part_is_named_where_the_event_speaks_of_it(
         (True, ["a.1.3", "a.1.3"]),
     ],
 )
-def test_a_part_without_its_cause_and_a_cause_without_a_part_are_errors(
-    lock: LockRun, held: bool, causes: list[str]
-) -> None:
+def test_a_missing_or_superfluous_cause_is_an_error(lock: LockRun, held: bool, causes: list[str]) -> None:
     broken = look_of(lock, held, *causes)
     assert broken is not None and (broken.position, broken.rule) == (2, "causes")
     assert broken.text.startswith("Look must have as causes one of Take and one of Make if it says held; it has ")
@@ -111,7 +112,7 @@ def test_a_cause_that_must_be_of_the_same_node_is_not_of_another(lock: LockRun) 
 
 @pytest.fixture
 def opening(lock: LockRun) -> LockRun:
-    """A manifest that requires a restarted node to look before it takes; b has restarted."""
+    """Return a run with one lock, whose manifest requires a restarted node to log Look before Take."""
     edit_manifest(lock, 'replay = "ReplayLook"\n', 'replay = "ReplayLook"\nopens = ["Take"]\n')
     lock.add("a", "Make", "door", fence=5, by="a")
     return lock
@@ -125,7 +126,7 @@ def look(lock: LockRun, node: str, incarnation: int) -> None:
     lock.add(node, "Look", "door", "a.1.3", incarnation=incarnation, fence=15, held=False)
 
 
-def test_a_restarted_node_must_first_record_what_it_found(opening: LockRun) -> None:
+def test_a_restarted_node_must_first_record_its_recovered_state(opening: LockRun) -> None:
     opening.add("b", "Begin", None, format=3)
     take(opening, "b", 2)
     broken = first_broken(opening)
@@ -134,7 +135,7 @@ def test_a_restarted_node_must_first_record_what_it_found(opening: LockRun) -> N
     assert broken.text == "Take without a Look before it, in an incarnation that is not its node's first"
 
 
-def test_a_first_incarnation_records_nothing_found(opening: LockRun) -> None:
+def test_a_first_incarnation_must_not_record_a_recovered_state(opening: LockRun) -> None:
     take(opening, "a", 1)
     assert first_broken(opening) is None
     look(opening, "b", 1)
@@ -144,7 +145,7 @@ def test_a_first_incarnation_records_nothing_found(opening: LockRun) -> None:
     assert broken.text == "Look, but this incarnation is the first of its node"
 
 
-def test_an_incarnation_records_what_it_found_only_once(opening: LockRun) -> None:
+def test_an_incarnation_records_its_recovered_state_only_once(opening: LockRun) -> None:
     take(opening, "a", 1)
     opening.add("b", "Begin", None, format=3)
     look(opening, "b", 2)
@@ -168,7 +169,7 @@ def test_an_incarnation_records_what_it_found_only_once(opening: LockRun) -> Non
         ('replay = "ReplayLook"\n', 'replay = "ReplayLook"\nopens = ["Steal"]\n', "there is no other event 'Steal'"),
     ],
 )
-def test_a_manifest_with_a_rule_about_nothing_is_refused(lock: LockRun, old: str, new: str, expected: str) -> None:
+def test_a_manifest_with_an_invalid_cause_rule_is_refused(lock: LockRun, old: str, new: str, expected: str) -> None:
     edit_manifest(lock, old, new)
     with pytest.raises(CannotCheck) as raised:
         manifests.read(lock.manifest)

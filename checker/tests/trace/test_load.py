@@ -74,12 +74,12 @@ def test_a_file_that_does_not_begin_with_its_first_line_is_refused(lock: LockRun
     assert "the first line must be 'Begin', but it is 'End'" in complaint(lock)
 
 
-def test_a_hole_in_seq_is_an_error_and_not_a_search(lock: LockRun) -> None:
+def test_a_gap_in_the_sequence_numbers_is_an_error(lock: LockRun) -> None:
     lock.edit("a", lambda text: "".join(text.splitlines(keepends=True)[:2] + text.splitlines(keepends=True)[3:]))
     assert f"{lock.file('a')}:3: seq is 4, but 3 is next" in complaint(lock)
 
 
-def test_a_line_that_stands_twice_is_an_error(lock: LockRun) -> None:
+def test_a_duplicated_line_is_an_error(lock: LockRun) -> None:
     lock.edit("a", lambda text: text + text.splitlines(keepends=True)[-1])
     assert "seq is 5, but 6 is next" in complaint(lock)
 
@@ -95,7 +95,7 @@ def test_an_unknown_kind_of_event_is_named_with_those_that_are_known(lock: LockR
     assert f"{lock.file('a')}:3: " in message and "no event 'Steal'" in message and "Take" in message
 
 
-def test_an_event_without_what_traces_are_split_by_is_an_error(lock: LockRun) -> None:
+def test_an_event_without_its_key_field_is_an_error(lock: LockRun) -> None:
     lock.edit("a", lambda text: rewritten(text, 3, lock=None))
     assert f"{lock.file('a')}:3: the field 'lock' is missing" in complaint(lock)
 
@@ -138,7 +138,7 @@ def test_a_file_with_a_strange_name_is_an_error(lock: LockRun) -> None:
     assert "must be named <node>.<incarnation>.ndjson" in complaint(lock)
 
 
-def test_a_folder_without_traces_is_no_run(tmp_path: Path, lock: LockRun) -> None:
+def test_a_folder_without_traces_is_rejected(tmp_path: Path, lock: LockRun) -> None:
     with pytest.raises(CannotCheck, match="is not a run directory"):
         load(tmp_path, manifests.read(lock.manifest))
 

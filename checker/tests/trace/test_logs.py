@@ -49,7 +49,7 @@ def test_a_total_order_is_that_of_the_lines_or_of_a_field(
 
 
 @given(st.lists(st.tuples(st.sampled_from("abc"), st.integers(0, 9), st.integers(0, 99)), min_size=1), st.booleans())
-def test_no_clock_puts_an_event_before_its_cause_or_its_nodes_last(
+def test_timestamps_never_override_causes_or_the_order_within_a_node(
     tmp_path_factory: pytest.TempPathFactory, drawn: list[tuple[str, int, int]], by_clock: bool
 ) -> None:
     lines = [
@@ -72,7 +72,7 @@ def test_no_clock_puts_an_event_before_its_cause_or_its_nodes_last(
         ({"b": 1}, {"a": 1, "b": 1}),
     ],
 )
-def test_a_clock_orders_what_nothing_else_does(tmp_path: Path, early: object, late: object) -> None:
+def test_timestamps_order_causally_unrelated_events(tmp_path: Path, early: object, late: object) -> None:
     lines = [line("a", "Raise", at=late), line("b", "Raise", at=early)]
     assert [event.node for event in events(tmp_path, order("clock"), lines)] == ["b", "a"]
 
@@ -125,7 +125,7 @@ def test_spans_are_checked_by_the_spec(tmp_path: Path) -> None:
     assert event_of(refusal).line == 1
 
 
-def test_what_was_left_out_is_noted(tmp_path: Path) -> None:
+def test_skipped_records_and_unused_fields_are_noted(tmp_path: Path) -> None:
     log = write_log(tmp_path, [line("a", "Raise", 1), line("a", "Queue", request=1), {}])
     log.write_text(log.read_text() + '{"level": "tr')
     notes = "\n".join(read_traces(tmp_path, manifests.read(write_manifest(tmp_path, PLAIN))).notes)

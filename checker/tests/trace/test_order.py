@@ -11,7 +11,7 @@ from checker.trace.order import linear_extension
 
 
 @pytest.mark.parametrize("seed", [None, *range(20)])
-def test_an_event_comes_after_its_causes_and_after_what_its_node_did_before(lock: LockRun, seed: int | None) -> None:
+def test_an_event_follows_its_causes_and_the_earlier_events_of_its_node(lock: LockRun, seed: int | None) -> None:
     for number in range(4):
         lock.turns(10, f"door {number}", ("a", "b") if number % 2 else ("b", "c"))
     traces = load(lock.write(), manifests.read(lock.manifest))

@@ -79,7 +79,7 @@ Next == cursor <= Len(Traces[trace]) /\\ PrintT(<<"E", trace, cursor, Said(Event
 
 
 def drawn(draw: random.Random) -> dict[str, Any]:
-    """Random values of every domain, far enough apart to need large ordinals."""
+    """Return random values for a field of every domain, far enough apart to need large ordinals."""
     return {
         "text": draw.choice([None, *(f"t{number}" for number in range(80))]),
         "other_text": f"t{draw.randrange(80)}",
@@ -114,7 +114,10 @@ def written(folder: Path, records: list[dict[str, Any]]) -> tuple[Packer, list[P
 
 
 def expected(record: dict[str, Any], trace: list[dict[str, Any]]) -> tuple[Value, ...]:
-    """What TLC must print for the event, computed independently, without symbols: these are compared for equality."""
+    """Return the values that TLC must print for an event, computed independently of the packer.
+
+    Symbols are left out, because they are only compared for equality.
+    """
     if record["event"] == "Nod":
         return (Text("Nod"), NODES.index(record["node"]) + 1, record["count"])
     notes = [other for other in trace if other["event"] == "Note"]

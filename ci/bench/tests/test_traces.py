@@ -1,4 +1,4 @@
-"""The checker accepts the synthetic traces, and finds a lie in them whichever linear order is replayed. Real TLC."""
+"""The checker accepts synthetic traces, and refuses a corrupted one in every replay order. Runs real TLC."""
 
 import json
 from pathlib import Path
@@ -29,7 +29,7 @@ def test_synthetic_traces_are_accepted_in_every_order(run_dir: Path, seed: int |
     assert "Refuse" not in verdict.replay.never_taken and "Read" not in verdict.replay.never_taken
 
 
-def test_they_are_the_same_for_the_same_seed_and_others_for_another(tmp_path: Path) -> None:
+def test_synthetic_traces_are_determined_by_their_seed(tmp_path: Path) -> None:
     texts = []
     for name, seed in (("a", 1), ("b", 1), ("c", 2)):
         generate(tmp_path / name, 300, seed=seed)

@@ -17,13 +17,13 @@ EACH = [pytest.param(each, id=each.name, marks=pytest.mark.deep if each.name in 
 
 
 @pytest.mark.parametrize("target", EACH)
-def test_no_input_makes_a_parser_do_anything_but_refuse(target: FuzzTarget) -> None:
+def test_no_input_crashes_a_parser(target: FuzzTarget) -> None:
     fed = at_random(target, target.seeds, INPUTS, seed=2)
     assert (fed.inputs, fed.crash) == (INPUTS, None)
 
 
 @pytest.mark.parametrize("target", EACH)
-def test_some_inputs_are_understood_and_some_are_not(target: FuzzTarget) -> None:
+def test_fuzzing_generates_both_valid_and_invalid_inputs(target: FuzzTarget) -> None:
     fed = at_random(target, target.seeds, INPUTS, seed=3)
     assert fed.understood is not None and 0 < fed.understood < INPUTS
 
@@ -44,7 +44,7 @@ def test_a_hang_is_a_crash(monkeypatch: pytest.MonkeyPatch) -> None:
     assert fed.crash is not None and fed.crash.startswith("Hang(")
 
 
-def test_a_refusal_is_no_crash_but_a_fault_of_ours_is() -> None:
+def test_a_server_error_counts_as_a_crash_and_a_client_error_does_not() -> None:
     def refuse(fuzzed: bytes) -> None:
         raise InvalidArgument("so it should be")
 
@@ -57,6 +57,6 @@ def test_a_refusal_is_no_crash_but_a_fault_of_ours_is() -> None:
 
 @pytest.mark.deep
 @pytest.mark.skipif(not has_atheris(), reason="atheris is not installed; `make fuzz` does")
-def test_guided_by_coverage_the_same_targets_are_fed() -> None:
+def test_coverage_guided_fuzzing_runs_a_target_and_reports_its_edges() -> None:
     fed = by_coverage("query", TARGETS[4].seeds, 500, seed=1)
     assert (fed.inputs, fed.crash) == (500, None) and fed.edges

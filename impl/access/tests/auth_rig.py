@@ -29,7 +29,7 @@ HeaderPairs = Iterable[tuple[str, str]]
 
 
 def at_once(call: Coroutine[Any, Any, T]) -> T:
-    """The result of a coroutine that never waits, without the cost of an event loop."""
+    """Run a coroutine that never suspends and return its result, without the cost of an event loop."""
     try:
         call.send(None)
     except StopIteration as done:
@@ -38,7 +38,7 @@ def at_once(call: Coroutine[Any, Any, T]) -> T:
 
 
 def verifier(region: str | None = REGION, simple_keys: bool = False) -> Verifier:
-    """A verifier with empty caches."""
+    """Return a signature verifier with the test credentials and empty caches."""
     return Verifier(KeyRing(CREDENTIALS), region, RealClock(), simple_keys)
 
 
@@ -54,14 +54,14 @@ class Sent(NamedTuple):
         return at_once((by or verifier()).verify(self.method, self.path, self.query, self.headers, now_s))
 
     def with_headers(self, **changes: bytes | None) -> "Sent":
-        """A copy with some headers changed (`_` in a name stands for `-`); None removes one."""
+        """Return a copy with some headers changed. `_` in a name stands for `-`, and None removes a header."""
         named = {name.replace("_", "-").encode(): value for name, value in changes.items()}
         merged = {**self.headers, **named}
         return self._replace(headers={name: value for name, value in merged.items() if value is not None})
 
 
 def joined(pairs: HeaderPairs) -> dict[bytes, bytes]:
-    """Headers as the connection layer passes them: lower-case, trimmed, repeated ones joined."""
+    """Return headers as the connection layer passes them: lower-case names, trimmed values, repeats joined."""
     headers: dict[bytes, bytes] = {}
     for name, text in pairs:
         value = text.strip(" \t").encode()
@@ -81,7 +81,7 @@ def sign_in_header(
     moment: datetime = MOMENT,
     host: str = "node.example:8080",
 ) -> Sent:
-    """A request that botocore signed in its Authorization header."""
+    """Return a request that botocore has signed in its Authorization header."""
     request = _request(method, path, params, headers, body, host)
     _sign(S3SigV4Auth(BotocoreCredentials(*key), "s3", region), request, moment)
     return _sent(request)
@@ -98,7 +98,7 @@ def presign(
     expires_s: int = 3600,
     host: str = "node.example:8080",
 ) -> Sent:
-    """A request with a URL presigned by botocore."""
+    """Return a request with a URL that botocore has presigned."""
     request = _request(method, path, None, headers, b"", host)
     request.params = dict(params or [])
     _sign(S3SigV4QueryAuth(BotocoreCredentials(*key), "s3", region, expires=expires_s), request, moment)

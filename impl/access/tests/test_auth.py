@@ -65,7 +65,7 @@ methods = st.sampled_from(["GET", "HEAD", "PUT", "POST", "DELETE"])
 
 @settings(deadline=None)
 @given(methods, keys, params, headers, st.binary(max_size=40))
-def test_what_botocore_signs_in_a_header_is_believed(
+def test_a_request_that_botocore_signs_in_a_header_is_authenticated(
     method: str, path: str, query: list[tuple[str, str]], more: list[tuple[str, str]], body: bytes
 ) -> None:
     verified = sign_in_header(method, path, query, more, body).verified()
@@ -76,7 +76,7 @@ def test_what_botocore_signs_in_a_header_is_believed(
 
 @settings(deadline=None)
 @given(methods, keys, params, headers, st.integers(1, WEEK_S), st.floats(0, 1))
-def test_what_botocore_presigns_is_believed_until_it_expires(
+def test_a_url_that_botocore_presigns_is_accepted_until_it_expires(
     method: str, path: str, query: list[tuple[str, str]], more: list[tuple[str, str]], expires_s: int, when: float
 ) -> None:
     sent = presign(method, path, query, more, expires_s=expires_s)
@@ -87,7 +87,7 @@ def test_what_botocore_presigns_is_believed_until_it_expires(
         sent.verified(NOW_S + expires_s + 1)
 
 
-def test_a_query_is_believed_whichever_way_a_space_is_written_and_in_any_order() -> None:
+def test_a_signed_query_is_accepted_in_any_order_and_with_either_encoding_of_a_space() -> None:
     sent = sign_in_header(params=[("prefix", "a b+c"), ("b", ""), ("a", "2"), ("a", "10"), ("a-", "")])
     for query in (
         "prefix=a+b%2Bc&b=&a=2&a=10&a-=",
@@ -111,7 +111,7 @@ def altered(text: bytes, draw: st.DataObject) -> bytes:
 
 
 def meaning(sent: Sent) -> object:
-    """What a request means, in a form that is the same for equivalent spellings."""
+    """Return a request's path, query and headers in a form that is equal for equivalent encodings."""
     query = sorted(parse_qsl(sent.query, keep_blank_values=True, encoding="latin-1"))
     values = {name: b" ".join(value.split()) for name, value in sent.headers.items()}
     return unquote_to_bytes(sent.path.encode("latin-1")), query, values
@@ -119,7 +119,7 @@ def meaning(sent: Sent) -> object:
 
 @settings(deadline=None)
 @given(st.booleans(), keys, params, headers, st.binary(max_size=9), st.data())
-def test_whatever_byte_is_altered_a_signed_request_is_refused(
+def test_a_signed_request_with_any_altered_byte_is_refused(
     presigned: bool,
     path: str,
     query: list[tuple[str, str]],
@@ -156,14 +156,14 @@ def test_no_digit_of_a_signature_may_be_altered(sign: Callable[[], Sent]) -> Non
                     sent._replace(query=forged.decode()).verified()
 
 
-def test_another_method_is_another_request() -> None:
+def test_a_signature_is_not_valid_for_another_method() -> None:
     for sent in (sign_in_header("GET"), presign("GET")):
         with pytest.raises(SignatureDoesNotMatch):
             sent._replace(method="PUT").verified()
 
 
 def example(method: str, path: str, query: str, names: str, signature: str, **more: str) -> Sent:
-    """An example from the S3 API Reference, "Examples: Signature Calculations in AWS Signature Version 4"."""
+    """Build a request from the S3 API Reference, "Examples: Signature Calculations in AWS Signature Version 4"."""
     credential = f"{KEY}/20130524/us-east-1/s3/aws4_request"
     named = {"host": "examplebucket.s3.amazonaws.com", "x_amz_date": "20130524T000000Z", **more}
     named["authorization"] = f"AWS4-HMAC-SHA256 Credential={credential},SignedHeaders={names},Signature={signature}"
@@ -210,11 +210,11 @@ PUBLISHED = [
 
 
 @pytest.mark.parametrize("sent", PUBLISHED, ids=["range", "dollar", "subresource", "list"])
-def test_the_published_examples_are_believed(sent: Sent) -> None:
+def test_the_published_examples_of_aws_are_authenticated(sent: Sent) -> None:
     assert sent.verified().identity == ALICE
 
 
-def test_the_published_presigned_url_is_believed() -> None:
+def test_the_published_presigned_url_of_aws_is_authenticated() -> None:
     query = (
         f"X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Credential={KEY}%2F20130524%2Fus-east-1%2Fs3%2Faws4_request"
         "&X-Amz-Date=20130524T000000Z&X-Amz-Expires=86400&X-Amz-SignedHeaders=host"
@@ -225,21 +225,21 @@ def test_the_published_presigned_url_is_believed() -> None:
 
 
 @pytest.mark.parametrize("path", ["/b/year=2020/a,b@c:d&e$f", "/b/(x)!*'", "/b/%7e%2a"])
-def test_a_path_that_is_sent_less_encoded_than_it_is_signed_is_believed(path: str) -> None:
+def test_a_path_that_is_sent_less_encoded_than_it_is_signed_is_accepted(path: str) -> None:
     strict = quote(unquote_to_bytes(path), safe="/~")
     sent = sign_in_header(path=strict)
     assert strict != path and sent._replace(path=path).verified().identity == ALICE
 
 
 @pytest.mark.parametrize("path", ["/b//k", "/b/../k", "/b/./k", "/b/k/", "/b/k%2Fl"])
-def test_a_path_is_not_tidied(path: str) -> None:
+def test_a_path_is_not_normalised_before_its_signature_is_checked(path: str) -> None:
     sent = sign_in_header(path=path)
     assert sent.verified().identity == ALICE
     with pytest.raises(SignatureDoesNotMatch):
         sent._replace(path="/b/k").verified()
 
 
-def test_the_date_header_does_as_well_as_x_amz_date() -> None:
+def test_the_date_header_can_replace_x_amz_date() -> None:
     sent = sign_in_header(headers=[("Date", "to be replaced")])
     assert b"x-amz-date" not in sent.headers and sent.verified().identity == ALICE
 
@@ -270,7 +270,7 @@ def test_a_url_for_longer_than_a_week_is_refused(expires_s: int) -> None:
         presign(expires_s=expires_s).verified()
 
 
-def test_another_region_is_named_the_right_one() -> None:
+def test_a_signature_for_another_region_is_refused_with_the_expected_region() -> None:
     for sent, wrong in (
         (sign_in_header(region="eu-central-1"), AuthorizationHeaderMalformed),
         (presign(region="eu-central-1"), AuthorizationQueryParametersError),
@@ -329,14 +329,14 @@ def test_sigv2_is_refused_outside_s3_with_the_advice_to_use_sigv4() -> None:
             sent.verified()
 
 
-def test_other_authorizations_are_refused_and_not_repeated() -> None:
+def test_an_unsupported_authorization_header_is_refused_and_not_echoed() -> None:
     sent = Sent("GET", "/", "", {b"host": b"h", b"authorization": b"Basic c2VjcmV0OnNlY3JldA=="})
     with pytest.raises(InvalidArgument, match="Unsupported Authorization Type") as raised:
         sent.verified()
     assert "c2Vj" not in str(raised.value) + str(raised.value.details)
 
 
-def test_two_ways_at_once_are_refused() -> None:
+def test_a_request_with_two_authentication_mechanisms_is_refused() -> None:
     sent = sign_in_header()
     with pytest.raises(InvalidArgument, match="Only one auth mechanism"):
         sent._replace(query=presign().query).verified()
@@ -360,7 +360,7 @@ def test_every_amz_header_must_be_signed_and_host() -> None:
         sent.with_headers(authorization=without_host).verified()
 
 
-def test_a_signed_header_that_was_removed_is_missed() -> None:
+def test_a_request_that_lacks_a_signed_header_is_refused() -> None:
     sent = sign_in_header(headers=[("Content-MD5", "")])
     with pytest.raises(SignatureDoesNotMatch, match="content-md5"):
         sent.with_headers(content_md5=None).verified()
@@ -388,7 +388,7 @@ def test_a_request_without_credentials_is_anonymous() -> None:
     assert (verified.kind, verified.payload.kind) == (AuthKind.ANONYMOUS, PayloadKind.UNSIGNED)
 
 
-def test_keys_in_the_clear_are_believed_only_where_they_are_enabled() -> None:
+def test_plaintext_keys_are_accepted_only_if_they_are_enabled() -> None:
     sent = Sent("GET", "/b/k", "", {b"x-access-key": KEY.encode(), b"x-secret-key": SECRET.encode()})
     verified = sent.verified(by=verifier(simple_keys=True))
     assert (verified.identity, verified.kind) == (ALICE, AuthKind.SIMPLE)
@@ -458,7 +458,7 @@ any_headers = st.dictionaries(known_names | st.binary(max_size=8), header_values
 
 @settings(deadline=None)
 @given(wire_texts, wire_texts | amz_queries, any_headers, st.booleans(), st.floats(0, 4e9))
-def test_whatever_arrives_is_refused_properly_or_anonymous(
+def test_an_arbitrary_request_is_anonymous_or_refused_with_an_s3_error(
     path: str, query: str, any_of: dict[bytes, bytes], simple_keys: bool, now_s: float
 ) -> None:
     by = Verifier(verifier().keys, None, RealClock(), simple_keys)
@@ -468,7 +468,7 @@ def test_whatever_arrives_is_refused_properly_or_anonymous(
         pass
 
 
-def test_a_bearer_token_is_its_keys_and_any_other_is_refused() -> None:
+def test_a_bearer_token_authenticates_as_its_key_and_an_unknown_token_is_refused() -> None:
     token = "b7Yp0qX1vN8sT4uK2rWz"
     by = Verifier(KeyRing(Credentials([Credential(ALICE, SECRET, token)])), REGION, RealClock())
 

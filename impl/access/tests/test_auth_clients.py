@@ -24,7 +24,7 @@ Call = Callable[[Any, str], object]
 
 
 class Wire:
-    """Stands in for the network: records requests, and returns empty answers."""
+    """A replacement for boto3's network layer that records requests and returns empty responses."""
 
     def __init__(self) -> None:
         self.requests: list[AWSPreparedRequest] = []
@@ -56,7 +56,10 @@ def client(wire: Wire, endpoint: str, **config: object) -> Any:
 
 
 def received(request: AWSPreparedRequest) -> tuple[Sent, bytes]:
-    """The request as a server receives it. botocore leaves the Host header to its HTTP client."""
+    """Return a request and its body as a server receives them.
+
+    The Host header is added here, because botocore leaves it to its HTTP client.
+    """
     url = urlsplit(request.url)
     pairs = [(name, value.decode() if isinstance(value, bytes) else value) for name, value in request.headers.items()]
     body = request.body.read() if hasattr(request.body, "read") else request.body or b""
@@ -90,7 +93,7 @@ CALLS: dict[str, Call] = {
 
 @pytest.mark.parametrize("endpoint", ["http://node.example:8080", "https://node.example"])
 @pytest.mark.parametrize("call", CALLS.values(), ids=CALLS.keys())
-def test_what_boto3_sends_is_believed_and_its_body_is_the_one_it_was_given(call: Call, endpoint: str) -> None:
+def test_boto3_requests_are_authenticated_and_their_bodies_decoded(call: Call, endpoint: str) -> None:
     wire = Wire()
     s3 = client(wire, endpoint)
     for key in KEYS:

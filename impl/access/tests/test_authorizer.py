@@ -1,4 +1,4 @@
-"""The rules of `authorizer.py`, sentence by sentence."""
+"""Tests of each access rule that `authorizer.py` documents."""
 
 import json
 
@@ -66,7 +66,7 @@ def test_a_bucket_without_an_owner_belongs_to_no_key(action: str, identity: Iden
 
 
 @given(actions, identities)
-def test_a_denial_leaves_the_owner_the_policy_itself(action: str, identity: Identity) -> None:
+def test_the_owner_can_manage_a_bucket_policy_that_denies_everything(action: str, identity: Identity) -> None:
     allowed = authorizer(identity, policy=json.dumps({"Statement": DENY_ALL})).may(action, key_for(action))
     assert allowed == (identity in (ALICE, NAMESAKE) and action in OWNERS_ALWAYS)
 
@@ -89,7 +89,7 @@ def test_public_read_opens_reading_and_nothing_else(action: str) -> None:
 @pytest.mark.parametrize(
     "principal", ["AKIABOB", "bob", "arn:aws:iam:::user/bob", canonical_user_id("AKIABOB"), canonical_user_id("bob")]
 )
-def test_a_key_has_these_names_in_a_policy(principal: str) -> None:
+def test_a_policy_can_name_a_principal_by_key_id_account_name_arn_or_canonical_id(principal: str) -> None:
     allow = {
         "Effect": "Allow",
         "Principal": {"AWS": principal},
@@ -114,7 +114,7 @@ def test_a_policy_can_require_each_of_many_deletes_to_be_conditional(etag: str |
     assert outsider.may("s3:DeleteObject", "k", if_match=etag) == (etag is not None)
 
 
-def test_what_a_policy_says_about_a_request_is_evaluated_once_for_all_its_objects(
+def test_a_condition_on_the_request_is_evaluated_once_for_all_objects_of_a_batch(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     evaluated: list[str] = []

@@ -32,7 +32,7 @@ def problems(directory: Path, content: object) -> list[str]:
     return str(raised.value).splitlines()
 
 
-def test_keys_are_found_by_their_id_with_name_and_rank(tmp_path: Path) -> None:
+def test_keys_are_found_by_their_id_with_their_name_and_root_flag(tmp_path: Path) -> None:
     other = entry(access_key_id="backup", name="nightly", root=True)
     credentials = read(tmp_path, {"keys": [entry(), other]})
     assert credentials.identities() == (
@@ -55,7 +55,7 @@ def test_every_error_is_named_at_once_one_a_line(tmp_path: Path) -> None:
     assert all(line.startswith("credentials.yaml: ") for line in lines)
 
 
-def test_no_name_is_anothers_access_key_id(tmp_path: Path) -> None:
+def test_a_name_must_not_be_the_access_key_id_of_another_account(tmp_path: Path) -> None:
     namesake = entry(access_key_id="backup", name="AKIAIOSFODNN7EXAMPLE")
     (line,) = problems(tmp_path, {"keys": [namesake, entry(name="other")]})
     assert " keys[0].name is " in line and "keys[1]" in line
@@ -115,7 +115,7 @@ def test_a_file_that_is_not_there_or_much_too_long_is_refused(tmp_path: Path) ->
 
 @settings(deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])
 @given(st.binary(max_size=200) | st.text(alphabet="keys:-[]{}!&*?|>' \n\tsecret0.", max_size=60).map(str.encode))
-def test_whatever_the_file_holds_nothing_but_a_configuration_error_is_raised(tmp_path: Path, content: bytes) -> None:
+def test_loading_an_arbitrary_file_raises_only_configuration_errors(tmp_path: Path, content: bytes) -> None:
     file = tmp_path / "credentials.yaml"
     file.write_bytes(content)
     try:
@@ -131,7 +131,7 @@ def test_keys_of_one_name_are_one_account_also_by_the_id_that_older_versions_kep
     assert [credentials.account_of(owner) for owner in owners] == ["alice", "alice", "alice", "backup", "gone", ""]
 
 
-def test_a_key_can_be_replaced_that_never_had_a_name(tmp_path: Path) -> None:
+def test_a_new_key_joins_the_account_of_an_unnamed_key_by_using_its_id_as_name(tmp_path: Path) -> None:
     heir = entry(access_key_id="AKIAHEIR", name="AKIAIOSFODNN7EXAMPLE")
     for keys in ([entry(), heir], [heir]):
         found = read(tmp_path, {"keys": keys}).find("AKIAHEIR")

@@ -159,7 +159,9 @@ TEAM, GET = "aws:principaltag/team", "s3:GetObject"
         (when("BoolIfExists", "aws:MultiFactorAuthPresent", "false"), GET, "", {}, "allowed"),
     ],
 )
-def test_documented_cases(principal: Principal, action: str, resource: str, known: Context, expected: str) -> None:
+def test_the_examples_of_the_iam_user_guide_have_their_documented_outcomes(
+    principal: Principal, action: str, resource: str, known: Context, expected: str
+) -> None:
     assert (
         evaluate(principal, AccessRequest(action, S3 + resource, principal.names, known), Protection(True)).outcome
         == expected
@@ -170,7 +172,7 @@ def test_a_bucket_policy_that_cannot_be_parsed_does_not_allow() -> None:
     assert outcome(user([allow("*")]), GET, "k", "{") == "explicitDeny"
 
 
-def test_objectios_arns_mean_the_same() -> None:
+def test_arns_of_the_obio_partition_are_equivalent_to_aws_arns() -> None:
     policy = document(allow(GET, f"{S3}b/*", Principal={"AWS": USER})).replace("arn:aws:", "arn:obio:")
     assert outcome(user([]), GET, "k", policy) == "allowed"
 
@@ -184,7 +186,7 @@ def test_a_users_name_counts_only_in_its_own_account() -> None:
     )
 
 
-def test_the_worst_is_assumed_of_tags_that_were_not_read() -> None:
+def test_a_condition_on_unread_tags_applies_in_a_deny_and_not_in_an_allow() -> None:
     secret, not_secret = (
         {name: {"s3:ExistingObjectTag/class": "secret"}} for name in ("StringEquals", "StringNotEquals")
     )

@@ -1,4 +1,4 @@
-"""A credentials file is reloaded when it changes: the configured one, even if the last attempt refused it."""
+"""The configured credentials file is reloaded when it changes, even if the last attempt refused it."""
 
 import asyncio
 from collections.abc import Callable
@@ -11,7 +11,7 @@ PASSES = 3
 
 
 class Operator:
-    """Edits files and the configuration, and sees which files the node has reloaded."""
+    """A simulated operator who edits credentials files and observes which ones the node reloads."""
 
     def __init__(self, configured: Path) -> None:
         self.configured = configured
@@ -24,7 +24,7 @@ class Operator:
             raise self.failures.pop()
 
     def edit(self, keys: KeysFile, *edits: Callable[[], object]) -> list[str]:
-        """Make these edits while the node runs, with several polls after each; returns what it has reloaded."""
+        """Make the edits, with several polls after each, and return the names of the files that were reloaded."""
         self.reloaded = []
 
         async def run_pass() -> None:

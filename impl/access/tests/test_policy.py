@@ -173,13 +173,13 @@ def test_patterns_of_many_wildcards_match_like_the_recursive_definition(pattern:
 
 
 @pytest.mark.parametrize("pattern", ["*a" * 1000 + "b", "*" + "?a" * 1000 + "b", "*" + "a" * 2000 + "b*?"])
-def test_a_pattern_is_followed_once_whatever_the_text_is(pattern: str) -> None:
-    """With backtracking, this takes minutes."""
+def test_pattern_matching_does_not_backtrack(pattern: str) -> None:
+    """A matcher that backtracks would take minutes for these patterns."""
     assert not any(matches(pattern, "a" * length) for length in range(4000, 4100))
 
 
 @pytest.mark.parametrize("operator", ["StringLike", "StringEqualsIgnoreCase"])
-def test_a_value_that_is_too_long_to_compare_neither_lets_in_nor_is_missed(operator: str) -> None:
+def test_a_value_that_is_too_long_to_match_fails_the_request_for_allow_and_deny(operator: str) -> None:
     agents = {"Condition": {operator: {"aws:UserAgent": "*bot*"}}}
     long = {"aws:useragent": "x" * 5000}
     for effect in ("Allow", "Deny"):
@@ -199,8 +199,8 @@ def test_a_value_that_is_too_long_to_compare_neither_lets_in_nor_is_missed(opera
         {"Condition": {"ArnEquals": {"aws:Referer": "*" + "?" * 1024}}},
     ],
 )
-def test_a_policy_may_not_have_much_to_search_for(members: Json) -> None:
-    """Anybody's request is compared with it, and so is each key that it names."""
+def test_a_policy_whose_wildcard_patterns_are_too_costly_is_refused(members: Json) -> None:
+    """The cost of matching must be bounded, because any client's request, and each key in it, is matched."""
     document = document_of(statement(**members))
     with pytest.raises(MalformedPolicy, match="up to 1024 are allowed"):
         parse(document, "b")
@@ -247,13 +247,13 @@ def allowed(
 PUBLIC = document_of(statement())
 
 
-def test_nobody_but_the_owner_may_do_anything_without_a_policy() -> None:
+def test_only_the_owner_has_access_without_a_policy() -> None:
     assert allowed(None, request(), is_owner=True)
     assert not allowed(None, request())
     assert not allowed(None, request("s3:GetObject", "k", "alice"))
 
 
-def test_a_denial_counts_above_a_permission_the_owner_and_the_acl() -> None:
+def test_an_explicit_deny_overrides_an_allow_ownership_and_the_acl() -> None:
     both = document_of(statement(), statement(Effect="Deny"))
     assert not allowed(both, request())
     assert not allowed(both, request(), is_owner=True)
@@ -315,7 +315,9 @@ def test_a_policy_for_objects_does_not_apply_to_the_bucket_or_its_siblings() -> 
         ("Null", "s3:prefix", "false", None, False),
     ],
 )
-def test_conditions(name: str, key: str, wanted: Any, value: str | None, holds: bool) -> None:
+def test_each_condition_operator_gives_the_expected_result(
+    name: str, key: str, wanted: Any, value: str | None, holds: bool
+) -> None:
     document = document_of(statement(Action="s3:*", Condition={name: {key: wanted}}))
     context = {key.lower(): value} if value is not None else {}
     assert allowed(document, AccessRequest("s3:GetObject", resource_of("b", "k"), frozenset(), context)) is holds
@@ -382,12 +384,12 @@ def test_all_conditions_must_hold_and_one_value_of_each() -> None:
         PUBLIC.replace(b'"Effect": "Allow"', b'"Effect": "Deny", "Effect": "Allow"'),
     ],
 )
-def test_what_could_not_be_kept_to_the_letter_is_refused(document: bytes) -> None:
+def test_a_policy_that_cannot_be_enforced_exactly_is_refused(document: bytes) -> None:
     with pytest.raises(MalformedPolicy):
         parse(document, "b")
 
 
-def test_variables_were_text_before_there_were_any() -> None:
+def test_variables_are_literal_text_in_a_policy_of_version_2008() -> None:
     document = document_of(statement(Resource="arn:aws:s3:::b/${a}"), Version="2008-10-17")
     assert parse(document, "b").decide(request("s3:GetObject", "${a}")) is Decision.ALLOW
 
@@ -409,7 +411,7 @@ JSON = st.recursive(
         st.dictionaries(st.sampled_from(["Effect", "Principal", "Action", "Resource", "Condition"]), JSON, max_size=2),
     )
 )
-def test_whatever_is_sent_is_a_policy_or_refused(document: Any) -> None:
+def test_arbitrary_json_is_parsed_as_a_policy_or_refused_as_malformed(document: Any) -> None:
     try:
         parse(json.dumps(document).encode(), "b")
     except MalformedPolicy as refused:

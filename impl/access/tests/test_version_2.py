@@ -36,7 +36,7 @@ def verified(sent: Sent, now_s: float, by: Verifier | None = None, bucket: str =
 
 
 def signed(call: Call = CALLS["put"], key: str = "k") -> tuple[Sent, float]:
-    """A request that boto3 signed in its header, and the time of signing."""
+    """Return a request that boto3 signed in its header, and the Unix time of signing."""
     wire = Wire()
     call(client(wire, "http://node.example", signature_version="s3"), key)
     sent, _ = received(wire.requests[0])
@@ -44,7 +44,7 @@ def signed(call: Call = CALLS["put"], key: str = "k") -> tuple[Sent, float]:
 
 
 def presigned(operation: str, key: str = "k", host: str = "node.example", **config: object) -> tuple[Sent, float]:
-    """A request with a URL as boto3 presigns it by default, and the time at which it expires."""
+    """Return a request with a URL as boto3 presigns it by default, and the Unix time at which it expires."""
     named = {"Bucket": "b", "Key": key} | PARAMETERS[operation]
     url = urlsplit(client(Wire(), f"http://{host}", **config).generate_presigned_url(operation, Params=named))
     (expires,) = re.findall("Expires=([0-9]+)", url.query)
@@ -53,7 +53,7 @@ def presigned(operation: str, key: str = "k", host: str = "node.example", **conf
 
 
 @pytest.mark.parametrize("call", CALLS.values(), ids=CALLS.keys())
-def test_a_header_of_version_2_is_believed(call: Call) -> None:
+def test_a_sigv2_authorization_header_is_accepted(call: Call) -> None:
     for key in KEYS:
         sent, now_s = signed(call, key)
         found = verified(sent, now_s)
@@ -61,7 +61,7 @@ def test_a_header_of_version_2_is_believed(call: Call) -> None:
 
 
 @pytest.mark.parametrize("operation", PARAMETERS)
-def test_a_url_as_boto3_presigns_it_by_default_is_believed_until_it_expires(operation: str) -> None:
+def test_a_default_presigned_url_of_boto3_is_accepted_until_it_expires(operation: str) -> None:
     for key in KEYS:
         sent, expires_s = presigned(operation, key)
         assert "AWSAccessKeyId" in sent.query
@@ -93,14 +93,14 @@ def test_the_bucket_is_signed_also_where_the_host_names_it() -> None:
     ],
 )
 @pytest.mark.parametrize("is_url", [True, False])
-def test_nothing_that_counts_can_be_added_to_the_query(more: str, is_url: bool) -> None:
+def test_adding_a_significant_query_parameter_invalidates_the_signature(more: str, is_url: bool) -> None:
     sent, now_s = presigned("delete_object") if is_url else signed(CALLS["delete"])
     for query in (f"{sent.query}&{more}", f"{more}&{sent.query}"):
         with pytest.raises(SignatureDoesNotMatch):
             verified(sent._replace(query=query.strip("&")), now_s)
 
 
-def test_what_is_signed_cannot_be_changed() -> None:
+def test_an_altered_or_badly_timed_request_is_refused() -> None:
     sent, now_s = signed()
     changes = [sent._replace(method="GET"), sent._replace(path="/b/other")]
     changes += [sent.with_headers(**{name: b"x"}) for name in ("content_type", "content_md5", "x_amz_acl")]
@@ -129,7 +129,9 @@ def test_what_is_signed_cannot_be_changed() -> None:
         (f"AWSAccessKeyId={KEY}&Signature=%FF&Expires=99999999999", {}, SignatureDoesNotMatch),
     ],
 )
-def test_what_cannot_be_read_is_refused(query: str, headers: dict[bytes, bytes], error: type[S3Error]) -> None:
+def test_malformed_authentication_parameters_are_refused(
+    query: str, headers: dict[bytes, bytes], error: type[S3Error]
+) -> None:
     with pytest.raises(error):
         verified(Sent("GET", "/", query, headers), 1_369_353_600)
 

@@ -38,7 +38,7 @@ class _NodeClock(RealClock):
 
 
 class BothApis:
-    """Both APIs over one node. `native_anonymous`: the native one is open to everybody."""
+    """The S3 and native APIs over one node double. If `native_anonymous` is true, the native API needs no key."""
 
     def __init__(self, native_anonymous: bool = False) -> None:
         node = NodeDouble()
@@ -57,7 +57,7 @@ class BothApis:
         write_id: str = "",
         headers: Mapping[str, str] | None = None,
     ) -> int:
-        """The status of the response."""
+        """Send a request as the account `who`, and return the status. An unknown name sends it anonymously."""
         return (await self.reply(who, method, path, query, body, write_id, headers)).status
 
     async def reply(

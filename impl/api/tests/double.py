@@ -226,10 +226,10 @@ class NodeDouble:
         )
 
     async def confirm_upload_part(self, path: str, stored: Stored) -> None:
-        """Nothing is evicted."""
+        """Do nothing, because the double never evicts parts."""
 
     async def await_origin(self, path: str, head: Head, applied: Applied) -> None:
-        """There is no origin."""
+        """Return at once, because the double has no origin."""
 
     async def amend(
         self,
@@ -258,7 +258,7 @@ class NodeDouble:
         return self.heads.get(path)
 
     async def body(self, path: str, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]:
-        """As many zeros as were written: large bodies are not stored."""
+        """Yield zeros for the requested range, because the double does not store large bodies."""
         try:
             while start < end:
                 if self.break_after is not None and start >= self.break_after:
@@ -339,7 +339,7 @@ class Slotlet(msgspec.Struct, frozen=True):
 
 
 class ReplicaDouble:
-    """Registers and parts in dicts."""
+    """A replica that keeps its registers and parts in dicts."""
 
     def __init__(self) -> None:
         self.registers: dict[str, Register] = {}

@@ -55,7 +55,7 @@ class Reply(msgspec.Struct):
 
 
 class Client:
-    """A raw connection."""
+    """An HTTP client on one connection that can send arbitrary bytes."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.reader = reader
@@ -72,7 +72,7 @@ class Client:
         return await self.reply(method)
 
     async def reply(self, method: str = "GET") -> Reply:
-        """The next reply. `method` must be given for HEAD, whose replies announce a length but have no body."""
+        """Read the next reply. `method` must be given for HEAD, whose replies have a length but no body."""
         head = await asyncio.wait_for(self.reader.readuntil(b"\r\n\r\n"), WAIT_S)
         status_line, *lines = head.decode("latin-1").removesuffix("\r\n\r\n").split("\r\n")
         pairs = [line.partition(": ") for line in lines]
@@ -84,7 +84,7 @@ class Client:
         return reply
 
     async def ends(self) -> bytes:
-        """Everything until the server closes the connection."""
+        """Wait until the server closes the connection, and return all unread bytes."""
         return await asyncio.wait_for(self.reader.read(), WAIT_S)
 
     async def close(self) -> None:
@@ -132,9 +132,9 @@ async def serving(
     operation: Operation | None = None,
     tls: ssl.SSLContext | None = None,
 ) -> AsyncIterator[Rig]:
-    """A running HTTP server of this name.
+    """Run the HTTP server "httptools" or "tornado" over a node double, and yield its `Rig`.
 
-    `operation`, if given, answers every GET and PUT instead of the node's API. With `tls`, its port is one for TLS.
+    `operation`, if given, handles every GET and PUT instead of the node's API. If `tls` is given, the port uses TLS.
     """
     node, clock = NodeDouble(), TestClock()
     api, metrics = services_over(node).native, HttpMetrics()
@@ -175,7 +175,7 @@ def run(
 
 
 def refusal(reply: Reply) -> tuple[int, str]:
-    """Status and code of an error that closes its connection."""
+    """Assert that a reply is an error that closes the connection, and return its status and error code."""
     assert reply.headers["connection"] == "close"
     error = msgspec.json.decode(reply.body)["error"]
     assert error["message"] and error["request_id"] == reply.headers["x-amberio-request-id"]

@@ -11,7 +11,11 @@ BLOB = "/_/api/v1/blobs/backups/k"
 
 
 async def race(turns_of_root: tuple[int, ...]) -> tuple[int, int, bool]:
-    """The statuses of root's write and of CreateBucket, and whether the bucket existed before root's first step."""
+    """Interleave a native write by root with a tenant's CreateBucket, preferring root at the given step numbers.
+
+    Returns:
+        The status of the write, the status of CreateBucket, and whether the bucket existed at root's first step.
+    """
     apis, waiting, existed = BothApis(), dict[object, asyncio.Event](), list[bool]()
 
     async def step() -> None:

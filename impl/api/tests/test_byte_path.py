@@ -1,4 +1,4 @@
-"""What a body costs between the S3 layer and the disk: bytes hashed with SHA-256, hand-offs to threads, and fsyncs."""
+"""The cost of a body between the S3 layer and the disk: bytes hashed, hand-offs to threads, and fsyncs."""
 
 import asyncio
 import hashlib

@@ -91,7 +91,7 @@ def test_other_requests_get_their_turn_while_a_policy_is_compared_with_many_keys
     asyncio.run(steps())
 
 
-def test_a_slow_body_stays_out_of_the_next_bucket_of_its_name() -> None:
+def test_a_slow_write_does_not_land_in_a_recreated_bucket() -> None:
     """A slow write must not land in another account's bucket that later gets the same name."""
 
     async def steps() -> None:

@@ -209,7 +209,7 @@ def test_a_range_we_do_not_serve_is_ignored(http_server: str, header: str) -> No
 
 @given(raw=st.text(max_size=30) | st.lists(st.sampled_from(["/", "..", ".", "a", "é", "\x00", "%", "+"])).map("".join))
 @settings(max_examples=100, deadline=None)
-def test_a_path_is_kept_in_its_one_spelling_or_refused(http_server: str, raw: str) -> None:
+def test_a_path_is_stored_in_normalised_form_or_refused(http_server: str, raw: str) -> None:
     try:
         path = normalise_path(raw)
     except PathError:

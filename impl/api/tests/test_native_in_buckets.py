@@ -102,7 +102,7 @@ def test_versions_are_refused_in_a_bucket_that_keeps_none(method: str, versionin
     run(steps, versioning)
 
 
-def test_a_native_delete_marker_keeps_its_bucket_as_one_of_s3_does() -> None:
+def test_a_native_delete_in_a_versioned_bucket_creates_a_delete_marker() -> None:
     async def steps(apis: BothApis) -> None:
         assert await apis.request("alice", "DELETE", NATIVE) == 200
         assert apis.node.heads["the-bucket/k"].marker
@@ -111,7 +111,7 @@ def test_a_native_delete_marker_keeps_its_bucket_as_one_of_s3_does() -> None:
 
 
 @pytest.mark.parametrize("version", ["1", "01", "0001"])
-def test_no_spelling_of_a_version_passes_by_a_policy_about_it(version: str) -> None:
+def test_leading_zeros_in_a_version_id_do_not_evade_a_deny(version: str) -> None:
     async def steps(apis: BothApis) -> None:
         assert await apis.request("alice", "PUT", KEY, body=b"secret") == 200
         everything = {"Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::the-bucket/*"}
@@ -147,7 +147,9 @@ def test_only_a_write_that_replaces_nothing_satisfies_a_write_once_policy(given:
         ({"x-amz-expected-bucket-owner": "mallory"}, 403),
     ],
 )
-def test_what_a_native_write_cannot_honour_is_refused(headers: dict[str, str], status: int, who: str) -> None:
+def test_a_native_write_with_a_header_that_it_cannot_honour_is_refused(
+    headers: dict[str, str], status: int, who: str
+) -> None:
     async def steps(apis: BothApis) -> None:
         assert await apis.request("alice", "PUT", KEY, body=b"kept") == 200
         for method in ("PUT", "DELETE"):
@@ -167,7 +169,7 @@ def test_arguments_that_a_native_write_does_not_know_are_refused(query: str) -> 
     run(steps)
 
 
-def test_the_expected_owner_may_be_the_owner() -> None:
+def test_the_native_api_checks_the_expected_bucket_owner() -> None:
     async def steps(apis: BothApis) -> None:
         for owner, status in (("alice", 201), ("bob", 403)):
             expected = {"x-amz-expected-bucket-owner": owner}
@@ -205,7 +207,7 @@ def test_a_native_body_has_the_md5_that_its_client_declares(versioning: str, siz
     run(steps, versioning)
 
 
-def test_a_write_id_is_that_of_one_media_type() -> None:
+def test_a_write_id_cannot_be_reused_with_another_content_type() -> None:
     async def steps(apis: BothApis) -> None:
         for media_type, status in (("text/a", 201), ("text/b", 409), ("", 409), ("text/a", 200)):
             headers = {"Content-Type": media_type}

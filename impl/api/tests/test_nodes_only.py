@@ -23,7 +23,7 @@ class Clock(RealClock):
 
 
 class Random(RealRandom):
-    """A different token each time, across all instances."""
+    """A random source whose tokens are unique across all instances."""
 
     numbers = count()
 
@@ -58,7 +58,7 @@ def test_each_challenge_is_good_for_one_request() -> None:
     assert [node.request(signed).status for _ in range(3)] == [200, 403, 403] and node.served == 1
 
 
-def test_a_request_for_one_node_is_none_for_another_nor_for_the_same_after_a_restart() -> None:
+def test_a_proof_is_valid_only_for_the_process_that_issued_its_challenge() -> None:
     signed = SECRET.headers("POST", TARGET, Rig().challenge())
     assert Rig().request(signed).status == 403
 
@@ -71,7 +71,7 @@ def test_a_challenge_is_good_for_a_minute(late_s: float, status: int) -> None:
     assert node.request(signed).status == status
 
 
-def test_what_was_spent_is_remembered_only_while_it_could_be_used_again() -> None:
+def test_used_challenges_are_remembered_only_until_they_expire() -> None:
     node = Rig()
     for _ in range(5):
         assert node.request(SECRET.headers("POST", TARGET, node.challenge())).status == 200
@@ -83,7 +83,7 @@ def test_what_was_spent_is_remembered_only_while_it_could_be_used_again() -> Non
 
 
 @pytest.mark.parametrize("challenge", ["", "x", "5.0.0", "é", "5000." + "0" * 32 + "." + "0" * 64])
-def test_a_challenge_that_was_made_up_is_refused_with_a_right_one(challenge: str) -> None:
+def test_a_forged_challenge_is_refused_and_the_response_has_a_valid_challenge(challenge: str) -> None:
     node = Rig()
     refused = node.request(SECRET.headers("POST", TARGET, challenge))
     assert refused.status == 403

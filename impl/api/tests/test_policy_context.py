@@ -1,4 +1,4 @@
-"""Policies see what an operation does, through S3 and the native API. Alice owns the bucket, and Bob is a guest."""
+"""Policy conditions see the inputs that an operation uses, in both APIs. Alice owns the bucket; Bob is a guest."""
 
 import asyncio
 import re
@@ -34,13 +34,13 @@ def protect(apis: BothApis, *statements: Statement) -> None:
 
 
 def begin(apis: BothApis, who: str, headers: Mapping[str, str]) -> str:
-    """The query that names a new upload of K."""
+    """Create a multipart upload of the key `K`, and return the query string with its id."""
     response = send(apis, who, "POST", K, "uploads", headers=headers).body.decode()
     return f"uploadId={re.findall('<UploadId>(.*)</UploadId>', response)[0]}"
 
 
 def finish(apis: BothApis, upload: str, **headers: str) -> list[int]:
-    """The statuses of Bob's UploadPartCopy, UploadPart and CompleteMultipartUpload, and of a retry of the last."""
+    """Send UploadPartCopy, UploadPart and twice CompleteMultipartUpload as Bob, and return the four statuses."""
     part = f"{upload}&partNumber=1"
     replies = [send(apis, "bob", "PUT", K, part, headers={"x-amz-copy-source": f"{BUCKET}/source"})]
     replies.append(send(apis, "bob", "PUT", K, part, b"x"))

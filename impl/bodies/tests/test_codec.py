@@ -1,4 +1,4 @@
-"""O2: every backend decodes all that the pure rules say it can, and a shard vouches for each of its bits."""
+"""O2: every erasure backend decodes each decodable set of shards, and any corruption of a shard is detected."""
 
 import random
 from itertools import chain, combinations
@@ -61,7 +61,7 @@ def test_any_range_is_read_from_the_sources_that_the_rules_choose(code: Code, bo
 @pytest.mark.parametrize(("writer", "reader"), [XOR_FIRST, XOR_FIRST[::-1]])
 @pytest.mark.parametrize("k", [2, 4, 9])
 def test_backends_of_the_same_code_decode_each_others_shards(writer: str, reader: str, k: int) -> None:
-    """With one parity, these two are both XOR. No other two backends have a code in common."""
+    """Both backends use XOR for a single parity shard. No other two backends have a code in common."""
     shards = codec.encode(Code(k, 0, 1, writer), random.Random(k).randbytes(999))
     for lost in range(k + 1):
         left = {index: each for index, each in enumerate(shards) if index != lost}
@@ -69,7 +69,7 @@ def test_backends_of_the_same_code_decode_each_others_shards(writer: str, reader
 
 
 def test_the_parities_of_each_backend_never_change() -> None:
-    """They are on disks: an update of a library that changed them would lose data."""
+    """Parity shards are stored on disks, so a library update that changed them would lose data."""
     parities = {name: b"".join(codec.encode(Code(4, 0, 2, name), b"amberio!")[4:]).hex() for name in BACKENDS}
     assert parities == {
         "isa_l_cauchy": "374f3f18",
@@ -80,7 +80,7 @@ def test_the_parities_of_each_backend_never_change() -> None:
 
 
 @pytest.mark.parametrize("code", [Code(6, 0, 5, "isa_l_vandermonde"), Code(6, 2, 2, "zfec")], ids=str)
-def test_the_proof_finds_a_code_that_its_backend_cannot_decode(code: Code) -> None:
+def test_the_decodability_check_finds_a_code_that_its_backend_cannot_decode(code: Code) -> None:
     assert codec.undecodable(code) is not None
 
 
@@ -103,14 +103,14 @@ def test_a_shard_under_the_name_of_another_is_refused() -> None:
         shard.parse(second.name, b"".join(first.chunks()))
 
 
-def test_a_rebuilt_shard_is_compared_with_what_the_writer_computed() -> None:
+def test_a_rebuilt_shard_is_checked_against_the_checksum_from_its_write() -> None:
     shards = shard.split(stripe_of(CODES[0], b"a" * 64), [b"a" * 64])
     lying = shards[4]._replace(content=bytes(16))
     with pytest.raises(ChecksumMismatch, match="do not decode to what was written"):
         shard.rebuilt([*shards[1:4], lying], [0])
 
 
-def test_shards_of_two_writings_are_not_put_together() -> None:
+def test_shards_of_different_writes_are_not_combined() -> None:
     stripe = stripe_of(CODES[0], b"a" * 64)
     right, forged = shard.split(stripe, [b"a" * 64]), shard.split(stripe, [b"b" * 64])
     with pytest.raises(ChecksumMismatch, match="different writes"):
@@ -120,5 +120,5 @@ def test_shards_of_two_writings_are_not_put_together() -> None:
 @pytest.mark.parametrize(
     "end", ["4-0-2-other.0", "4-0-2-zfec.6", "4-0-2-zfec.01", "0-0-2-.0", "5-2-2-zfec.0", "1-0-2-zfec.0"]
 )
-def test_a_name_with_a_code_that_there_is_not_is_no_shard(end: str) -> None:
+def test_a_shard_name_with_an_invalid_code_or_index_is_not_recognised(end: str) -> None:
     assert shard.named(f"{'0' * 64}.9.4-0-2-zfec.5") and not shard.named(f"{'0' * 64}.9.{end}")

@@ -1,4 +1,4 @@
-"""Two nodes' links on real sockets: peers that ask, and a server with doubles behind it that answers at will."""
+"""Test support for links between two nodes on real sockets: a client, and a server backed by doubles."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
@@ -26,7 +26,10 @@ SECRET = Secret("0123456789abcdef")
 
 
 class RegistersDouble:
-    """Answers a question by its path: "now"; "hold" and "late", when the test releases them; "never"."""
+    """A replica double whose response to a read depends on the path.
+
+    The path "now" is answered at once, "never" is not answered, and any other is answered by `release`.
+    """
 
     def __init__(self) -> None:
         self.asked: list[str] = []
@@ -82,7 +85,7 @@ class RegistersDouble:
 
 
 class KnownDouble:
-    """What a node's disk knows of disk generations; `gate` holds what is to be learnt while unset."""
+    """A double of a node's stored disk generations. `learn` blocks while `gate` is unset."""
 
     def __init__(self, disk_generation: int = 1, **disk_generations: int) -> None:
         self.disk_generation = disk_generation
@@ -97,7 +100,7 @@ class KnownDouble:
 
 
 class PartsDouble:
-    """Parts in a dict; `gate` holds every write while unset."""
+    """A part store in a dict. Writes block while `gate` is unset."""
 
     def __init__(self) -> None:
         self.parts: dict[str, bytes] = {}
@@ -124,7 +127,7 @@ class PartsDouble:
 
 
 class Upgrade:
-    """The request that a node dials with."""
+    """The parsed HTTP upgrade request with which a node opens a link."""
 
     def __init__(self, head: bytes) -> None:
         request_line, *lines = head.split(b"\r\n")
@@ -133,7 +136,7 @@ class Upgrade:
 
 
 class Front(asyncio.Protocol):
-    """The little of HTTP that an upgrade needs (the real one is impl/api/http)."""
+    """A minimal HTTP server that only passes upgrade requests to a `PeerServer`, in place of impl/api/http."""
 
     def __init__(self, server: PeerServer) -> None:
         self._server = server
@@ -152,7 +155,7 @@ class Front(asyncio.Protocol):
 
 
 class Responder:
-    """The node that answers, on a port of its own; it may stop and start again. It dials nobody."""
+    """The node n2, which serves requests on its own port and can be restarted. It opens no links itself."""
 
     nodes = ("n1", "n3")
 
@@ -180,7 +183,7 @@ class Responder:
         self.dialled.append(node)
 
     async def probe(self, node: str) -> bool:
-        """This node reaches no other node."""
+        """Return False, because this node reaches no other node."""
         return False
 
     def leave_earlier(self, node: str, disk_generation: int) -> None:
@@ -203,7 +206,7 @@ def endpoint_of(
     network: Network | None = None,
     before_bytes: Callable[[], None] = lambda: None,
 ) -> Endpoint:
-    """A node's end of its links, with a disk that knows these disk generations."""
+    """Return a node's link endpoint, with the disk generations in `known`."""
     return Endpoint(
         identity,
         secret,
@@ -226,7 +229,7 @@ def peers_of(
     name: str = "n1",
     clock: Clock | None = None,
 ) -> Peers:
-    """The asking node's peers, with one other node, which is on `port`."""
+    """Return the `Peers` of a requesting node whose only peer, n2, listens on `port`."""
     addresses = {"n2": ("127.0.0.1", port)}
     return Peers(
         endpoint_of(
@@ -244,7 +247,7 @@ def peers_of(
 
 @asynccontextmanager
 async def connected() -> AsyncIterator[tuple[Peers, Responder]]:
-    """Peers that have reached the answering node."""
+    """Start a `Responder`, connect a `Peers` to it, and yield both."""
     responder = Responder()
     await responder.start()
     peers = peers_of(responder.port)
@@ -258,7 +261,7 @@ async def connected() -> AsyncIterator[tuple[Peers, Responder]]:
 
 
 def is_up(peers: Peers) -> bool:
-    """Are both connections there?"""
+    """Return whether both the control link and the bulk link to n2 are connected."""
     return all(channel["n2"]._link is not None for channel in (peers._control, peers._bulk))
 
 

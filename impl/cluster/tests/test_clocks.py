@@ -1,4 +1,4 @@
-"""A node whose wall clock is wrong finds out from the others, as it refuses every signed request."""
+"""A node learns from its peers that its wall clock is wrong, which would make it refuse signed requests."""
 
 from collections.abc import Mapping
 

@@ -17,7 +17,7 @@ from impl.tests.waiting import run_in_idle_time, until
 
 @asynccontextmanager
 async def linked(requester: KnownDouble, responder_disk: KnownDouble) -> AsyncIterator[tuple[Peers, Responder]]:
-    """n1 dials n2, and what each disk knows."""
+    """Let n1 dial n2, each with the given disk generations, and yield both without waiting for the link."""
     responder = Responder()
     responder.known = responder_disk
     await responder.start()
@@ -54,13 +54,13 @@ def test_a_first_disk_generation_is_durable_at_both_ends_before_any_message(slow
     ],
     ids=["who is dialled knows", "who dials knows"],
 )
-def test_an_earlier_disk_is_refused_with_one_clear_line_at_each_node_that_learns_why(
+def test_an_earlier_disk_generation_is_refused_and_the_reason_is_logged_once(
     requester: KnownDouble, responder_disk: KnownDouble, events: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     logged: list[tuple[str, str, str]] = []
 
     class Log:
-        """In place of the logger, which others may have configured to be quiet."""
+        """A replacement for the logger, which other tests may have silenced."""
 
         def warning(self, event: str, *, peer: str, reason: str, text: str) -> None:
             logged.append((event, reason, text))

@@ -1,4 +1,4 @@
-"""Nothing passes over a link from a later epoch to an earlier one, and nothing is granted to an earlier one."""
+"""A request from an earlier membership epoch is refused, and both ends of the link learn the later epoch."""
 
 from msgspec.structs import replace
 

@@ -1,4 +1,4 @@
-"""Who may link to whom: only the two nodes that a greeting names, of one cluster, that both know its secret, now."""
+"""A handshake links only the two nodes that it names, in one cluster, with fresh proofs of the secret."""
 
 import msgspec
 import pytest
@@ -21,7 +21,7 @@ def hello(
 
 
 def received(request: bytes) -> dict[bytes, bytes]:
-    """The headers, as the HTTP layer has them."""
+    """Return the headers of a raw request as the HTTP layer passes them."""
     lines = request.split(b"\r\n")[1:-2]
     return {name.lower(): value for name, _, value in (line.partition(b": ") for line in lines)}
 
@@ -41,7 +41,7 @@ def test_both_ends_learn_who_the_other_is_and_share_keys_that_differ_by_directio
 
 
 @pytest.mark.parametrize("own", ["the old secret", "the new secret"])
-def test_a_dialler_that_knows_either_accepted_secret_is_answered_with_that_one(own: str) -> None:
+def test_a_handshake_succeeds_with_the_old_or_the_new_secret(own: str) -> None:
     dialling = Dialling(Secret(own), hello())
     greeting = respond(dialling.request("host"), secret=Secret("the old secret", "the new secret"))
     _, seals = dialling.check_response(greeting.response.removesuffix(b"\r\n\r\n"))
@@ -85,7 +85,7 @@ def test_each_refusal_gives_both_operators_the_reason_and_the_remedy(
 @pytest.mark.parametrize(
     "head", [b"", b"HTTP/1.1 403 Forbidden", b"HTTP/1.1 403 x\r\nx-amberio-refusal: \x1b[2J: \x00\xff", b"\xff\r\n:"]
 )
-def test_whatever_else_answers_is_named_another_version_in_printable_text(head: bytes) -> None:
+def test_an_unrecognised_response_is_reported_as_a_version_mismatch_in_printable_text(head: bytes) -> None:
     with pytest.raises(LinkRefused) as refused:
         Dialling(SECRET, hello()).check_response(head)
     assert refused.value.reason == "version" and str(refused.value).isprintable()
@@ -108,8 +108,8 @@ def test_any_byte_changed_in_either_greeting_ends_the_handshake(data: st.DataObj
             respond(bytes(changed))
 
 
-def test_a_response_to_another_greeting_proves_nothing() -> None:
-    """Neither one recorded earlier, nor one that a third node gave, nor one's own greeting sent back."""
+def test_a_response_from_another_handshake_is_refused() -> None:
+    """Try a replayed response, a response from a third node, and the node's own greeting reflected back."""
     earlier = Dialling(SECRET, hello(nonce="3" * 32))
     to_third = Dialling(SECRET, hello(receiver="n3"))
     recorded = respond(earlier.request("h")).response
@@ -120,8 +120,8 @@ def test_a_response_to_another_greeting_proves_nothing() -> None:
             Dialling(SECRET, hello()).check_response(head.removesuffix(b"\r\n\r\n"))
 
 
-def test_a_proof_from_a_handshake_proves_nothing_to_the_http_api() -> None:
-    """What a handshake signs has a key of its own, so none of its proofs is one for a request, nor the other way."""
+def test_a_handshake_proof_is_not_valid_for_the_http_api() -> None:
+    """Handshakes and HTTP requests are signed with separate keys, so their proofs are not interchangeable."""
     greeting = msgspec.json.encode(hello()).decode()
     proof = received(Dialling(SECRET, hello()).request("h"))[PROOF].decode()
     assert proof not in (SECRET.proof(greeting), SECRET.proof("GET", TARGET, greeting))

@@ -26,7 +26,11 @@ Edit = Callable[[bytes], bytes]
 
 
 class Between:
-    """Forwards the bytes of two nodes, after the handshake through `to_responder` and `to_dialler`; records them."""
+    """A man-in-the-middle proxy between two nodes.
+
+    After the handshake, the functions `to_responder` and `to_dialler` may alter the bytes. `sent` records the bytes
+    from the dialling node, for each connection.
+    """
 
     def __init__(self, port: int) -> None:
         self.to_responder: Edit = bytes
@@ -78,7 +82,7 @@ class Between:
 
 @asynccontextmanager
 async def overheard() -> AsyncIterator[tuple[Peers, Responder, Between]]:
-    """n1 linked to n2 through the attacker."""
+    """Link n1 to n2 through a man-in-the-middle proxy, and yield both nodes and the proxy."""
     responder = Responder()
     await responder.start()
     between = Between(responder.port)
@@ -150,8 +154,8 @@ def test_any_interference_in_either_direction_ends_the_link_without_effect(edit:
         play(scenario)
 
 
-def test_a_recorded_conversation_opens_no_link_and_cuts_none() -> None:
-    """One sniffed packet once let an attacker in, under the name of a node."""
+def test_a_replayed_session_neither_opens_nor_closes_a_link() -> None:
+    """An attacker must not be able to impersonate a node with sniffed packets."""
 
     async def scenario(peers: Peers, responder: Responder, between: Between) -> None:
         await peers.ask("n2", read("now", "q1"), 5.0)
@@ -228,7 +232,7 @@ def test_cached_pages_arrive_as_they_were_sent_or_not_at_all() -> None:
 
 
 def test_only_a_node_itself_may_announce_its_new_disk_generation() -> None:
-    """A forged FenceDisk would exclude a healthy node for good; so would one of a node that is not well."""
+    """A forged FenceDisk, or one from a faulty node, would exclude a healthy node permanently."""
 
     async def scenario(peers: Peers, responder: Responder, between: Between) -> None:
         for fence_disk in (wire.FenceDisk("n3", 2, "", None), wire.FenceDisk("n1", 2, "", None)):

@@ -1,4 +1,4 @@
-"""Which nodes are alive, as one of them learns from their pings (feature R3)."""
+"""A node learns from pings which other nodes are alive (feature R3)."""
 
 import msgspec
 import pytest
@@ -30,7 +30,7 @@ def of(node: str, clock: ByHand, incarnation: int = 1) -> Liveness:
     return Liveness(Sender(node, incarnation), [name for name in NAMES if name != node], clock)
 
 
-def test_a_node_that_drains_is_not_the_first_live_one_here_and_elsewhere() -> None:
+def test_a_draining_node_is_chosen_last_among_live_nodes() -> None:
     clock = ByHand()
     own, other = of("n1", clock), of("n2", clock)
     news = []
@@ -88,7 +88,7 @@ def test_a_node_that_is_reported_down_refutes_it_at_once() -> None:
     assert other.is_alive("n1")
 
 
-def test_outsiders_are_not_taken_in() -> None:
+def test_pings_and_rumours_of_unknown_nodes_are_ignored() -> None:
     own = of("n1", ByHand())
     own.receive(encode(Pulse(Sender("n9", 7), [Rumour("n9", (7, 1), 0), Rumour("n8", (1, 1), 0)])))
     assert not own.is_alive("n9") and own.status("n9").incarnation is None and b"n9" not in own.pulse()

@@ -1,4 +1,4 @@
-"""Peers over real sockets: every question has exactly one answer, whatever happens to the connection."""
+"""Every request to a peer gets exactly one response, whatever happens to the connection. Uses real sockets."""
 
 import asyncio
 import hashlib
@@ -47,7 +47,7 @@ def play(scenario: Callable[[Peers, Responder], Coroutine[Any, Any, None]]) -> N
 
 
 class Responses:
-    """What came back: every answer of every question."""
+    """A sender of requests that records every response to each of them."""
 
     def __init__(self) -> None:
         self.by_question: dict[str, list[Reply | AmberioError]] = {}
@@ -97,7 +97,7 @@ def test_every_request_is_answered_exactly_once_whatever_the_connection_does(pro
     play(scenario)
 
 
-def test_a_caller_that_fails_on_its_response_keeps_nobody_else_from_theirs() -> None:
+def test_a_failing_response_callback_does_not_affect_other_requests() -> None:
     async def scenario(peers: Peers, responder: Responder) -> None:
         def fail(node: str, reply: Reply | AmberioError) -> None:
             raise RuntimeError("a bug")
@@ -243,7 +243,7 @@ def test_a_response_that_cannot_be_read_is_an_error_to_its_request(monkeypatch: 
     play(scenario)
 
 
-def test_a_flood_of_questions_is_bounded() -> None:
+def test_requests_beyond_the_queue_limit_are_refused() -> None:
 
     async def scenario(peers: Peers, responder: Responder) -> None:
         responses = Responses()
@@ -293,7 +293,11 @@ def test_a_bulk_link_is_pinged_only_after_some_seconds_of_silence() -> None:
 
 
 async def greet(responder: Responder, channel: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter, bytes, Seals]:
-    """Dial as n3 and be greeted, but confirm nothing; also what was sent, and the seals."""
+    """Dial as n3 and read the response, but do not confirm the handshake.
+
+    Returns:
+        The connection's reader and writer, the greeting that was sent, and the seals of the session.
+    """
     reader, writer = await asyncio.open_connection("127.0.0.1", responder.port)
     dialling = Dialling(SECRET, Hello(CLUSTER, "n3", "n2", channel, 1, 1, RealRandom().token()))
     greeting = dialling.request("127.0.0.1")
@@ -303,7 +307,7 @@ async def greet(responder: Responder, channel: str) -> tuple[asyncio.StreamReade
 
 
 async def linked(responder: Responder, channel: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    """Dial as n3, to the end of the handshake."""
+    """Dial as n3, complete the handshake, and return the connection."""
     reader, writer, _, seals = await greet(responder, channel)
     writer.write(record(seals.sending, b""))
     return reader, writer
@@ -404,7 +408,7 @@ def test_events_are_out_before_any_byte_that_they_enable() -> None:
 
 
 class Scripted:
-    """A network whose other side ends the connection in the very moment in which the handshake is over."""
+    """A fake network whose remote end closes each connection as soon as the handshake is complete."""
 
     def __init__(self) -> None:
         self.dials = 0
@@ -439,7 +443,7 @@ class Closing(asyncio.Transport):
         return None
 
 
-def test_a_connection_that_ends_with_its_handshake_is_not_taken_for_one() -> None:
+def test_a_connection_that_closes_right_after_its_handshake_is_dialled_again() -> None:
     async def run() -> None:
         network = Scripted()
         peers = peers_of(1, network=network)
@@ -468,7 +472,7 @@ def test_a_node_counts_as_silent_from_its_first_unanswered_request_until_it_send
 
 
 def test_a_link_is_closed_when_the_other_node_takes_no_more_bytes() -> None:
-    """A node that has lost its power leaves them in the buffer; one that is slow takes some now and then."""
+    """The send buffer never drains if the peer has lost power, whereas a slow peer still accepts some bytes."""
     closed: list[str] = []
     link = SimpleNamespace(received_s=0.0, waiting_bytes=1000, taken_bytes=0, close=closed.append, send=lambda *_: None)
     endpoint = SimpleNamespace(pulse=lambda: b"")

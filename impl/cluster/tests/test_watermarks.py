@@ -1,4 +1,4 @@
-"""What a node knows of how far all disks have come, and what it makes of it."""
+"""Nodes exchange the watermarks of their disks, and use them to detect a disk that was rolled back."""
 
 import asyncio
 from collections.abc import Mapping
@@ -15,7 +15,7 @@ from impl.protocol.rejoining import may_count
 
 
 class Kept:
-    """The disks of a node, of which the first may have come further."""
+    """A double of a node's stored watermarks: `own` for its two disks, and `known` for those of other nodes."""
 
     restored_at = 0
 
@@ -28,7 +28,7 @@ class Kept:
 
 
 class Clock(RealClock):
-    """Stands still, until it is moved."""
+    """A clock whose monotonic time changes only when the test sets `now_s`."""
 
     now_s = 0.0
 
@@ -88,7 +88,7 @@ def test_the_report_of_a_rise_does_not_grow_with_the_cluster_and_confirms_no_dis
     assert (watermarks.of("n1"), watermarks.is_confirmed) == ({"n1/1": 5, "n1/2": 7}, False)
 
 
-def test_a_watermark_that_has_risen_is_reported_at_once_and_rests_for_a_moment() -> None:
+def test_a_raised_watermark_is_reported_at_once_and_the_next_rise_is_delayed() -> None:
     clock, reported = Clock(), []
     watermarks = watermarks_of("n1", ("n2",))
     pacer = WatermarkPacer(watermarks, clock, lambda: reported.append(watermarks.all()))

@@ -1,4 +1,4 @@
-"""Frames: whatever was sent, however the network cuts it, comes out whole, in order, and nothing else does."""
+"""Frames are decoded whole and in order however the stream is split, and forged frames are refused."""
 
 import hashlib
 
@@ -38,9 +38,10 @@ Sent = tuple[FrameKind, int, bytes, bytes | None]
 
 
 def as_sent(sent: list[Sent]) -> tuple[list[bytes], list[tuple[FrameKind, int, bytes, bytes]]]:
-    """The bytes of each record, with the part that follows it, and what must come out of them: a part's chunks joined.
+    """Encode frames, and return the sealed records and the frames that a decoder must produce from them.
 
-    Frames with odd ids go into one record with what comes next.
+    Each record includes the part that follows it. An expected frame is (kind, request id, payload, whole part). A frame
+    with an odd id and no part shares its record with the next frame.
     """
     seal, out, frames, expected = Seal(KEY), [], [], []
     for kind, request_id, payload, part in sent:
@@ -98,7 +99,7 @@ def test_frames_come_out_with_the_last_byte_of_their_record_and_not_before(
 def test_any_change_of_any_record_is_found_before_a_frame_of_it_comes_out(
     sent: list[Sent], data: st.DataObject
 ) -> None:
-    """Flipped bits, and records left out, repeated, exchanged or from another session: what came before them stays."""
+    """Corrupt, drop, repeat, reorder or substitute a record. The frames before it must still be decoded."""
     sealed, _ = as_sent([each for each in sent if each[3] is None] or [(FrameKind.PING, 1, b"", None)])
     at = data.draw(st.integers(0, len(sealed) - 1))
     change = data.draw(st.sampled_from(("flip", "leave out", "repeat", "exchange", "other session")))
@@ -130,7 +131,7 @@ def test_any_change_of_any_record_is_found_before_a_frame_of_it_comes_out(
     assert received == [each for one in sealed[:at] for each in joined(list(intact.feed(one)))]
 
 
-def test_what_a_node_sent_does_not_fit_when_it_is_sent_back() -> None:
+def test_a_record_that_is_reflected_to_its_sender_is_refused() -> None:
     with pytest.raises(Forged):
         list(
             FrameDecoder(Seal(b"there".ljust(32))).feed(record(Seal(b"back".ljust(32)), frame(FrameKind.PING, 1, b"")))

@@ -1,4 +1,4 @@
-"""What the log tells operators about access without credentials."""
+"""The log warns operators if other machines can access a node without credentials."""
 
 import pytest
 

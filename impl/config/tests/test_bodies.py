@@ -1,4 +1,4 @@
-"""O2: the section `bodies` chooses a code for each path, and refuses one that would not keep its promise."""
+"""O2: the section `bodies` selects an erasure code for each path, and unusable codes are refused."""
 
 from typing import Any
 
@@ -60,13 +60,15 @@ def test_a_code_that_cannot_work_is_refused_with_the_remedy(bodies: object, mess
         {"enable_erasure_coding": True, "erasure_data_blocks": 3, "erasure_parity_blocks": 1},
     ],
 )
-def test_the_keys_of_other_servers_mean_the_same_but_not_beside_ours(spelled: dict[str, Any]) -> None:
+def test_erasure_settings_of_other_servers_are_aliases_that_conflict_with_the_bodies_section(
+    spelled: dict[str, Any],
+) -> None:
     assert settings({}, **spelled).bodies == settings({"rs": {"k": 3, "m": 1}}).bodies
     with pytest.raises(ConfigError, match="all objects have a code already"):
         settings({"rs": {}}, **spelled)
 
 
-def test_what_is_to_be_evicted_cannot_be_coded() -> None:
+def test_erasure_coding_is_refused_for_a_prefix_with_eviction() -> None:
     archive = {
         "archive_type": "directory",
         "directory": {"path": "/a"},

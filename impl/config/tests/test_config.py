@@ -30,7 +30,7 @@ SECRET = "0123456789abcdef"
 
 
 def tree(nodes: int = 3, **changes: object) -> dict[str, Any]:
-    """A configuration that is right, with some top-level sections changed; None removes one."""
+    """Return a valid configuration with some top-level sections replaced. None removes a section."""
     listed = [
         {"node_id": f"n{n}", "bind_addr": f"127.0.0.1:{8080 + n}", "disks": [{"path": f"/data/n{n}"}]}
         for n in range(1, nodes + 1)
@@ -54,7 +54,7 @@ def errors_in(directory: Path, content: object, environment: Mapping[str, str] |
 
 
 def with_nodes(**changes: object) -> dict[str, Any]:
-    """One node, whose entry is changed."""
+    """Return the configuration of a single node, with some keys of that node's entry replaced."""
     whole = tree(1)
     whole["initial_cluster"]["nodes"][0].update(changes)
     return whole
@@ -67,7 +67,7 @@ def replicated(nodes: int = 3, **replication: object) -> dict[str, Any]:
 
 
 def bucket(**s3: object) -> dict[str, Any]:
-    """An origin whose bucket is described so."""
+    """Return a configuration whose default origin is an S3 bucket with the given settings."""
     return tree(1, archive={"archive_type": "s3", "s3": {"bucket": "b", **s3}})
 
 
@@ -87,7 +87,7 @@ def redis(**section: object) -> dict[str, Any]:
     return tree(1, registry={"backend": "redis", "redis": section})
 
 
-def test_only_a_node_that_others_can_stand_in_for_has_a_lame_duck_time(tmp_path: Path) -> None:
+def test_a_single_node_has_no_lame_duck_period_by_default(tmp_path: Path) -> None:
     assert read(tmp_path, tree(1)).limits.lame_duck_s == 0
     assert read(tmp_path, tree(2)).limits.lame_duck_s == 7
     assert read(tmp_path, tree(3, limits={"lame_duck_s": 0})).limits.lame_duck_s == 0
@@ -117,7 +117,7 @@ def test_replication_fits_the_cluster_by_default(tmp_path: Path, nodes: int, fac
         ({"peer_bind_addr": "0.0.0.0:7080", "peer_advertise_addr": "inside:7081"}, "inside:7081"),
     ],
 )
-def test_nodes_dial_each_other_at_the_port_that_is_for_them(
+def test_nodes_dial_each_other_at_the_peer_address_if_there_is_one(
     tmp_path: Path, changes: dict[str, str], dialled: str
 ) -> None:
     settings = read(tmp_path, with_nodes(advertise_addr="10.0.0.1:8080", **changes))
@@ -265,7 +265,7 @@ def test_nodes_on_different_machines_may_name_their_disks_alike(tmp_path: Path) 
 
 
 def every_path(begin: str) -> dict[str, Any]:
-    """A configuration with all the paths that it can name."""
+    """Return a configuration in which the settings that are file paths all start with `begin`."""
     tls = {name: f"{begin}{name}" for name in ("certificate_file", "key_file")}
     content = tree(
         1,
@@ -291,7 +291,7 @@ def test_relative_paths_begin_at_the_configuration_wherever_the_server_is_starte
     assert read(Path(".."), tree(1, s3={"credentials_file": "k"})).s3.credentials_file == Path.cwd() / "../k"
 
 
-def test_a_disk_that_is_only_below_the_working_directory_is_not_passed_over_for_an_empty_one(
+def test_a_relative_disk_path_whose_data_is_below_the_working_directory_is_refused(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "elsewhere/data/n1").mkdir(parents=True)
@@ -368,7 +368,7 @@ def test_nodes_that_start_apart_agree_on_cluster_and_placement(tmp_path: Path) -
         ({"sites": (Site("n1", "r2"), *SITES[1:])}, "rack of node n1 is r2 but the cluster was initialised with r1"),
     ],
 )
-def test_a_cluster_that_was_initialised_otherwise_is_refused(
+def test_a_configuration_that_differs_from_the_initial_one_is_refused(
     tmp_path: Path, change: dict[str, Any], difference: str
 ) -> None:
     open_cluster(DirectoryFile(tmp_path), WANTED)
@@ -403,7 +403,7 @@ def server(directory: Path, content: object, *arguments: str, node: str = "n1") 
 
 
 def of_one(directory: Path, port: int = 1, **changes: object) -> dict[str, Any]:
-    """A cluster of one, with its disk in `directory`."""
+    """Return the configuration of a single node whose disk is in `directory`."""
     content = tree(1, **changes)
     content["initial_cluster"]["nodes"][0].update(
         bind_addr=f"127.0.0.1:{port}", disks=[{"path": str(directory / "data")}]
@@ -412,7 +412,7 @@ def of_one(directory: Path, port: int = 1, **changes: object) -> dict[str, Any]:
 
 
 def assert_refused(ended: subprocess.CompletedProcess[str], *texts: str) -> None:
-    """Exit code 2, and lines for a person."""
+    """Assert that the process exited with code 2, and printed each of `texts` but no traceback."""
     assert ended.returncode == 2, ended.stderr
     assert "Traceback" not in ended.stderr
     for text in texts:
@@ -496,7 +496,7 @@ def test_a_trace_directory_that_cannot_be_used_is_named(tmp_path: Path) -> None:
     assert_refused(server(tmp_path, content), str(tmp_path / "traces"), "check trace.directory")
 
 
-def test_more_requests_have_more_memory_for_their_bodies_and_never_so_little_that_slow_ones_use_it_up(
+def test_upload_memory_scales_with_the_request_limit_and_has_a_minimum(
     tmp_path: Path,
 ) -> None:
     assert read(tmp_path, tree(1, limits={"requests_max": 4096})).limits.uploads_bytes_max == 512 * 1024 * 1024

@@ -1,4 +1,4 @@
-"""No file of YAML takes a node's time or memory: neither a configuration nor a file of keys."""
+"""No configuration or keys file can make the YAML reader use unbounded time or memory."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -24,7 +24,7 @@ LAUGHS = "\n".join(["a0: &a0 [x, x]", *(f"a{n}: &a{n} [{', '.join([f'*a{n - 1}']
     ],
     ids=["laughs", "itself", "deep", "date", "cut short"],
 )
-def test_what_would_never_end_is_refused_with_its_line(
+def test_yaml_bombs_and_invalid_yaml_are_refused(
     tmp_path: Path, load: Callable[[Path], object], text: str, error: str
 ) -> None:
     file = tmp_path / "file.yaml"

@@ -6,5 +6,8 @@ from impl.keys.master import MasterKeys
 
 
 def keys_of(node: KeyRegisters, *secrets: str) -> ClusterKeys:
-    """A node's keys with these versions of the default key, newest first; without any, with a fixed one."""
+    """Return cluster keys with `secrets` as the versions of the default master key, newest first.
+
+    Without secrets, a fixed test key is used.
+    """
     return ClusterKeys(node, MasterKeys([KeySettings(secret=secret) for secret in secrets or ("a test key",)]))

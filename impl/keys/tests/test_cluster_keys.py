@@ -1,4 +1,4 @@
-"""Sealing, and the canary."""
+"""Tests of sealing secrets with master keys, and of the canary that detects a node with a wrong key."""
 
 import asyncio
 import re

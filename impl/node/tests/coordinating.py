@@ -59,7 +59,7 @@ class Others:
 async def coordinating(
     directory: Path, group: ReplicaSet, clock: Clock | None = None
 ) -> AsyncIterator[tuple[Coordinator, Others]]:
-    """The coordinator of n1, and the other replicas of the group."""
+    """Yield the coordinator of n1, and a double of the other replicas of the group."""
     async with opened(directory) as store:
         store.records.disk_generation = 1
         rounds, others = Rounds("n1", store.records, ADVANCED_DEFAULTS), Others()

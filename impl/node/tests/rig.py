@@ -22,12 +22,15 @@ SETTINGS = settings_of(
 
 
 def seen_by(node_id: str, group: ReplicaSet, slots: int = 1) -> Topology:
-    """The cluster as one of its nodes sees it."""
+    """Return a node's topology for a cluster in which every slot has the replicas `group`."""
     return Topology(NodeIdentity(node_id, 1, "c0ffee"), group.nodes, [group] * slots)
 
 
 def context_of(advanced: AdvancedSettings = ADVANCED_DEFAULTS, **parts: Any) -> NodeContext:
-    """A context with only these parts or their doubles, and defaults. The parts of a store may be given by name."""
+    """Return a partial `NodeContext` with the given components, and defaults for common ones such as the clock.
+
+    Each component, for example `registers`, is also an attribute of the default `store`.
+    """
     defaults = {
         "settings": msgspec.structs.replace(SETTINGS, advanced=advanced),
         "store": SimpleNamespace(**parts),

@@ -1,4 +1,4 @@
-"""Which disk generation an uninitialised node begins, given what others report and what is on its disks."""
+"""An uninitialised node chooses its disk generation from the reports of its peers and from its own disks."""
 
 from pathlib import Path
 
@@ -24,7 +24,7 @@ TOPOLOGY = Topology(NodeIdentity("n1", 0, "c0ffee"), ("n1", "n2", "n3", "n4"), G
     ("reported", "disk_generation", "behind"),
     [((), 1, ()), ((0, 0), 1, ()), ((0, 1), 2, (0, 1, 2, 3)), ((4, 3), 5, (0, 1, 2, 3))],
 )
-def test_an_empty_disk_begins_the_disk_generation_after_all_reported_ones_and_has_lost_all_slots_it_may_have(
+def test_an_empty_disk_gets_the_next_disk_generation_and_must_catch_up_on_its_slots(
     tmp_path: Path, reported: tuple[int, ...], disk_generation: int, behind: tuple[int, ...]
 ) -> None:
     store = store_on(Sqlite(tmp_path / "registers.db"), 0)
@@ -41,7 +41,7 @@ def test_the_disks_of_a_used_node_cannot_be_declared_new(tmp_path: Path) -> None
     store.abandon()
 
 
-def test_a_new_disk_begins_the_generation_after_that_of_its_sibling_if_the_peers_know_only_earlier_ones(
+def test_a_new_disk_gets_a_disk_generation_above_the_other_disks_of_its_node(
     tmp_path: Path,
 ) -> None:
     configured = [ConfiguredDisk(tmp_path / name, 1.0) for name in ("a", "b")]

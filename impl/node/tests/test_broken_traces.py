@@ -1,4 +1,4 @@
-"""A starting node deletes the traces that its disks do not continue, and logs that."""
+"""A starting node deletes traces that no longer match the state of its disks, and logs the reason."""
 
 from pathlib import Path
 from unittest.mock import Mock

@@ -1,4 +1,7 @@
-"""Where no node holds every slot, a list counts lines of summaries. It must show what the general merge shows."""
+"""Listings that count the replicas' summaries must match the general merge.
+
+Counting is used in clusters where no node holds every slot.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Sequence
@@ -30,7 +33,7 @@ NODES = ("n1", "n2", "n3", "n4", "n5")
 GROUPS = [ReplicaSet(holders, 2) for holders in place([Site(node, node) for node in NODES], 3, 32)]
 ALL, OLD_ROWS = (0, 1, 2), (3, 4)
 Write = tuple[str, str, tuple[int, ...]]
-"""A step, its path, and which nodes take it: the replicas count from 0, and the other nodes follow."""
+"""A write as (kind of step, path, indexes of the nodes that apply it). The path's replicas are numbered first."""
 
 
 class Cluster:
@@ -97,7 +100,7 @@ SOME: list[Write] = [("put", f"b/{number}", ALL) for number in range(1, 5)]
 @example([*SOME, *(("delete", path, (0, 1)) for _, path, _ in SOME[:2])], "n5")
 @example([("put", path, OLD_ROWS) for _, path, _ in SOME], "n5")
 @given(st.lists(writes, max_size=12), st.sampled_from(NODES[1:]))
-def test_every_page_of_objects_shows_what_the_general_list_does(steps: list[Write], down: str) -> None:
+def test_counted_list_pages_match_the_general_merge(steps: list[Write], down: str) -> None:
     async def scenario() -> None:
         async with cluster_after(steps, down) as cluster:
             for limit, after in ((1, None), (2, "b/1"), (10, None)):

@@ -1,4 +1,7 @@
-"""Replicas that could still decide get a little time, and one that hangs uses it up once. Waits are hours, or none."""
+"""A quorum wait gives late replicas extra time, but not a replica that has already been silent for that long.
+
+The timeouts here are an hour or zero, so the machine's speed does not matter.
+"""
 
 import asyncio
 from collections.abc import Coroutine
@@ -9,7 +12,7 @@ from impl.node.coordinator.attempts import QuorumWait
 from impl.tests.waiting import run_in_idle_time
 
 LONG_S = 3600.0
-"""Longer than any test waits."""
+"""A duration that is longer than any test waits."""
 
 
 class Others:
@@ -44,7 +47,7 @@ def test_where_two_disagree_a_third_that_was_silent_before_is_not_waited_for() -
     run(scenario())
 
 
-def test_a_third_that_responded_recently_decides() -> None:
+def test_a_responsive_third_replica_is_awaited_when_two_disagree() -> None:
     async def scenario() -> None:
         deciding = deciding_among(Others(n1=LONG_S, n2=LONG_S))
         deciding.count("n1", has_responded=True, agreed=None)
@@ -58,7 +61,7 @@ def test_a_third_that_responded_recently_decides() -> None:
     run(scenario())
 
 
-def test_nobody_is_given_up_before_as_many_have_answered_as_a_quorum_has() -> None:
+def test_silent_replicas_are_awaited_until_a_quorum_has_responded() -> None:
     async def scenario() -> None:
         deciding = deciding_among(Others(n2=LONG_S, n3=LONG_S))
         deciding.count("n1", has_responded=True, agreed=None)
@@ -72,7 +75,7 @@ def test_nobody_is_given_up_before_as_many_have_answered_as_a_quorum_has() -> No
     run(scenario())
 
 
-def test_what_our_own_replica_took_before_counts_as_a_response() -> None:
+def test_the_response_of_the_local_replica_counts_towards_the_quorum() -> None:
     async def scenario() -> None:
         peers = cast(Peers, Others(n3=LONG_S))
         deciding = QuorumWait(peers, ("n2", "n3"), quorum=2, last_s=LONG_S, responded=1)

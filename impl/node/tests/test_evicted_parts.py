@@ -25,7 +25,7 @@ BODIES: Final = [tuple(PartRef(digest, len(digest)) for digest in body) for body
 
 
 def offsets(body: Iterable[PartRef]) -> dict[str, int]:
-    """The offset of each part."""
+    """Return the byte offset of each part in a body, by digest."""
     found, offset = {}, 0
     for ref in body:
         found[ref.digest] = offset
@@ -80,7 +80,7 @@ class Replica:
 
 
 class World:
-    """Three replicas, those of them that can be reached, and the origin, which has one body."""
+    """A model of three replicas and an origin that holds one body. `up` lists the reachable replicas."""
 
     def __init__(self) -> None:
         self.replicas = [Replica(self) for _ in GROUP.nodes]
@@ -103,7 +103,7 @@ class World:
         return max((replica.register for replica in self.up), key=lambda register: register.accepted).head
 
     async def write(self, change: Write, evicting: Collection[int]) -> None:
-        """Write as `Node` does. Before each head is accepted, these replicas evict what they may."""
+        """Write as `Node` does. Before each proposal, the replicas in `evicting` evict all the parts that they may."""
         found = self.found
         self._store(change.parts if isinstance(change, Put) else ())
         if adds_version(change) and found is not None and found.version == NULL_VERSION and found.parts:
@@ -134,7 +134,7 @@ class World:
         return True
 
     def ship(self, telling: Collection[int]) -> None:
-        """Replace the body in the origin; these replicas learn of it, and that it will stay."""
+        """Ship the chosen body to the origin, and record it as finalized on the replicas in `telling`."""
         if self.chosen is None:
             return
         self.origin = self.chosen.parts
@@ -155,7 +155,11 @@ class World:
 
 
 class Step(NamedTuple):
-    """A write that one replica may miss. Unless `learning` is None, the origin then gets it, and these learn of it."""
+    """A write in a generated scenario, with replicas given by index.
+
+    The replicas in `evicting` evict first, and the replica `down` misses the write. Unless `learning` is None, the
+    write is then shipped, and the replicas in `learning` are notified.
+    """
 
     change: Write
     evicting: Collection[int] = ()
@@ -180,7 +184,7 @@ SAME_AGAIN: Final = Put(parts=SHORT.parts, versioned=True)
 @example([Step(SHORT, learning=ALL), Step(SAME_AGAIN, ALL, ALL), Step(Mark(versioned=True), ALL, ALL)])
 @example([Step(LONG, learning=ALL), Step(TURNED, ALL)])
 @example([Step(TURNED), Step(SHORT, learning=ALL, down=0), Step(TURNED, ALL, down=1)])
-def test_no_version_is_lost_whatever_is_evicted_and_any_client_that_misses_a_write(steps: list[Step]) -> None:
+def test_no_version_is_lost_despite_evictions_and_replicas_that_miss_writes(steps: list[Step]) -> None:
     async def run() -> None:
         world = World()
         for step in steps:

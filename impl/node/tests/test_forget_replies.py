@@ -44,7 +44,7 @@ def test_a_promise_from_before_a_disk_was_lost_is_not_counted_with_one_from_afte
 
 @pytest.mark.parametrize("is_lost", [False, True])
 def test_a_read_is_not_decided_by_a_report_from_before_a_disk_was_lost(is_lost: bool) -> None:
-    """The vote may be gone with the disk; what the other replica accepted late may be overwritten unseen."""
+    """The reported vote may be lost with the disk, so a later ballot may overwrite the other replica's vote."""
     claimed, found = Ballot(0, "n2"), Ballot(1, "n1")
 
     async def in_full_round(path: str, change: Change) -> Any:

@@ -26,7 +26,7 @@ def test_where_too_few_disks_have_space_for_a_quorum_the_response_comes_at_once(
     run(tmp_path, scenario)
 
 
-def test_one_full_disk_ends_nothing(tmp_path: Path) -> None:
+def test_an_operation_is_retried_if_only_one_replica_has_a_full_disk(tmp_path: Path) -> None:
     async def scenario(coordinator: Coordinator, others: Others) -> None:
         running = asyncio.ensure_future(coordinator.run("q", READ))
         await until(lambda: len(others.requests) == 2)

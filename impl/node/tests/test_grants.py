@@ -16,11 +16,11 @@ from impl.tracing.tracer import NoTrace
 
 NODES = ("n1", "n2", "n3")
 Step = tuple[float, str, str | None]
-"""After so many seconds, a path is leased to this node, or with None changed."""
+"""A step as (pause in seconds, path, node that gets a lease on it). If the node is None, the path is changed."""
 
 
 class Replica(RealClock):
-    """Grants, their clock, and until when each holder relies on each path."""
+    """A replica's `Grants` with a simulated clock, and a model of when each holder's lease on each path expires."""
 
     def __init__(self) -> None:
         self.now_s = 0.0

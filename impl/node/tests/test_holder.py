@@ -1,4 +1,4 @@
-"""What a node tells others of its shards."""
+"""A node reports its corrupt shards to the garbage collector, but not as usable for repair."""
 
 import asyncio
 from typing import Any
@@ -8,7 +8,7 @@ from impl.node.erasure.holder import ShardHolder, StripeTotals
 from impl.node.tests.rig import context_of
 
 
-def test_an_unreadable_shard_is_missing_for_every_pass_of_repair_and_there_for_the_collector() -> None:
+def test_a_corrupt_shard_is_hidden_from_repair_but_listed_for_garbage_collection() -> None:
     files = Mock(names=AsyncMock(return_value=[(0, "bad"), (0, "good")]))
     others: dict[str, Any] = {name: Mock() for name in ("topology", "disks", "directories", "epochs")}
     holder = ShardHolder(context_of(shards=files, shard_files=Mock(is_spread=False), **others), StripeTotals())

@@ -64,7 +64,7 @@ def test_a_disk_is_in_service_once_any_table_names_it(tmp_path: Path, crash_afte
     assert found_in(tmp_path).is_current
 
 
-def test_the_remains_of_an_earlier_attempt_do_not_pass_for_the_disk(tmp_path: Path) -> None:
+def test_the_leftovers_of_an_interrupted_disk_add_are_not_put_into_service(tmp_path: Path) -> None:
     add_third_disk(tmp_path, crash_after_disk=2)
     shutil.copytree(tmp_path / "new", tmp_path / "remains")
     started(tmp_path).change(lambda table: replace(table, slots=(3,)))

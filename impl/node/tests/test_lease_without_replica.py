@@ -1,6 +1,6 @@
-"""A node that is no replica of a path keeps the promises of its last write, and asks whether they still stand.
+"""A coordinator that is not a replica reuses the promises of its last write, after checking that they still hold.
 
-One whose disk has failed coordinates like such a node.
+A node whose disk has failed coordinates in the same way.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ HIGHER = Ballot(10**9, "n5")
 @pytest.mark.parametrize(
     ("n3", "then"), [("agrees", Accept), ("has promised more", Prepare), ("fails", Prepare), ("hangs", Prepare)]
 )
-def test_the_next_write_needs_no_prepare_only_if_all_who_promised_confirm_it(
+def test_the_next_write_skips_prepare_only_if_all_replicas_confirm_their_promises(
     tmp_path: Path, n3: str, then: type
 ) -> None:
     async def scenario() -> None:
@@ -59,7 +59,7 @@ def test_the_next_write_needs_no_prepare_only_if_all_who_promised_confirm_it(
     run_in_idle_time(scenario())
 
 
-def test_the_operation_whose_read_finds_the_disk_failed_asks_the_others(
+def test_an_operation_continues_on_other_replicas_if_the_local_disk_fails(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def fail(*_: object) -> None:

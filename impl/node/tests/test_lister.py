@@ -1,4 +1,4 @@
-"""Lists have every object, no registers that are not objects (buckets, uploads), and nothing that reads do not find."""
+"""Listings show every object, but no system registers (buckets, uploads) and no object that a read would miss."""
 
 import asyncio
 from collections.abc import Sequence
@@ -100,7 +100,7 @@ def test_a_page_of_a_large_cluster_is_one_round_trip_with_little_more_than_its_o
     assert sum(sent) < 1.5 * 3 * 1000
 
 
-def test_a_list_does_not_count_what_a_replica_reported_before_its_disk_was_lost() -> None:
+def test_a_list_ignores_a_response_from_before_a_disk_was_lost() -> None:
     here, others_first, others_then = OneStore(["a", "b"]), OneStore(["a", "b"]), OneStore(["a"])
     before = [others_first]
 

@@ -1,4 +1,4 @@
-"""Lists that skip tombstones show what other lists do, whatever replicas hold, and whichever of them answer."""
+"""Listings that skip tombstones are correct for any state of the replicas, whichever replicas respond."""
 
 import asyncio
 from types import SimpleNamespace
@@ -25,13 +25,16 @@ NEVER: Final = Register()
 
 
 def register(round: int, is_live: bool) -> Register:
-    """The register of a replica that accepted this ballot."""
+    """Return the register of a replica that accepted an object or a tombstone in the given round."""
     head = Head(round, not is_live, "e" if is_live else None, 0, "text/plain", 0, None, (), ())
     return Register(Ballot(round, "n1"), Ballot(round, "n1"), head)
 
 
 class Path(msgspec.Struct, frozen=True):
-    """What each node has for a path, and whether clients may find an object: both, while a write is pending."""
+    """The registers of one path on three nodes, and the allowed answers to whether the object exists.
+
+    `may_be_live` has both True and False while a write that changes the answer is pending.
+    """
 
     held: tuple[Register, Register, Register]
     may_be_live: frozenset[bool]
@@ -39,9 +42,9 @@ class Path(msgspec.Struct, frozen=True):
 
 @st.composite
 def paths(draw: st.DrawFn) -> Path:
-    """A chosen state on at least two replicas; the third has it too, or something older, newer, or nothing.
+    """Draw a path whose chosen state is on two replicas. The third has the same, an older, a newer or no state.
 
-    Alternatively, one of the two has accepted something that is not chosen yet, and the third has nothing.
+    Alternatively, one of the two has since accepted a state that is not chosen yet, and the third has nothing.
     """
     chosen, other = register(5, draw(st.booleans())), register(draw(st.sampled_from((3, 7))), draw(st.booleans()))
     held = draw(st.permutations((chosen, chosen, draw(st.sampled_from((chosen, other, NEVER))))))
@@ -118,10 +121,10 @@ class Replicas:
         return lacking
 
     def report_chosen(self, node: str, deletions: list[tuple[str, Ballot]]) -> None:
-        """Ignored: the test decides which nodes mark deletions."""
+        """Ignore the report, because the test decides which nodes mark deletions as agreed."""
 
     async def head(self, path: str) -> Head | None:
-        """A read: the newest state among the answering nodes is chosen now, and so becomes visible to all."""
+        """Simulate a quorum read: record the path, and return the newest head among the responding nodes."""
         self.read.append(path)
         newest = max(
             (self.stores[node].rows.get(path, NEVER) for node in self.responding), key=lambda row: row.accepted
@@ -135,7 +138,7 @@ class Replicas:
 
 
 def listed(replicas: Replicas, marking: set[str], is_hasty: bool = False) -> set[str]:
-    """What the first answering node lists, after the marking nodes have marked their tombstones."""
+    """Return the paths that the first responding node lists, after the nodes in `marking` ran `mark_deletions`."""
 
     async def scenario() -> set[str]:
         for node in sorted(marking):
@@ -147,7 +150,10 @@ def listed(replicas: Replicas, marking: set[str], is_hasty: bool = False) -> set
 
 
 async def mark_deletions(replicas: Replicas, node: str, is_hasty: bool) -> None:
-    """Let lists of this node skip its chosen tombstones; if it `is_hasty`, all of them, without asking the others."""
+    """Mark a node's chosen tombstones as agreed, so that its listings skip them.
+
+    If `is_hasty` is true, all its tombstones are marked, without asking the other replicas.
+    """
     store, peers = replicas.stores[node], cast(Peers, replicas)
     clock: Any = SimpleNamespace(sleep=lambda _: asyncio.sleep(0))
     agreement = DeletionAgreement(context_of(topology=seen_by(node, GROUP), queries=store, peers=peers, clock=clock))
@@ -157,7 +163,7 @@ async def mark_deletions(replicas: Replicas, node: str, is_hasty: bool) -> None:
 
 
 async def all_pages(replicas: Replicas, node: str) -> set[str]:
-    """The paths that this node lists, two a page."""
+    """Return all paths that a node lists, in pages of two."""
     store, reader, peers = replicas.stores[node], cast(Reader, replicas), cast(Peers, replicas)
     lister = Lister(context_of(topology=seen_by(node, GROUP), queries=store, peers=peers), reader)
     found, after = set(), None
@@ -174,7 +180,7 @@ some_nodes = st.sets(st.sampled_from(NODES))
 
 @settings(max_examples=200, deadline=None)
 @given(st.lists(paths(), max_size=8), some_nodes, st.sampled_from((*({*NODES} - {node} for node in NODES), {*NODES})))
-def test_a_list_shows_what_is_chosen_even_if_deletions_are_passed_over(
+def test_a_list_that_skips_tombstones_shows_the_chosen_state(
     of: list[Path], marking: set[str], responding: set[str]
 ) -> None:
     found = listed(Replicas(of, responding), marking)
@@ -182,7 +188,7 @@ def test_a_list_shows_what_is_chosen_even_if_deletions_are_passed_over(
         assert (f"{at:04}" in found) in path.may_be_live
 
 
-def test_a_deletion_that_is_not_chosen_is_not_passed_over_but_read() -> None:
+def test_a_list_reads_a_path_whose_deletion_is_not_chosen_yet() -> None:
     """The object was acknowledged, and a read that misses the one replica with the tombstone would find it alive."""
     pending = Path((register(5, True), register(7, False), NEVER), frozenset({True, False}))
     for is_hasty, read in ((False, ["0000"]), (True, [])):
@@ -248,7 +254,7 @@ def test_a_deletion_is_not_marked_because_of_a_reply_from_before_a_disk_was_lost
 
 
 def test_a_deletion_on_a_node_that_has_lost_the_slot_does_not_count() -> None:
-    """It reached only n1 and n0 while the slot moved between them, so reads at n2 and n3 find the object."""
+    """The deletion reached only n1 and n0 while the slot moved between them, so n2 and n3 still have the object."""
     live, deleted = register(5, is_live=True), register(7, is_live=False)
     replicas = Replicas([Path((deleted, live, live), frozenset({True}))], {"n0", *NODES})
     replicas.stores["n0"] = replicas.stores["n1"]

@@ -1,4 +1,4 @@
-"""A list of objects may skip decoding what replicas answer. It must show what the general merge shows."""
+"""Listings that skip decoding the replicas' packed responses must match the general merge."""
 
 import asyncio
 from contextlib import AsyncExitStack
@@ -36,7 +36,13 @@ writes = st.tuples(
 
 
 async def lists(stores: list[Store], limit: int, forgets: bool = False) -> tuple[ObjectListing, Listing, int]:
-    """Both kinds of list at the first store's node, and how often the first asked the other; a third node is down."""
+    """List at the first store's node in both ways, while a third node is down.
+
+    If `forgets` is true, the loss of a disk is signalled during the first scan.
+
+    Returns:
+        The object listing, the general listing, and the number of remote scans that the object listing made.
+    """
     scans: list[Scan] = []
 
     async def scan(node: str, scan: Scan, timeout_s: float) -> Rows:
@@ -83,7 +89,7 @@ async def after(
 @example([("promise", "b/1", (0, 1)), ("put", "b/2", (0, 1))], 1, "sqlite")
 @example([("put", "b/1", (0, 1)), ("delete", "b/1", (0,))], 1, "sqlite")
 @given(st.lists(writes, max_size=8), st.integers(1, 4), st.sampled_from(("sqlite", "sqlite", "memory")))
-def test_a_list_of_objects_shows_what_the_general_list_does(
+def test_a_packed_list_matches_the_general_merge(
     steps: list[tuple[str, str, tuple[int, ...]]], limit: int, other: str
 ) -> None:
     objects, page, _ = asyncio.run(after(steps, limit, other))

@@ -38,7 +38,7 @@ ONE, TWO, THREE = (PartRef(digest, len(body)) for digest, body in BODIES.items()
 
 
 class Others:
-    """Where missing parts are fetched from: the other replicas' parts, or the error that they return."""
+    """A double of the replicas from which missing parts are fetched. Fetches raise `error` if it is set."""
 
     def __init__(self, parts: PartStore) -> None:
         self.fetched: list[str] = []
@@ -105,7 +105,7 @@ async def node(directory: Path) -> AsyncIterator[Node]:
         await parts.close()
 
 
-def test_a_head_whose_parts_nobody_has_is_refused_and_what_was_there_stays(tmp_path: Path) -> None:
+def test_a_head_with_unavailable_parts_is_refused_and_the_previous_head_stays(tmp_path: Path) -> None:
     async def run() -> None:
         async with node(tmp_path) as one:
             assert isinstance(await one.accept(1, ONE), State)
@@ -131,7 +131,7 @@ def test_parts_of_older_versions_are_needed_too(tmp_path: Path) -> None:
     asyncio.run(run())
 
 
-def test_a_part_that_is_lost_here_does_not_stand_in_the_way_of_what_comes_after(tmp_path: Path) -> None:
+def test_a_locally_lost_part_does_not_block_a_later_head_with_the_same_body(tmp_path: Path) -> None:
     async def run() -> None:
         async with node(tmp_path) as one:
             await one.accept(1, ONE)
@@ -190,7 +190,7 @@ def test_a_part_that_is_evicted_while_a_head_is_on_its_way_is_noticed(tmp_path: 
     asyncio.run(run())
 
 
-def test_a_part_is_not_collected_from_when_it_is_looked_for_until_its_head_is_durable(tmp_path: Path) -> None:
+def test_a_part_is_pinned_during_an_accept_until_its_head_is_durable(tmp_path: Path) -> None:
     async def run() -> None:
         async with node(tmp_path) as one:
             await one.parts.put(SLOT, ONE.digest, [BODIES[ONE.digest]])

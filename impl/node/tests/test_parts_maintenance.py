@@ -142,11 +142,11 @@ class Node:
         await self.store.registers.apply(path, slot_of(path, SLOTS), accept, recover=lambda _: accept(UNPROMISED))
 
     def there(self) -> set[str]:
-        """The paths whose parts are on the disks."""
+        """Return the paths whose parts are on the disks."""
         return {path for path in PATHS if self.file_of(path).exists()}
 
     async def collect(self) -> None:
-        """Two passes, between which the grace period passes."""
+        """Run two passes of the garbage collector, with more than the grace period between them."""
         await self.collector.run_pass()
         await self.clock.sleep(2 * GRACE_S)
         await self.collector.run_pass()
@@ -156,7 +156,7 @@ class Node:
 async def running(
     directory: Path, named: Sequence[str] = PATHS, advanced: AdvancedSettings = ADVANCED_DEFAULTS
 ) -> AsyncIterator[Node]:
-    """A node with the parts of all paths, and heads of those in `named`."""
+    """Yield a node that has the parts of all paths, but heads only for the paths in `named`."""
     opened = Opened(places(directory, "a", "b"))
     async with opened as store:
         layout, disk = MultiDiskLayout(opened.directories), BadSectors()
@@ -170,7 +170,7 @@ async def running(
 
 
 def of_disk(node: Node, name: str) -> set[str]:
-    """The paths of the disk in this directory."""
+    """Return the paths that belong on the disk in the directory `name`."""
     return {path for path in PATHS if f"/{name}/" in str(node.file_of(path))}
 
 
@@ -203,7 +203,7 @@ def test_a_scrub_restores_parts_on_bad_sectors_and_goes_on_to_the_end(tmp_path: 
     asyncio.run(scenario())
 
 
-def test_what_only_a_failed_disk_knows_is_no_garbage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_parts_on_a_failed_disk_are_not_collected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario() -> None:
         async with running(tmp_path, named=PATHS[::2]) as node:
             kept, lost = of_disk(node, "a"), of_disk(node, "b")
@@ -234,7 +234,7 @@ def test_a_disk_that_fails_during_a_pass_loses_no_parts(tmp_path: Path, monkeypa
     asyncio.run(scenario())
 
 
-def test_a_directory_that_cannot_be_listed_keeps_no_task_from_the_others(tmp_path: Path) -> None:
+def test_an_unreadable_directory_does_not_stop_the_maintenance_of_other_directories(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with running(tmp_path, named=PATHS[::2]) as node:
             directory = node.file_of(PATHS[1]).parent
@@ -251,7 +251,7 @@ def test_a_directory_that_cannot_be_listed_keeps_no_task_from_the_others(tmp_pat
     asyncio.run(scenario())
 
 
-def test_parts_that_a_corrupt_row_may_name_stay_until_the_object_is_written_again_and_all_others_are_collected(
+def test_collection_skips_only_the_slot_of_a_corrupt_row_until_the_row_is_rewritten(
     tmp_path: Path,
 ) -> None:
     async def scenario() -> None:
@@ -277,12 +277,12 @@ def test_parts_that_a_corrupt_row_may_name_stay_until_the_object_is_written_agai
 
 
 def unreadable(node: Node) -> float:
-    """The slots whose parts are all kept, as the metrics of the garbage collector have it."""
+    """Return the number of slots that the garbage collector skips as unreadable, according to its metric."""
     (family,) = (family for family in node.collector.collect() if family.name == "amberio_gc_slots_unreadable")
     return family.samples[0].value
 
 
-def test_an_shipped_part_that_a_corrupt_row_may_name_is_not_evicted_and_all_others_are(tmp_path: Path) -> None:
+def test_eviction_skips_only_the_slot_of_a_corrupt_row(tmp_path: Path) -> None:
     async def scenario() -> None:
         corrupt, slot = PATHS[0], slot_of(PATHS[0], SLOTS)
         beside = next(path for path in map("q/{}".format, count()) if slot_of(path, SLOTS) == slot)
@@ -301,7 +301,7 @@ def test_an_shipped_part_that_a_corrupt_row_may_name_is_not_evicted_and_all_othe
     asyncio.run(scenario())
 
 
-def test_a_part_that_is_named_again_while_it_is_collected_stays_whatever_the_evictor_does(
+def test_a_part_that_is_referenced_again_during_collection_survives_a_concurrent_eviction_pass(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def scenario() -> None:
@@ -324,7 +324,7 @@ def test_a_part_that_is_named_again_while_it_is_collected_stays_whatever_the_evi
     asyncio.run(scenario())
 
 
-def test_bodies_that_the_origin_turns_out_not_to_have_stay_and_do_not_hold_up_the_others(tmp_path: Path) -> None:
+def test_bodies_missing_at_the_origin_are_kept_and_do_not_block_other_evictions(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with running(tmp_path, advanced=AdvancedSettings(eviction_failures_max=1, job_page_rows=2)) as node:
             for path in PATHS:
@@ -338,7 +338,7 @@ def test_bodies_that_the_origin_turns_out_not_to_have_stay_and_do_not_hold_up_th
     asyncio.run(scenario())
 
 
-def test_an_evictor_that_can_free_nothing_rests_for_longer_than_it_has_looked(tmp_path: Path) -> None:
+def test_an_evictor_that_can_free_nothing_backs_off(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with running(tmp_path) as node:
             took_s = []

@@ -22,7 +22,7 @@ class Ahead(RealClock):
         return super().monotonic_s() + self.ahead_s
 
 
-def test_who_waited_too_long_for_a_path_does_not_get_in_the_way_of_others(tmp_path: Path) -> None:
+def test_a_request_that_times_out_in_the_queue_of_its_path_sends_nothing(tmp_path: Path) -> None:
     clock = Ahead()
 
     async def scenario(coordinator: Coordinator, others: Others) -> None:

@@ -1,4 +1,4 @@
-"""What other replicas have recorded about the origin comes with the heads that are taken over, or is asked for."""
+"""A replica learns that a head was shipped or quarantined when it copies the head, or by asking the shipper."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
@@ -63,7 +63,7 @@ async def until_nothing_waits(store: Store) -> None:
 def write_back(
     store: Store, others: Others, doubles: Any = None, advanced: AdvancedSettings = ADVANCED_DEFAULTS
 ) -> WriteBackScheduler:
-    """An WriteBackScheduler as in start.py; without `doubles`, it must not get as far as the origin."""
+    """Return a `WriteBackScheduler` for n1. If `doubles` is None, the test must not let it contact the origin."""
     given: Any = others
     records = OriginRecords(context_of(topology=seen_by("n1", GROUP), registers=store.registers, peers=others))
     return WriteBackScheduler(
@@ -76,7 +76,7 @@ def write_back(
     )
 
 
-def test_a_head_that_another_replica_has_recorded_as_shipped_is_no_lag(tmp_path: Path) -> None:
+def test_a_head_that_another_replica_has_recorded_as_shipped_leaves_the_backlog(tmp_path: Path) -> None:
     async def scenario(store: Store) -> None:
         take_over(store.registers, "p", SLOT, (UNSHIPPED, SHIPPED))
         await until_nothing_waits(store)
@@ -86,7 +86,7 @@ def test_a_head_that_another_replica_has_recorded_as_shipped_is_no_lag(tmp_path:
     run(tmp_path, scenario)
 
 
-def test_what_the_origin_refuses_is_quarantined_where_it_is_taken_over(tmp_path: Path) -> None:
+def test_a_replica_takes_over_the_quarantine_of_a_head_from_another_replica(tmp_path: Path) -> None:
     async def scenario(store: Store) -> None:
         take_over(store.registers, "p", SLOT, (REFUSED,))
         await until_nothing_waits(store)

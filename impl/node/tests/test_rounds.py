@@ -63,7 +63,7 @@ def test_a_round_is_issued_once_and_only_after_it_was_reserved(disk_generations:
 
 @settings(max_examples=200, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.lists(st.tuples(st.integers(1, 3), disk_generations), min_size=1, max_size=4))
-def test_no_two_disk_generations_of_a_node_share_a_ballot_though_each_begins_on_an_empty_disk_and_climbs_above_others(
+def test_no_two_disk_generations_of_a_node_share_a_ballot(
     begun: list[tuple[int, list[list[int]]]],
 ) -> None:
     issued: dict[int, list[Ballot]] = {}

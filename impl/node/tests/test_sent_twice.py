@@ -20,7 +20,7 @@ CHOSEN = 17
 
 
 def written(generation: int) -> Head | None:
-    """The head after this many writes of other clients."""
+    """Return the head after `generation` writes by other clients."""
     head: Head | None = None
     for number in range(generation):
         head = apply(Put(f"other-{number}"), head).head

@@ -1,4 +1,4 @@
-"""Nothing slow blocks others: neither a client that sends or reads slowly, nor a replica that hangs."""
+"""Neither a slow client nor a hanging replica can hold the memory that other transfers need."""
 
 import asyncio
 import hashlib
@@ -22,7 +22,7 @@ from impl.tests.waiting import run_in_idle_time
 GROUP = ReplicaSet(("n1", "n2", "n3"), 2)
 CHUNK_BYTES = 32 * 1024
 WAIT_S = 20.0
-"""Longer than anything here takes, so that an endless wait fails the test."""
+"""A timeout above the duration of any test here, so that an endless wait fails the test."""
 
 
 class Replicas:
@@ -57,7 +57,7 @@ class Replicas:
 
 
 class Body:
-    """A body that arrives in chunks. Then it ends, or, if it `stalls`, its client stays connected but sends no more."""
+    """A request body that arrives in chunks. If `stalls` is true, it hangs after the last chunk instead of ending."""
 
     def __init__(self, chunks: Sequence[bytes], stalls: bool = False) -> None:
         self.size_bytes: int | None = None
@@ -121,7 +121,7 @@ def test_uploads_that_stop_in_the_middle_keep_no_other_one_waiting() -> None:
     run(scenario)
 
 
-def test_downloads_that_nobody_takes_keep_no_other_one_waiting_and_go_on_later() -> None:
+def test_stalled_downloads_do_not_block_other_downloads_and_can_resume() -> None:
     async def scenario() -> None:
         replicas = Replicas()
         here = uploads(replicas, MemoryLimits(downloads_bytes_max=3 * 1024 * 1024))
@@ -138,13 +138,13 @@ def test_downloads_that_nobody_takes_keep_no_other_one_waiting_and_go_on_later()
 
 @settings(max_examples=50, deadline=None)
 @given(sizes=st.lists(st.integers(1, 250), min_size=1, max_size=12), cuts=st.lists(st.booleans(), min_size=13))
-def test_how_a_body_is_cut_shows_neither_in_its_bytes_nor_in_its_etag(sizes: list[int], cuts: list[bool]) -> None:
+def test_part_boundaries_affect_neither_the_bytes_nor_the_etag_of_a_body(sizes: list[int], cuts: list[bool]) -> None:
     chunks = [bytes([number]) * size for number, size in enumerate(sizes)]
     replicas = Replicas()
     here = uploads(replicas, MemoryLimits(), advanced=AdvancedSettings(part_bytes=100, piece_bytes=60))
 
     class Recalled(Body):
-        """A body during which others need the memory now and then."""
+        """A body whose memory is recalled before some reads, as if other requests needed it."""
 
         async def read(self) -> bytes:
             if cuts[len(self._left)]:
@@ -212,7 +212,7 @@ def test_memory_that_comes_free_goes_to_the_client_that_has_less(other: Client) 
     run(scenario)
 
 
-def test_a_client_that_waits_too_long_must_slow_down_and_takes_nothing() -> None:
+def test_a_wait_for_memory_times_out_with_slow_down_and_reserves_nothing() -> None:
     async def scenario() -> None:
         budget = Budget(10, "tests")
         holder, other = budget.loan(lambda: False), budget.loan(lambda: False)

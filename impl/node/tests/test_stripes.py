@@ -40,7 +40,7 @@ def schedule_on(clock: Any) -> PassSchedule:
 
 
 class Cluster(Holders):
-    """Holders in memory, of one slot. `failing` ones refuse shards, `hanging` ones never send any."""
+    """The shard holders of one slot, in memory. Nodes in `failing` refuse writes, and reads from `hanging` hang."""
 
     def __init__(self, code: Code, racks: int = 0) -> None:
         sites = [Site(f"n{number}", str(number % (racks or code.width))) for number in range(code.width)]
@@ -119,7 +119,9 @@ class Cluster(Holders):
 
 
 @pytest.mark.parametrize(("racks", "failing", "is_stored"), [(0, 1, True), (0, 2, False), (3, 0, True), (3, 1, False)])
-def test_a_write_must_survive_a_node_and_a_rack_if_its_code_can(racks: int, failing: int, is_stored: bool) -> None:
+def test_a_write_needs_enough_shards_to_survive_the_loss_of_a_node_or_a_rack(
+    racks: int, failing: int, is_stored: bool
+) -> None:
     cluster = Cluster(RS, racks)
     cluster.failing = set(cluster.at[:failing])
     assert asyncio.run(cluster.stripes.try_to_store(0, PartRef("0" * 64, 4, RS), [b"body"])) == is_stored
@@ -140,7 +142,7 @@ def test_a_stripe_is_not_called_lost_while_a_node_has_not_answered() -> None:
         asyncio.run(cluster.stripes.read(0, stripe, range(4)))
 
 
-def test_what_is_read_from_the_origin_is_stored_again() -> None:
+def test_a_lost_stripe_that_is_read_from_the_origin_is_stored_again() -> None:
     async def archived(stripe: PartRef) -> bytes:
         return b"body"
 
@@ -179,7 +181,7 @@ def test_a_stripe_with_too_few_shards_to_read_is_damaged_unless_it_is_garbage_an
     assert (cluster.left_after_a_pass(), cluster.totals.damaged) == (0, 1)
 
 
-def test_a_node_that_is_undrained_goes_through_the_slots_that_the_others_leave_to_it_again() -> None:
+def test_a_repair_pass_is_due_when_a_node_stops_draining() -> None:
     async def one_pass() -> bool:
         passes.append(liveness.draining)
         return True

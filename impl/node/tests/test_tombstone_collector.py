@@ -1,4 +1,4 @@
-"""A tombstone that cannot be forgotten keeps no other from it, nor itself for longer than the reason lasts."""
+"""A tombstone that cannot be collected does not block others, and is collected once the error has passed."""
 
 import asyncio
 from functools import partial
@@ -28,7 +28,7 @@ GRACE_S: Final = 10.0
 
 
 @pytest.mark.parametrize("error", [DiskFull("no space"), ValueError("a bug")])
-def test_one_that_fails_keeps_no_other_from_being_forgotten(
+def test_an_error_on_one_tombstone_does_not_stop_the_collection_of_the_others(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, error: Exception
 ) -> None:
     async def scenario() -> None:

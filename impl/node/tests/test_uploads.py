@@ -30,7 +30,7 @@ MISSING = NeverWritten("there is no such part here")
 
 
 class Parts:
-    """This node's disk: the bytes of a part, or the errors of reading and of storing it."""
+    """A double of the local part store. `get` returns or raises `held`, and `put` raises `keeping` if it is set."""
 
     def __init__(self, held: bytes | AmberioError, keeping: AmberioError | None = None) -> None:
         self.kept: list[str] = []
@@ -51,7 +51,7 @@ class Parts:
 
 
 class Others:
-    """The answers of the other replicas, by name."""
+    """A double of the other replicas, each of which returns the given bytes or raises the given error."""
 
     def __init__(self, **responses: bytes | AmberioError) -> None:
         self._responses = responses
@@ -96,7 +96,7 @@ def test_a_part_on_a_disk_that_fails_is_not_called_lost() -> None:
         read(Parts(MISSING), Others(n2=MISSING, n3=FAILS))
 
 
-def test_a_part_that_nobody_has_whole_is_lost() -> None:
+def test_a_part_without_an_intact_copy_is_reported_as_lost() -> None:
     with pytest.raises(ChecksumMismatch, match="could not be fetched"):
         read(Parts(ChecksumMismatch("corrupt")), Others(n2=MISSING, n3=b"other bytes"))
 
@@ -114,7 +114,7 @@ OLDER_VERSION = Version(1, False, "etag", len(PART), "text/plain", 0, None, (REF
         (None, ReplacedMeanwhile),
     ],
 )
-def test_bytes_that_are_gone_with_the_head_that_named_them_are_no_damage(
+def test_a_missing_part_of_a_replaced_object_is_not_reported_as_corruption(
     now: Head | None, raises: type[AmberioError]
 ) -> None:
     uploads = Uploads(

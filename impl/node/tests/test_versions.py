@@ -25,7 +25,10 @@ PATH = "bucket/key"
 
 
 class Registers:
-    """Linearizable registers that stall, fail and forget tombstones. `plain` has each generation without an index."""
+    """Linearizable registers that randomly stall, fail and collect tombstones.
+
+    `plain` is the model: the head of each generation, with all its versions inline.
+    """
 
     def __init__(self, seed: int, versions_max: int, failure_rate: float = 0.0) -> None:
         self.rng = random.Random(seed)
@@ -134,7 +137,7 @@ def test_concurrent_changes_and_reads_see_the_versions_of_a_plain_head(seed: int
 
 
 @given(st.lists(st.booleans(), min_size=1, max_size=9), st.sets(st.integers(1, 9)), st.sampled_from((1, 3, 99)))
-def test_a_client_that_deletes_some_of_what_it_lists_gets_each_id_once(
+def test_deleting_versions_while_listing_them_skips_no_version(
     versioned: list[bool], doomed: set[int], most: int
 ) -> None:
     store = Registers(0, most)

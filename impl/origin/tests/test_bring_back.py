@@ -1,4 +1,4 @@
-"""A new version on top of a body that only the origin may hold: the body comes back, and conditions stay exact."""
+"""An evicted body is restored from the origin before a new version is added, and conditions stay exact."""
 
 import asyncio
 import hashlib
@@ -67,7 +67,7 @@ class Register:
 
 
 class Bodies:
-    """The bodies of the register's heads, from the origin, and the parts that are on the disks by now."""
+    """A body store that reads from a simulated origin, and records the parts that it stores in `on_disk`."""
 
     def __init__(self, register: Register) -> None:
         self.on_disk: set[PartRef] = set()
@@ -85,7 +85,10 @@ class Bodies:
 
 
 def node(register: Any, bodies: Any, lags: bool = False) -> Node:
-    """A node whose origin may hold any body. If that `lags`, it takes no write, and otherwise exactly one."""
+    """Return a node whose bodies may all be evicted.
+
+    Its write-back backlog is full after one write, or from the start if `lags` is true.
+    """
 
     async def check_free_space(path: str) -> None:
         if lags or register.head_now != shipped:
@@ -128,7 +131,7 @@ def test_a_condition_means_the_same_whether_or_not_the_body_has_to_come_back(
 
 
 @pytest.mark.parametrize("operation", OPERATIONS)
-def test_what_others_write_meanwhile_comes_back_too_or_the_client_must_slow_down(operation: str) -> None:
+def test_restoring_a_body_is_retried_after_concurrent_writes_and_finally_fails_with_slow_down(operation: str) -> None:
     register = Register(1)
     bodies = Bodies(register)
     register.rivals = BRING_BACK_ATTEMPTS - 1
@@ -149,6 +152,6 @@ def test_a_write_that_is_refused_for_the_backlog_adds_nothing_to_it() -> None:
     assert register.head_now == before
 
 
-def test_a_delete_is_taken_however_much_waits_for_the_origin() -> None:
+def test_a_delete_is_accepted_even_if_the_write_back_backlog_is_full() -> None:
     register = Register(1)
     assert write(node(register, Bodies(register), lags=True), "mark", Condition()).outcome == "applied"

@@ -1,4 +1,4 @@
-"""The store of clean data: what it may return, and how large it may get."""
+"""The cache store returns only current values, and stays within its size limit."""
 
 import asyncio
 import random
@@ -25,7 +25,7 @@ BODY, CONTENT = Name("origin", b"key", "etag", 0), random.Random(1).randbytes(11
 
 
 class Rig:
-    """A cache in memory, with so much space for its files."""
+    """A cache on an in-memory disk that has `space_bytes` for its extent files."""
 
     def __init__(self, space_bytes: int = GIB) -> None:
         self.connection, self.disk = apsw.Connection(":memory:"), MemoryDisk(MemoryQuota(space_bytes))
@@ -81,9 +81,7 @@ def test_an_item_that_was_reported_as_gone_does_not_come_back_from_memory(tmp_pa
 
 
 @pytest.mark.parametrize(("key_bytes", "value_bytes"), [(8, 1), (1024, 1), (8, 4200), (8, 64 * KIB), (8, 129 * KIB)])
-def test_the_limit_holds_whatever_the_items_are_and_a_scan_spares_those_in_use(
-    key_bytes: int, value_bytes: int
-) -> None:
+def test_the_cache_stays_within_its_limit_and_a_scan_does_not_evict_hot_items(key_bytes: int, value_bytes: int) -> None:
     rig, limit_bytes, value = Rig(), 512 * KIB, bytes(value_bytes)
     rig.file.change({BODY: value}, {}, limit_bytes, is_durable=False)
     for number in range(3 * limit_bytes // (key_bytes + value_bytes + 100)):
@@ -135,7 +133,7 @@ def test_an_extent_that_cannot_be_written_is_reported_and_costs_nothing_else() -
 
 
 async def fill(store: CacheStore, count: int) -> None:
-    """Put so many bodies, of which the last is BODY, and see that this one stays."""
+    """Put `count` bodies, assert that the last one (`BODY`) stays cached, and close the store."""
     for number in reversed(range(count)):
         await store.put({BODY._replace(key=BODY.key + b"+" * number): CONTENT})
     for _ in range(8):  # each waits for one step of the store's own work
@@ -151,7 +149,7 @@ def test_files_that_the_index_has_lost_are_removed_without_further_writes(tmp_pa
     assert len(list(files.items())) == 1
 
 
-def test_on_a_disk_below_its_limit_the_cache_keeps_what_fits(tmp_path: Path) -> None:
+def test_the_cache_is_limited_by_free_space_on_a_small_disk(tmp_path: Path) -> None:
     def free_bytes() -> int:
         return 8 * MIB - bytes_below(tmp_path)
 

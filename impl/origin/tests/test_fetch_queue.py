@@ -1,4 +1,4 @@
-"""The queue of fetches from an origin keeps only what readers still wait for, on whichever node they are."""
+"""A queued fetch from an origin is kept only while a reader on some node still waits for it."""
 
 import asyncio
 from collections.abc import Awaitable
@@ -18,7 +18,7 @@ from impl.tracing.tracer import NoTrace
 
 
 class TwoNodes:
-    """One node reads, and the other fetches from an origin that answers once `is_up` is set."""
+    """A reading node, and a second node that fetches for it from an origin that responds once `is_up` is set."""
 
     def __init__(self) -> None:
         self.is_up = asyncio.Event()

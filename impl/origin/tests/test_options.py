@@ -1,4 +1,4 @@
-"""Each declared option is a field of the record, and the record is checked as a whole."""
+"""Each option of an origin sets a field of its record, and incompatible options are refused."""
 
 import msgspec
 import pytest

@@ -1,4 +1,4 @@
-"""Heads that are quarantined are tried again, each for itself."""
+"""Quarantined heads are retried independently of each other."""
 
 import asyncio
 from unittest.mock import AsyncMock, Mock, call

@@ -126,6 +126,6 @@ def test_a_503_to_a_head_is_throttling_with_the_delay_that_it_names(header: str,
     assert isinstance(error, OriginThrottled) and error.after_s == after_s
 
 
-def test_a_denial_does_not_repeat_what_the_origin_says_about_the_key() -> None:
+def test_a_denial_does_not_disclose_the_access_key_id_of_the_origin() -> None:
     error = error_of(OriginRequest("GET", "k"), refusal(403, "AccessDenied"))
     assert "AKIAOURS" not in f"{error} {error.reply}"

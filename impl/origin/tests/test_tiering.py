@@ -1,4 +1,4 @@
-"""What clients learn of the origin's failures; and a closing node waits for its origin, but not for ever."""
+"""Clients get the right errors when an origin fails, and shutdown waits for an origin only for a limited time."""
 
 import asyncio
 from types import SimpleNamespace
@@ -23,7 +23,7 @@ WAIT_S: Final = 20.0
 
 
 class Part:
-    """Any part of the node; it appends its name to `closed` when it has been closed."""
+    """A component double that appends its name to `closed` when it is closed, or hangs if `is_silent` is true."""
 
     def __init__(self, name: str, closed: list[str], *, is_silent: bool = False) -> None:
         self._name = name
@@ -51,7 +51,7 @@ def tiering_over(origin_bucket: Any, fetcher: Any) -> Tiering:
 
 
 def tiered(closed: list[str], *, is_silent: bool) -> Tiering:
-    """A Tiering with only those parts that have to be closed."""
+    """Return a `Tiering` whose components log their closing in `closed`. If `is_silent` is true, the origin hangs."""
     parts: list[Any] = [
         Part(name, closed, is_silent=is_silent and name == "origin") for name in ("origin", "write-back", "fetcher")
     ]
@@ -61,14 +61,14 @@ def tiered(closed: list[str], *, is_silent: bool) -> Tiering:
     return built
 
 
-def test_an_origin_that_does_not_answer_does_not_keep_the_node(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unresponsive_origin_does_not_block_shutdown(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(resolver, "CLOSE_S", 0.05)
     closed: list[str] = []
     run_in_idle_time(asyncio.wait_for(tiered(closed, is_silent=True).close(), WAIT_S))
     assert closed == ["write-back", "fetcher"]
 
 
-def test_what_uses_the_origin_ends_before_it() -> None:
+def test_write_back_and_fetcher_close_before_the_origin() -> None:
     closed: list[str] = []
     run_in_idle_time(asyncio.wait_for(tiered(closed, is_silent=False).close(), WAIT_S))
     assert closed == ["write-back", "fetcher", "origin"]
@@ -81,7 +81,10 @@ CHANGE = Put("w")
 
 
 class Refusing:
-    """A shipper whose origin answers with `error`, and what decides whether it means this object only."""
+    """A shipper double whose write-through raises `error`.
+
+    `is_of_object` says whether the refusal concerns only this object. If it is an error, `refused` raises it.
+    """
 
     def __init__(self, error: AmberioError, is_of_object: bool | AmberioError) -> None:
         self._error = error
@@ -109,7 +112,7 @@ class Refusing:
         (OriginUnavailable("no answer"), True, OutcomeUnknown, "unknown"),
     ],
 )
-def test_a_write_through_is_not_worth_a_retry_only_if_the_origin_refuses_this_very_object(
+def test_a_write_through_raises_not_shipped_only_if_the_origin_refuses_that_object(
     error: AmberioError, is_of_object: bool | AmberioError, expected: type[AmberioError], outcome: str
 ) -> None:
     refusing = Refusing(error, is_of_object)

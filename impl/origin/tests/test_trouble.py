@@ -1,4 +1,4 @@
-"""An origin's health follows from what its requests experience, and refusals that may pass are retried by clients."""
+"""An origin's health is derived from its responses, and clients retry refusals that may be temporary."""
 
 import asyncio
 from collections.abc import Callable
@@ -48,7 +48,7 @@ class Store:
 
 
 @pytest.mark.parametrize("refusal", [(403, "InvalidAccessKeyId"), (400, "ExpiredToken"), (400, ""), DENIED])
-def test_an_origin_that_refuses_everything_is_in_trouble_until_it_answers(refusal: tuple[int, str]) -> None:
+def test_an_origin_that_refuses_all_reads_is_unhealthy_until_a_read_succeeds(refusal: tuple[int, str]) -> None:
     store = Store(lambda _: OK)
     store.request("k")
     store.policy = lambda url: OK if "list-type" in url else refusal
@@ -61,7 +61,7 @@ def test_an_origin_that_refuses_everything_is_in_trouble_until_it_answers(refusa
 
 
 @pytest.mark.parametrize("allowed", ["public", "absent"])
-def test_neither_a_denied_prefix_nor_a_denied_probe_is_trouble(allowed: str) -> None:
+def test_a_denied_prefix_or_probe_does_not_make_an_origin_unhealthy(allowed: str) -> None:
     store = Store(lambda url: OK if allowed in url else DENIED)
     assert store.trouble() is store.trouble() is None
     for key in ("public", *(f"private/{number}" for number in range(5))):
@@ -78,7 +78,7 @@ def test_a_refused_head_has_the_error_of_a_get(refusal: tuple[int, str], status:
 
 
 @pytest.mark.parametrize("answer", [OK, (412, "PreconditionFailed"), (404, "NoSuchKey")])
-def test_denied_writes_are_trouble_only_while_a_test_write_is_denied_too(answer: tuple[int, str]) -> None:
+def test_denied_writes_make_an_origin_unhealthy_only_while_a_test_write_is_denied_too(answer: tuple[int, str]) -> None:
     store = Store(lambda url: DENIED if "written" in url or PROBE_KEY in url else OK)
     assert store.trouble() is None
     store.request("written", "PUT")
@@ -91,7 +91,7 @@ def test_denied_writes_are_trouble_only_while_a_test_write_is_denied_too(answer:
 
 
 @pytest.mark.parametrize("code", ["", "NoSuchBucket"])
-def test_the_unconfirmed_404_of_a_head_does_not_end_trouble(code: str) -> None:
+def test_an_unconfirmed_404_to_a_head_request_does_not_mark_an_origin_healthy(code: str) -> None:
     store = Store(lambda _: (404, code))
     store.request("k")
     with patch("impl.origin.client.link.log") as log:

@@ -18,7 +18,7 @@ from impl.storage.tests.rig import accepting
 
 
 class Here(Others):
-    """A node that has to ship, with a disk that is full until `full_s`; `tried_s` records the attempts."""
+    """A shipping node whose disk is full until the time `full_s`. `tried_s` records the time of each attempt."""
 
     def __init__(self, full_s: float) -> None:
         super().__init__(UNSHIPPED)
@@ -40,7 +40,7 @@ class Here(Others):
         return None
 
 
-def test_a_path_waits_after_a_full_disk_no_longer_than_that_was_full(tmp_path: Path) -> None:
+def test_shipping_backs_off_for_about_as_long_as_the_disk_was_full(tmp_path: Path) -> None:
     async def scenario(store: Store) -> None:
         for full_s in (1.0, 5.0, 20.0):
             here = Here(full_s)
@@ -56,7 +56,7 @@ def test_a_path_waits_after_a_full_disk_no_longer_than_that_was_full(tmp_path: P
     run(tmp_path, scenario)
 
 
-def test_under_steady_writes_a_pass_ends_and_the_lag_is_that_of_what_still_waits(
+def test_under_steady_writes_a_pass_ends_and_the_lag_is_the_age_of_the_oldest_pending_write(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
 
@@ -65,7 +65,7 @@ def test_under_steady_writes_a_pass_ends_and_the_lag_is_that_of_what_still_waits
         ships, oldest_ms = write_back(store, here, here, AdvancedSettings(job_page_rows=2)), [0]
 
         async def endless(after: tuple[int, str], limit: int) -> list[Unshipped]:
-            """With each page, two writes have been shipped and two have come."""
+            """Return a page of a backlog in which two writes are shipped and two are added for each page."""
             oldest_ms[0] += limit if limit > 1 else 0
             assert oldest_ms[0] < 100, "the pass does not end"
             first_ms = max(after[0] + 1, oldest_ms[0])
@@ -83,7 +83,7 @@ LIFETIME_S = ArchiveSettings().request_lifetime_s
 
 
 class Finalizer(Others):
-    """A node whose origin holds everything, but for the paths in `errors`, of which it reports these errors."""
+    """A node double that finalizes every path, except that it raises the given error for the paths in `errors`."""
 
     def __init__(self, store: Store, errors: dict[str, Exception]) -> None:
         super().__init__(UNSHIPPED)
@@ -116,7 +116,7 @@ async def unfinalized(store: Store) -> list[str]:
 
 
 @pytest.mark.parametrize("error", [OriginRefused("access denied"), NoQuorum("two are down"), ValueError("a bug")])
-def test_a_path_that_cannot_be_finalized_keeps_no_other_from_it(tmp_path: Path, error: Exception) -> None:
+def test_a_path_that_cannot_be_finalized_does_not_block_other_paths(tmp_path: Path, error: Exception) -> None:
     async def scenario(store: Store) -> None:
         await ship_now(store, "a", "b", "c")
         here = Finalizer(store, {"a": error})
@@ -134,7 +134,7 @@ def test_a_path_that_cannot_be_finalized_keeps_no_other_from_it(tmp_path: Path, 
 
 
 @pytest.mark.parametrize("error", [OriginUnavailable("no answer"), OriginThrottled("slow down")])
-def test_an_origin_in_trouble_is_not_asked_about_the_other_paths(tmp_path: Path, error: AmberioError) -> None:
+def test_a_finalization_pass_stops_when_the_origin_is_failing(tmp_path: Path, error: AmberioError) -> None:
     async def scenario(store: Store) -> None:
         concurrent = ["a" * (1 + number) for number in range(ArchiveSettings().ship_concurrency)]
         await ship_now(store, *concurrent, "b", "c")
@@ -149,7 +149,7 @@ def test_an_origin_in_trouble_is_not_asked_about_the_other_paths(tmp_path: Path,
     run(tmp_path, scenario)
 
 
-def test_however_many_paths_are_to_be_finalized_few_wait_at_once_and_all_are(tmp_path: Path) -> None:
+def test_all_paths_are_finalized_with_a_bounded_number_of_timers(tmp_path: Path) -> None:
 
     async def scenario(store: Store) -> None:
         await ship_now(store, *"abcde")

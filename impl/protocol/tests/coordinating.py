@@ -82,7 +82,7 @@ class Cluster:
         self._fates = iter(fates)
 
     def in_flight(self) -> list[Message]:
-        """The messages sent since the last call that have not arrived."""
+        """Return the messages that were sent since the last call and have not arrived."""
         sent, self._in_flight = self._in_flight, []
         return sent
 
@@ -291,7 +291,7 @@ class Cluster:
 
 
 def _one_head(states: dict[str, State]) -> Head | None:
-    """The head that all of them reported, as they reported the same ballot."""
+    """Return the head of states with the same accepted ballot, and assert that they agree on it."""
     first, *others = (state.head for state in states.values())
     assert all(other == first for other in others), "one ballot has one head"
     return first

@@ -1,7 +1,7 @@
-"""The model that coordinators are checked against: one list of writes that only grows, and each client's answers.
+"""The model that coordinators are checked against: an append-only list of writes, and the clients' outcomes.
 
-It counts votes itself, from what acceptors took. It knows nothing of the order in which ballots arrive, of leases, or
-of reads.
+The model counts the acceptors' votes itself. It does not depend on the order in which ballots arrive, on leases, or on
+how reads work.
 """
 
 from typing import Literal
@@ -15,7 +15,7 @@ from impl.protocol.operations import Change, Delete, Mark, Put, Write
 
 
 class Operation(msgspec.Struct, eq=False):
-    """A client's request to a coordinator. `known_generation`: the highest that any client had seen before."""
+    """A client's request. `known_generation` is the highest generation that any client had seen when it began."""
 
     change: Change
     known_generation: int
@@ -24,9 +24,10 @@ class Operation(msgspec.Struct, eq=False):
 
 
 class Decided:
-    """What is chosen; `writes` maps each generation to the write that made it.
+    """A model of the chosen history of one register, which asserts that each reported event is safe.
 
-    `known_generation` is the highest that any client has seen, `in_doubt` how many clients got "outcome unknown".
+    `writes` maps each generation to the write that made it. `known_generation` is the highest generation that any
+    client has seen, and `in_doubt` is the number of operations with an unknown outcome.
     """
 
     def __init__(self, write_quorum: int) -> None:
@@ -45,7 +46,7 @@ class Decided:
     # -- what happens
 
     def begin(self, change: Change) -> Operation:
-        """A client sends a request."""
+        """Record that a client sends a request, and return its operation."""
         if isinstance(change, Write) and change.write_id is not None:
             if change.write_id in self._asked:
                 self._asked_twice.add(change.write_id)
@@ -54,7 +55,7 @@ class Decided:
         return Operation(change, self.known_generation)
 
     def propose(self, ballot: Ballot, head: Head | None) -> None:
-        """A coordinator asks acceptors to accept."""
+        """Record a proposal, and assert that it builds on every head that was chosen at a lower ballot."""
         assert ballot not in self._proposed, f"{ballot} proposes twice"
         self._proposed[ballot] = head
         for below, chosen in self._chosen.items():
@@ -62,7 +63,7 @@ class Decided:
                 _assert_goes_on_from(chosen, head)
 
     def accept(self, acceptor: str, ballot: Ballot) -> None:
-        """An acceptor has accepted what was proposed at this ballot."""
+        """Record an acceptor's vote for a ballot, and check the head if the vote completes a quorum."""
         assert ballot not in self._ruled_out, "what nobody can have taken was taken"
         voters = self._votes.setdefault(ballot, set())
         voters.add(acceptor)
@@ -75,12 +76,12 @@ class Decided:
                 _assert_goes_on_from(head, proposed)
 
     def rule_out(self, ballot: Ballot) -> None:
-        """A coordinator is certain that no acceptor has accepted its proposal, and none ever will."""
+        """Record a coordinator's conclusion that no acceptor has accepted this ballot or ever will."""
         assert ballot not in self._votes, "what nobody can have taken was taken"
         self._ruled_out.add(ballot)
 
     def acknowledge(self, operation: Operation, ballot: Ballot, result: Result, outcome: Outcome) -> None:
-        """A coordinator reports the outcome to its client."""
+        """Check the outcome that a coordinator reports to its client against the chosen history."""
         assert ballot in self._chosen, "what is acknowledged is chosen"
         change, head, applied = operation.change, result.head, result.applied
         generation = head.generation if head else 0
@@ -109,7 +110,7 @@ class Decided:
             assert isinstance(change, Delete) and change.version not in now.versions
 
     def fail(self, operation: Operation, outcome: Literal["failed", "unknown"]) -> None:
-        """A coordinator gives up; `failed`: it reports that certainly nothing was written."""
+        """Record that a coordinator gives up. After the outcome "failed", the write must never take effect."""
         write_id = operation.change.write_id if isinstance(operation.change, Write) else None
         self.in_doubt += outcome == "unknown"
         if outcome == "failed" and write_id is not None and write_id not in self._asked_twice:
@@ -117,7 +118,7 @@ class Decided:
             self._impossible.add(write_id)
 
     def read(self, known_generation: int, ballot: Ballot, head: Head | None) -> None:
-        """A coordinator answers a read with this head, which a quorum reported."""
+        """Assert that a quorum read returned a chosen head, no older than `known_generation`."""
         assert self._chosen.get(ballot) == head and (ballot == NO_BALLOT) <= (head is None), "what is read is chosen"
         generation = head.generation if head else 0
         assert generation >= known_generation, "nobody goes back in time"
@@ -150,20 +151,20 @@ class Decided:
                 assert everywhere == [generation], "an operation takes effect once, however often it is tried"
 
     def _past(self, generation: int) -> "_Past":
-        """The state after the writes up to this generation."""
+        """Return the object's state after the writes up to this generation."""
         past = _Past()
         for at in range(1, generation + 1):
             past.take(self._asked[self.writes[at].write_id])
         return past
 
     def _recent(self, generation: int) -> set[str | None]:
-        """The ids of the writes that made this generation and those before it, as many as a head remembers."""
+        """Return the write ids that the head of this generation remembers."""
         recent = range(generation - RECENT_WRITES_MAX + 1, generation + 1)
         return {applied.write_id for at in recent if (applied := self.writes.get(at))}
 
 
 def _assert_goes_on_from(chosen: Head | None, proposed: Head | None) -> None:
-    """A proposal above a chosen ballot must build on the chosen head."""
+    """Assert that a head proposed above a chosen ballot builds on the chosen head."""
     if chosen is None:
         return
     assert proposed is not None and proposed.generation >= chosen.generation, "a chosen write is forgotten"
@@ -191,7 +192,7 @@ class _Past:
         self.versions[version_id] = (False, change.etag) if isinstance(change, Put) else (True, None)
 
     def satisfies(self, change: Write) -> bool:
-        """Does the version that the change refers to satisfy its precondition?"""
+        """Return whether the version that a change refers to satisfies the change's precondition."""
         nothing = (True, None)
         newest = list(self.versions.values())[-1] if self.versions else nothing
         is_marker, etag = newest if isinstance(change, Put | Mark) else self.versions.get(change.version, nothing)

@@ -23,10 +23,10 @@ def walk(machine: Machine, examples: int, steps: int) -> None:
 
 
 def assert_refuted(machine: Machine, examples: int, steps: int) -> None:
-    """The machine must find an error in the code under test; the first one is enough.
+    """Assert that a state machine finds an error in the code under test.
 
-    `examples` is the maximum number of runs: several times what is usually needed, as runs differ a little from call to
-    call (Hypothesis also draws from constants of imported modules).
+    `examples` is the maximum number of runs. It should be several times the number usually needed, because runs can
+    differ between calls: Hypothesis may also draw from the constants of imported modules.
     """
     same_walks = settings(
         max_examples=examples,
@@ -43,7 +43,10 @@ def assert_refuted(machine: Machine, examples: int, steps: int) -> None:
 
 
 def is_refuted(module: str, machine: str, examples: int, steps: int) -> bool:
-    """Like `assert_refuted`, for a process that imports the machine together with the bug."""
+    """Import a state machine by name, and return whether it finds an error.
+
+    This is `assert_refuted` for a process that imports the machine together with a deliberate bug.
+    """
     try:
         assert_refuted(getattr(import_module(module), machine), examples, steps)
     except pytest.fail.Exception:

@@ -93,7 +93,7 @@ class AcceptorMachine(RuleBasedStateMachine):
 
     @rule(ballot=ballots, up=steps_up, head=heads)
     def adopt(self, ballot: Ballot, up: int, head: Head | None) -> None:
-        """Another replica has accepted this; no coordinator learns that this one has adopted it."""
+        """Adopt a head that another replica has accepted, without any coordinator learning of it."""
         proposal = self.proposal(ballot, up, head)
         found = self.register
         step = on_adopt(found, PATH, "r", State(ballot, ballot, proposal.head, "c"))
@@ -121,7 +121,7 @@ class AcceptorMachine(RuleBasedStateMachine):
 
     @rule(message=sent)
     def crash_before_the_step_is_durable(self, message: Message) -> None:
-        """No answer was sent, so nothing has happened."""
+        """Handle a message, but restart before the step is stored or answered, so that it has no effect."""
         self.decide(message)
         self.restart()
 
@@ -147,7 +147,7 @@ class AcceptorMachine(RuleBasedStateMachine):
         return self.proposed.setdefault(ballot, Accept(PATH, ballot, head, self.following(ballot, up), "c"))
 
     def following(self, ballot: Ballot, up: int) -> Ballot:
-        """The ballot that accepting also promises; none for 0."""
+        """Return the ballot `up` rounds higher that an accept also promises, or `NO_BALLOT` if `up` is 0."""
         return Ballot(ballot.round + up, ballot.node) if up else NO_BALLOT
 
     def model_prepare(self, message: Prepare) -> bool:

@@ -136,6 +136,6 @@ def test_the_condition_of_a_delete_applies_to_the_version_that_it_names(history:
     assert holds(change, found) == holds(alone, named) or change.condition.kind == "generation_is"
 
 
-def test_deleting_what_was_never_written_leaves_nothing_behind() -> None:
+def test_deleting_a_path_that_was_never_written_creates_no_head() -> None:
     result = apply(Delete(write_id="d"), None)
     assert (result.outcome, result.head) == ("unchanged", None)

@@ -1,4 +1,4 @@
-"""When a replica may forget a deletion, and what it remembers then."""
+"""The rules for when a replica may collect a tombstone, and for the state that it keeps afterwards."""
 
 import pytest
 
@@ -46,7 +46,7 @@ def test_the_reports_of_all_replicas_decide_whether_a_tombstone_may_be_forgotten
     assert may_collect(TOMB, GROUP, states) == may
 
 
-def test_only_what_nothing_is_left_of_is_forgotten() -> None:
+def test_only_a_register_without_a_live_object_can_be_collected() -> None:
     assert is_forgettable(DELETED) and is_forgettable(Register(OLD, OLD, None))
     assert not is_forgettable(Register(OLD, OLD, OBJECT))
     assert not is_forgettable(UNPROMISED)
@@ -79,25 +79,25 @@ def test_a_deletion_is_forgotten_when_the_origin_has_it_for_good(
 
 @pytest.mark.parametrize("archived", [0, 1, 7])
 @pytest.mark.parametrize("floor", [0, 7])
-def test_what_found_nothing_needs_no_origin_to_be_forgotten(floor: int, archived: int) -> None:
+def test_a_vacant_register_can_be_collected_without_confirmation_from_the_origin(floor: int, archived: int) -> None:
     assert is_forgettable(Register(OLD, OLD, vacant(floor), archived))
 
 
-def test_what_is_forgotten_has_no_record_again() -> None:
-    """Such a record would never be removed, and the origin would be checked for it for ever."""
+def test_a_collected_register_ignores_confirmations_from_the_origin() -> None:
+    """A record of the confirmation would never be removed, and the origin would be checked for it for ever."""
     assert not on_confirm(collected(), "p", 2, "learned", "e1", True).taken
     assert not on_confirm(collected(), "p", 2, "probe", "e1").taken
     assert on_confirm(UNPROMISED, "p", 2, "learned", "e1").taken, "here the head is yet to come"
 
 
-def test_a_promise_is_kept_when_what_was_accepted_is_forgotten() -> None:
+def test_a_collected_register_keeps_its_promise() -> None:
     register = collected()
     assert not on_accept(register, Accept("p", OLD, OBJECT, NO_BALLOT)).taken
     assert not on_prepare(register, Prepare("p", TOMB)).taken
     assert not is_unpromised(register)
 
 
-def test_generations_go_on_where_they_were_forgotten() -> None:
+def test_generations_continue_after_a_tombstone_is_collected() -> None:
     found = highest_accepted({"n1": State(NEW, NO_BALLOT, None), "n2": State(NEW, NO_BALLOT, collected().head)}).head
     assert present(found) is None
     made = apply(PUT, found).head
@@ -110,7 +110,7 @@ def test_a_write_that_may_have_been_forgotten_is_not_made_again() -> None:
     assert not window_has_passed(3, collected().head)
 
 
-def test_a_refusal_by_a_replica_that_has_forgotten_proves_nothing() -> None:
+def test_a_replica_that_has_collected_a_register_may_have_accepted_its_last_ballot() -> None:
     assert may_have_accepted(collected()) == TOMB
     assert may_have_accepted(Register(NEW, NO_BALLOT, None)) == NO_BALLOT
     assert may_have_accepted(Register(NEW, OLD, OBJECT)) == OLD

@@ -70,7 +70,7 @@ def test_no_disk_has_two_shards_more_than_another(order: list[int], count: int, 
         assert spread(ranked, {index: [at] for index, at in placed.items()}, expected=6) == placed, "they stay"
 
 
-def test_a_table_that_excludes_a_disk_is_above_one_that_only_that_disk_has() -> None:
+def test_a_table_that_excludes_a_disk_supersedes_a_table_stored_only_on_that_disk() -> None:
     table = table_of([1.0, 1.0, 1.0])
     only_there = successor(table.with_changed(2, copies=(1,)), ())
     without = completed(table, {1})

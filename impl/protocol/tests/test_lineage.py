@@ -17,7 +17,7 @@ BODIES = st.sampled_from([b"aaaa", b"bbbb", b"cccc", b"longer"])
 
 
 def put(body: bytes, cut: int = 0) -> Put:
-    """With a `cut`, as an upload of two parts."""
+    """Return a put of a body: inline, or in two parts that are split at offset `cut` if that is not 0."""
     change = Put(etag=hashlib.md5(body).hexdigest(), size_bytes=len(body), body=body, terms=OriginTerms(origin="o"))
     parts = inline_part(body[:cut]), inline_part(body[cut:])
     return replace(change, etag=f"{change.etag}{cut}-2", body=None, parts=parts) if cut else change
@@ -40,7 +40,7 @@ def has_returned(bodies: list[bytes | None]) -> bool:
 
 
 @given(BODIES, st.booleans(), st.lists(st.none() | BODIES, max_size=6), BODIES, st.data())
-def test_bytes_that_return_are_noticed_however_they_are_stored(
+def test_repeated_content_is_detected_however_it_is_stored(
     first: bytes, is_imported: bool, between: list[bytes | None], last: bytes, data: st.DataObject
 ) -> None:
     cuts = st.integers(0, 2)
@@ -56,7 +56,7 @@ def test_bytes_that_return_are_noticed_however_they_are_stored(
 
 
 @given(st.lists(BODIES, min_size=1, max_size=30), st.integers(0, 1))
-def test_no_others_wait_among_bodies_that_are_stored_alike(bodies: list[bytes], cut: int) -> None:
+def test_repeated_content_is_detected_exactly_among_bodies_with_the_same_layout(bodies: list[bytes], cut: int) -> None:
     assert lineage_of(after(*(put(body, cut) for body in bodies))).has_returned == has_returned([*bodies])
 
 
@@ -76,7 +76,7 @@ def test_an_admitted_object_whose_etag_is_no_md5_may_have_any_bytes() -> None:
     assert lineage_of(after(put(b"a"), Admit("theirs"), put(b"b"))).has_returned
 
 
-def test_an_evicted_register_begins_again_with_a_put_but_not_with_a_delete() -> None:
+def test_after_eviction_a_put_counts_as_a_first_write_and_a_delete_does_not() -> None:
     again = put(b"a"), Forget(), imported(b"a")
     assert only_creates(after(put(b"a"))) and not only_creates(after(*again, put(b"b")))
     assert is_first(after(*again, put(b"b")))

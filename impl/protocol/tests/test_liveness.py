@@ -1,4 +1,4 @@
-"""Views of which nodes are alive: they merge in any order, suspect before they condemn, and can be refuted (R3)."""
+"""Liveness views merge in any order, suspect a node before they declare it down, and can be refuted (R3)."""
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -14,7 +14,7 @@ others = st.builds(Rumour, st.sampled_from(NAMES[1:]), ages, st.sampled_from([0,
 
 
 def merged(*batches: list[Rumour]) -> list[Rumour]:
-    """What n1 would report after it received these."""
+    """Return the rumours that n1 would report after merging these batches."""
     view = LivenessView("n1", 1, NAMES[1:])
     for batch in batches:
         view.merge(batch, 0.0)
@@ -127,7 +127,7 @@ class Cluster(RuleBasedStateMachine):
 
     @rule(name=st.sampled_from(NAMES))
     def forget_all(self, name: str) -> None:
-        """The node loses its disk, and begins with the first incarnation again."""
+        """Simulate the loss of a node's disk, after which the node starts with incarnation 1 again."""
         self.incarnations[name] = 1
         self.views[name] = self.fresh(name)
         self.drains.discard(name)
@@ -159,10 +159,10 @@ class Cluster(RuleBasedStateMachine):
         return a != b and (a, b) not in self.cut and not {a, b} & self.dead
 
     def believable(self, node: str) -> set[Health]:
-        """What a neighbour may think of a live node.
+        """Return the health states that a neighbour may assign to a live node.
 
-        A probe goes two hops. So a node that is three hops away suspects it again and again, and its neighbours
-        believe each such rumour until it is refuted.
+        A probe travels two hops. A node that is three hops away therefore keeps suspecting the live node, and the
+        neighbours believe each such rumour until it is refuted.
         """
 
         def with_neighbours(nodes: set[str]) -> set[str]:

@@ -20,7 +20,7 @@ def cluster(nodes: int) -> Membership:
 
 
 def converged(now: Membership) -> tuple[Membership, int]:
-    """The end of a change, and how many copies of slots it made."""
+    """Complete all pending moves, and return the final membership and the number of slot copies made."""
     copies = 0
     while (now := advanced(now)).move:
         copies += sum(len(group.nodes) - len(group.source.nodes) for group in now.groups)
@@ -30,7 +30,7 @@ def converged(now: Membership) -> tuple[Membership, int]:
 
 @settings(max_examples=30)
 @given(st.integers(4, 15), st.integers(0, 15), st.floats(0.2, 5), st.booleans())
-def test_a_change_of_one_node_copies_only_what_it_gains_or_loses(
+def test_a_change_of_one_node_copies_only_the_slots_that_it_gains_or_loses(
     nodes: int, of: int, weight: float, goes: bool
 ) -> None:
     before, node = cluster(nodes), f"n{of}"
@@ -75,7 +75,9 @@ def test_a_joint_quorum_intersects_the_quorums_of_both_sides(nodes: str, quorum:
     ("dead", "factor", "quorum", "reason"),
     [(2, 3, 2, "have no quorum"), (0, 4, 3, "cannot hold 4"), (0, 3, 1, "only copy"), (0, 1, 1, "only copy")],
 )
-def test_what_cannot_work_is_refused_with_the_reason(dead: int, factor: int, quorum: int, reason: str) -> None:
+def test_an_impossible_membership_change_is_refused_with_the_reason(
+    dead: int, factor: int, quorum: int, reason: str
+) -> None:
     now = cluster(3)
     with pytest.raises(AmberioError, match=reason):
         wanting(now, [replace(member, state="dead") for member in now.members[:dead]], factor, quorum)
@@ -85,7 +87,9 @@ def test_what_cannot_work_is_refused_with_the_reason(dead: int, factor: int, quo
     ("own", "is_floor", "is_taken"),
     [((0, 0), True, True), ((9, 0), True, True), ((4, 3), False, True), ((9, 5), False, True), ((6, 3), False, False)],
 )
-def test_a_copy_breaks_no_promise_but_that_of_a_floor(own: tuple[int, int], is_floor: bool, is_taken: bool) -> None:
+def test_copying_a_register_respects_its_promise_but_may_override_the_floor_of_its_slot(
+    own: tuple[int, int], is_floor: bool, is_taken: bool
+) -> None:
     def ballot(number: int) -> Ballot:
         return Ballot(number, "a") if number else NO_BALLOT
 

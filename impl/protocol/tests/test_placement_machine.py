@@ -122,7 +122,7 @@ class PlacementMachine(RuleBasedStateMachine):
 
     @invariant()
     def the_table_depends_on_nothing_but_the_nodes(self) -> None:
-        """Not on the cluster's history, and not on the order in which nodes are listed."""
+        """Assert that the table depends neither on the cluster's history nor on the order of the nodes."""
         if self.sites:
             assert self.seen.setdefault((frozenset(self.sites.values()), self.factor), self.table) == self.table
             assert self.placing(tuple(reversed(self.sites.values())), self.factor, SLOTS) == self.table
@@ -141,7 +141,7 @@ def test_a_cluster_that_changes_keeps_its_replicas_and_moves_no_more_than_it_mus
 
 
 def in_turn(sites: Sequence[Site], factor: int, total_slots: int) -> Table:
-    """Round robin over the names: simple and fair, but everything moves when a node joins."""
+    """Place slots round robin, which is wrong because nearly all slots move when a node joins."""
     names = sorted(site.node_id for site in sites)
     count = min(factor, len(names))
     return tuple(tuple(names[(slot + turn) % len(names)] for turn in range(count)) for slot in range(total_slots))
@@ -156,13 +156,13 @@ def blind_to_weights(sites: Sequence[Site], factor: int, total_slots: int) -> Ta
 
 
 def one_a_rack_only(sites: Sequence[Site], factor: int, total_slots: int) -> Table:
-    """Stops when it runs out of racks, although there are nodes left."""
+    """Place at most one replica in each rack, which is wrong if there are fewer racks than replicas."""
     there_are = len({site.rack for site in sites})
     return place(sites, min(factor, there_are), total_slots)
 
 
 def by_order_of_names(sites: Sequence[Site], factor: int, total_slots: int) -> Table:
-    """Each node scores by its position in the list."""
+    """Score nodes by their position in the list, which is wrong because the order must not matter."""
     numbered = [Site(str(index), site.rack, site.weight) for index, site in enumerate(sites)]
     table = place(numbered, factor, total_slots)
     return tuple(tuple(sites[int(name)].node_id for name in replicas) for replicas in table)
@@ -173,7 +173,7 @@ def with_weights_added(sites: Sequence[Site], factor: int, total_slots: int) -> 
 
 
 def hashed_with_the_cluster(sites: Sequence[Site], factor: int, total_slots: int) -> Table:
-    """The hash includes the names of all nodes, so each change of these reshuffles all slots."""
+    """Include all node names in the hash, which is wrong because any change of nodes reshuffles all slots."""
     salt = hashlib.sha256("".join(sorted(site.node_id for site in sites)).encode()).hexdigest()
     salted = [Site(f"{salt}/{site.node_id}", site.rack, site.weight) for site in sites]
     return tuple(tuple(name.split("/")[1] for name in replicas) for replicas in place(salted, factor, total_slots))

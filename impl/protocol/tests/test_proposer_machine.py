@@ -31,7 +31,7 @@ OUTSIDER = "out"
 groups = st.sampled_from(((3, 2), (3, 2), (3, 3), (3, 1), (1, 1), (2, 2), (4, 2), (4, 3), (5, 3)))
 WEIGHED = (*("prompt",) * 8, *FATES)
 fates = st.binary(max_size=12).map(lambda drawn: [WEIGHED[byte % len(WEIGHED)] for byte in drawn])
-"""The fates of a step's messages, in order; later ones are delivered at once."""
+"""A strategy for how each message of a step is delivered, delayed or lost. Further messages arrive at once."""
 turns = st.integers(0, 3)
 CONDITIONS = (
     *(Condition(),) * 6,
@@ -49,14 +49,14 @@ CHANGES: tuple[Change, ...] = (
     *(Delete(None, condition, version=version) for condition in CONDITIONS[:3] for version in range(1, 4)),
     *(READ,) * 4,
 )
-"""What a client may request, each time with a new write id."""
+"""The changes that a client may request. Each request gets a new write id."""
 
 Sent = MultipleResults[Message]
 FLOODS_MAX = 4
 
 
 class ProposerMachine(RuleBasedStateMachine):
-    """One to five acceptors; three nodes and an outsider coordinate."""
+    """A state machine with one to five acceptors, in which up to three of them and one other node coordinate."""
 
     in_flight = Bundle("in_flight")
 
@@ -84,7 +84,7 @@ class ProposerMachine(RuleBasedStateMachine):
 
     @rule(target=in_flight, turn=turns, back=st.integers(0, 4), fates=fates)
     def ask_again(self, turn: int, back: int, fates: list[Fate]) -> Sent:
-        """A client that got no answer retries the same write, perhaps at another node."""
+        """Retry a recent write with the same write id, perhaps at another node."""
         if back >= len(self.asked):
             return multiple()
         return self.start(turn, self.asked[-1 - back], fates)
@@ -92,7 +92,7 @@ class ProposerMachine(RuleBasedStateMachine):
     @precondition(lambda self: self.floods < FLOODS_MAX)
     @rule(turn=turns, count=st.sampled_from((1, 2, RECENT_WRITES_MAX, RECENT_WRITES_MAX + 1)))
     def write_undisturbed(self, turn: int, count: int) -> None:
-        """Perhaps so many that a head forgets earlier writes, although a client still waits for one."""
+        """Complete `count` writes without faults, which may push a pending write's id out of the head."""
         self.floods += 1
         node = self.node(turn)
         self.cluster.give_up(node)
@@ -145,7 +145,7 @@ class ProposerMachine(RuleBasedStateMachine):
         return self.coordinators[turn % len(self.coordinators)]
 
     def start(self, turn: int, change: Change, fates: list[Fate]) -> Sent:
-        """A coordinator runs one operation at a time: one that is still open is tried once more first."""
+        """Begin an operation at a coordinator, or retry its open operation instead, as it runs one at a time."""
         self.cluster.under(fates)
         node = self.node(turn)
         if self.cluster.coordinators[node].operation is None:

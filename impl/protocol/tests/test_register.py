@@ -155,7 +155,7 @@ def walked(seed: int) -> Cluster:
 
 @walks
 @given(st.integers(0, 2**32))
-def test_what_is_proposed_above_a_chosen_ballot_builds_on_its_head(seed: int) -> None:
+def test_a_proposal_above_a_chosen_ballot_builds_on_the_chosen_head(seed: int) -> None:
     cluster = walked(seed)
     for ballot in cluster.chosen():
         below = cluster.accepts[ballot].head
@@ -184,11 +184,11 @@ def test_a_write_id_is_applied_once_wherever_it_is_retried(seed: int) -> None:
 
 @walks
 @given(st.integers(0, 2**32))
-def test_an_acceptor_never_holds_more_than_it_promised(seed: int) -> None:
+def test_the_accepted_ballot_never_exceeds_the_promised_ballot(seed: int) -> None:
     assert all(register.accepted <= register.promised for register in walked(seed).registers.values())
 
 
-def test_no_ballot_is_below_every_ballot() -> None:
+def test_ballots_are_ordered_by_round_and_node_with_the_null_ballot_first() -> None:
     assert NO_BALLOT < Ballot(0, "n1") < Ballot(1, "a") < Ballot(1, "b") < Ballot(2, "a")
     assert not NO_BALLOT
     assert Ballot(0, "n1")

@@ -1,4 +1,4 @@
-"""A node with an empty disk decides nothing until enough others have answered, and takes over what they have."""
+"""A node with an empty disk waits for responses from enough peers, and then takes over their state."""
 
 from itertools import combinations
 
@@ -49,20 +49,23 @@ def test_a_single_node_waits_for_nobody_and_one_of_three_waits_for_both_others()
 
 @st.composite
 def promises(draw: st.DrawFn) -> dict[str, State]:
-    """The answers of replicas that promised the same ballot."""
+    """Draw the responses of replicas that promised the same ballot, by node id."""
     rounds = draw(st.lists(st.integers(0, 6), min_size=1, max_size=4))
     return {f"n{2 + place}": _state(number) for place, number in enumerate(rounds)}
 
 
 def _state(accepted: int) -> State:
-    """A state accepted in this round; below 3, nothing is accepted, but that many generations were forgotten."""
+    """Return a state that was accepted in the round `accepted`.
+
+    A value below 3 instead gives a collected register whose last generation was that value.
+    """
     if accepted < 3:
         return State(MINE, NO_BALLOT, vacant(accepted))
     return State(MINE, Ballot(accepted, "n2"), Head(accepted, False, "e", 1, "", 0, b"x", (), ()))
 
 
 @given(promises(), st.integers(1, 5))
-def test_a_replica_takes_over_the_highest_head_that_others_have_and_promises_as_they_did(
+def test_a_rejoining_replica_takes_over_the_highest_head_and_the_promise_of_its_peers(
     states: dict[str, State], write_quorum: int
 ) -> None:
     group = ReplicaSet(NODES, write_quorum)

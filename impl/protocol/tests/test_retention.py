@@ -1,4 +1,4 @@
-"""No sequence of changes gets a locked version out of a head, and no minority of clocks moves the time."""
+"""No sequence of changes removes a locked version, and a minority of wrong clocks cannot shift the quorum time."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -24,7 +24,7 @@ changes = st.one_of(
 
 
 @given(st.lists(changes, min_size=8, max_size=12))
-def test_a_version_stays_as_long_as_its_lock_says(sequence: list[Write]) -> None:
+def test_a_locked_version_cannot_be_removed_and_its_retention_cannot_be_weakened(sequence: list[Write]) -> None:
     head: Head | None = None
     for number, change in enumerate(sequence):  # its time identifies a version
         before, head = head, apply(replace(change, updated_at_ms=number), head).head

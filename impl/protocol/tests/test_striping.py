@@ -1,4 +1,4 @@
-"""O2, O3: where shards belong, how many losses they survive, and how they get home."""
+"""O2, O3: the placement of shards, the losses that they survive, and the plans that repair them."""
 
 from collections import Counter
 from itertools import combinations
@@ -56,7 +56,7 @@ def test_a_node_that_comes_goes_or_changes_its_weight_moves_one_shard_at_most(
 
 
 @given(clusters, slots, codes, st.data())
-def test_a_plan_leaves_each_home_a_shard_and_nothing_more_to_do(
+def test_one_repair_plan_puts_every_shard_of_a_decodable_stripe_on_a_home_node(
     sites: list[Site], slot: int, code: Code, data: st.DataObject
 ) -> None:
     nodes, copies = homes(slot, sites, code.width), data.draw(copies_of(code))
@@ -71,7 +71,7 @@ def test_a_plan_leaves_each_home_a_shard_and_nothing_more_to_do(
 
 
 @given(codes, st.data())
-def test_what_copies_survive_is_the_worst_case_of_lost_nodes(code: Code, data: st.DataObject) -> None:
+def test_the_tolerated_number_of_lost_nodes_matches_an_exhaustive_search(code: Code, data: st.DataObject) -> None:
     copies = data.draw(copies_of(code))
     nodes = {node for node, _ in copies}
     fatal = (

@@ -1,4 +1,4 @@
-"""What a coordinator may conclude from the answers to its accept request."""
+"""A coordinator treats a proposal as failed only if the responses prove that no replica accepted it."""
 
 import pytest
 
@@ -24,7 +24,7 @@ def refused(register: Register) -> Refusal:
     return Refusal(step.register.promised, step.register.accepted)
 
 
-def test_a_refusal_by_a_replica_that_had_promised_higher_leaves_nothing_in_doubt() -> None:
+def test_a_refusal_due_to_a_higher_promise_proves_that_the_proposal_was_not_accepted() -> None:
     assert certain(refused(Register(HIGHER, NO_BALLOT, None)))
     assert certain(refused(Register(HIGHER, Ballot(2, "n1"), None)))
 
@@ -39,5 +39,5 @@ def test_a_refusal_of_the_second_copy_does_not_mean_that_the_first_was_refused()
 
 
 @pytest.mark.parametrize(("reason", "is_certain"), [("disk_full", True), ("overloaded", True), ("io_error", False)])
-def test_only_a_disk_error_may_have_left_something_behind(reason: str, is_certain: bool) -> None:
+def test_a_disk_error_is_the_only_failure_with_an_unknown_outcome(reason: str, is_certain: bool) -> None:
     assert certain(Failure(reason)) == is_certain

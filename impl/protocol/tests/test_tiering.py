@@ -1,4 +1,4 @@
-"""What is shipped, recorded and evicted: the rules of impl/protocol/tiering.py as properties."""
+"""Property tests of the rules for shipping, confirming and evicting in impl/protocol/tiering.py."""
 
 import msgspec
 from hypothesis import given
@@ -42,7 +42,7 @@ registers = st.builds(
 
 
 @given(heads, seen_ones)
-def test_nothing_is_sent_over_what_is_as_new_and_a_delete_only_over_something(head: Head, seen: Seen) -> None:
+def test_shipping_never_overwrites_a_current_object_or_deletes_a_missing_one(head: Head, seen: Seen) -> None:
     way = way_of(head, seen)
     if seen.is_present and seen.generation >= head.generation:
         assert way == "nothing"
@@ -52,7 +52,7 @@ def test_nothing_is_sent_over_what_is_as_new_and_a_delete_only_over_something(he
 
 
 def written(times: int, by: str = "w") -> list[Head]:
-    """The heads of a path that is looked up under the etag `found`, and then written."""
+    """Return the successive heads of a path that is imported with the ETag "found" and then written `times` times."""
     made = [apply(Import("lookup", etag="found"), None).head]
     for number in range(times):
         made.append(apply(Put(f"{by}{number}", etag="same", body=b""), made[-1]).head)
@@ -64,14 +64,14 @@ def shipped(head: Head) -> Seen:
 
 
 @given(st.integers(1, 40))
-def test_what_was_looked_up_or_shipped_may_be_replaced_and_nothing_else(times: int) -> None:
+def test_only_an_object_that_was_neither_looked_up_nor_shipped_is_a_conflict(times: int) -> None:
     _, *own = written(times)
     for seen in (NOTHING, Seen(True, 0, "found"), *map(shipped, own)):
         assert not is_conflict(own[-1], as_ours(own[-1], seen))
     assert is_conflict(own[-1], as_ours(own[-1], Seen(True, 0, "same")))
 
 
-def test_a_head_of_an_earlier_release_knows_its_own_object() -> None:
+def test_an_object_shipped_by_an_earlier_release_is_recognised_as_our_own() -> None:
     head = msgspec.structs.replace(written(2)[-1], blind_since=1_700_000_000_000)
     assert as_ours(head, shipped(head)).generation == head.generation
 
@@ -83,7 +83,7 @@ def test_an_object_of_another_cluster_with_the_same_name_is_a_conflict(ours: int
 
 
 @given(registers, generations, st.booleans())
-def test_what_is_on_record_only_grows_until_it_is_invalidated(
+def test_the_shipped_generation_only_rises_until_it_is_invalidated(
     register: Register, generation: int, finalized: bool
 ) -> None:
     step = on_confirm(register, "p", generation, "learned", "", finalized)
@@ -99,7 +99,7 @@ def test_what_is_on_record_only_grows_until_it_is_invalidated(
 
 
 @given(registers, generations)
-def test_only_what_is_on_record_is_finalized(register: Register, generation: int) -> None:
+def test_only_the_generation_recorded_as_shipped_can_be_finalized(register: Register, generation: int) -> None:
     step = on_finalize(register, "p", generation, 1.0, 1.0, "")
     assert step.taken == (register.archived == generation and not register.is_finalized)
     assert step.register.archived == register.archived
@@ -118,5 +118,5 @@ def test_only_the_shipped_null_version_is_evicted_and_bytes_that_have_returned_o
     assert not may_evict(written), "a newer head is not in the origin yet"
 
 
-def test_nothing_is_evicted_where_nothing_is() -> None:
+def test_a_register_without_a_head_cannot_be_evicted() -> None:
     assert not may_evict(Register(NO_BALLOT, NO_BALLOT, None, 3, True))

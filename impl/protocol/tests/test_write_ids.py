@@ -16,7 +16,7 @@ TOMBSTONE_LIFETIME_S = 60
 
 @cache
 def heads() -> list[Head | None]:
-    """The heads of a path by generation. Write n has the id "n", and happens at millisecond n."""
+    """Return the heads of a path, indexed by generation. Write n has the id "n", and happens at millisecond n."""
     made: list[Head | None] = [None]
     for n in range(1, WRITES + 1):
         made.append(apply(Put(str(n), updated_at_ms=n, attempt=Attempt(str(n), n)), made[-1]).head)

@@ -17,14 +17,14 @@ from impl.server.services import Services, master_keys
 from impl.services.recovery.guards import NoCheckpoint
 
 WORKERS = WorkerPool(4, 512 * 2**20, timeout_s=240)
-"""Shared by all tests, as a worker takes seconds to import pyiceberg."""
+"""The worker pool that all tests share, because a worker takes seconds to import pyiceberg."""
 atexit.register(WORKERS.terminate)
 
 
 def services_over(
     node: TieredNode, keys: Credentials | None = None, clock: Clock | None = None, **sections: object
 ) -> Services:
-    """The services with these access keys, and with default settings except for these `sections`."""
+    """Return the server's services over a node, with default settings except for the given `sections`."""
     settings = msgspec.structs.replace(SETTINGS, **sections)
     return Services(
         node,

@@ -16,7 +16,7 @@ from impl.cli.program import warn
 from impl.host.printable import printable, printable_json
 
 HOSTILE = "a\x1b[2Jb\rc\x9b31md\u202ee\x00f\x7f\ng"
-"""Clears the screen, overwrites its line, colours (by a C1 character), reverses the text, forges a line."""
+"""Text that would clear a terminal, overwrite a line, set a colour (by C1), reverse text and forge a line."""
 
 LOGGING = """
 import logging, sys

@@ -39,7 +39,7 @@ def test_a_refused_option_leaves_nothing_behind_that_the_next_start_would_trip_o
     assert len(prepare(tmp_path, QuickstartOptions(nodes=2)).settings.nodes) == 2
 
 
-def test_the_greeting_follows_what_was_edited(tmp_path: Path) -> None:
+def test_the_greeting_reflects_edits_to_the_keys_file(tmp_path: Path) -> None:
     place = prepare(tmp_path, QuickstartOptions(host="0.0.0.0"))
     assert "--endpoint-url http://127.0.0.1:" in greeting(place)
     (tmp_path / "keys.yaml").write_text("keys: [{access_key_id: AKIA, secret: not-for-root}]")

@@ -55,7 +55,7 @@ def operator(tmp_path: Path) -> Operator:
     return Operator(tmp_path)
 
 
-def test_a_part_takes_over_what_changed_in_the_configuration(operator: Operator) -> None:
+def test_a_reload_applies_a_changed_setting(operator: Operator) -> None:
     levels: list[str] = []
     operator.reloads.register("level", lambda settings: settings.logging.level, levels.append, ("logging.level",))
     operator.write(logging={"level": "debug"})
@@ -63,7 +63,7 @@ def test_a_part_takes_over_what_changed_in_the_configuration(operator: Operator)
     assert levels == ["debug"]
 
 
-def test_what_needs_a_restart_is_named_and_values_are_not_shown(operator: Operator) -> None:
+def test_settings_that_need_a_restart_are_logged_without_their_values(operator: Operator) -> None:
     operator.reloads.register("level", lambda settings: settings.logging.level, lambda _: None, ("logging.level",))
     ServerProcess({}, operator.reloads, Mock(), Mock(), int, list, Mock(), has_new_disk=lambda _: False)
     operator.write(auth={"cluster_secret": "another long secret"}, logging={"level": "debug"}, limits={"idle_s": 5})
@@ -79,7 +79,7 @@ def fail(error: Exception) -> Callable[[Settings], None]:
 
 
 @pytest.mark.parametrize("error", [ConfigError("keys.yaml: is wrong"), OSError("no such disk")])
-def test_a_part_that_refuses_its_files_keeps_what_it_has_and_the_others_go_on(
+def test_a_component_that_fails_to_reload_keeps_its_settings_and_the_others_reload(
     operator: Operator, error: Exception
 ) -> None:
     applied: list[str] = []

@@ -1,4 +1,4 @@
-"""A node sends a joining one everything but secrets (feature R2)."""
+"""A node sends its configuration to a joining node, but without secrets (feature R2)."""
 
 from typing import Any
 
@@ -38,7 +38,7 @@ def test_the_shared_configuration_lacks_secrets_and_the_nodes_own_routes() -> No
     assert understood(shared.record, WANTED) == CLUSTER
 
 
-def test_a_secret_that_is_missed_is_named_and_one_that_is_there_is_used() -> None:
+def test_secrets_of_a_shared_configuration_are_required_from_environment_variables() -> None:
     configuration = share(CLUSTER, TREE).configuration
     variables = [f"AMBERIO_ARCHIVE_S3_CREDENTIALS_{name.upper()}" for name in KEYS]
     with pytest.raises(ConfigError) as raised:
@@ -52,7 +52,7 @@ def test_a_secret_that_is_missed_is_named_and_one_that_is_there_is_used() -> Non
     assert settings.auth.cluster_secret == "our-cluster-secret" and settings.registry.namespace == "frontend"
 
 
-def test_a_variable_travels_by_its_name() -> None:
+def test_an_environment_variable_is_shared_by_name_and_not_by_value() -> None:
     tree = TREE | {"archive": {"archive_type": "s3", "s3": {"bucket": "b", "credentials": {"access_key_id": "${ID}"}}}}
     archive = share(CLUSTER, tree).configuration["archive"]
     assert archive == {"archive_type": "s3", "s3": {"bucket": "b", "credentials": {"access_key_id": "${ID}"}}}

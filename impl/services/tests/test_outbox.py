@@ -27,7 +27,11 @@ BUCKET = Bucket("bucket", 0, "owner", "region", documents=Documents(notification
 
 
 class Fated(NodeDouble):
-    """A write of the object is answered, or else its outcome is unknown: it is applied, lost, or kept for later."""
+    """A node double in which the ETag of a write selects its fate.
+
+    The ETags "applied", "lost" and "late" raise `OutcomeUnknown`, and the write takes effect now, never or later. A
+    "stalled" write continues only after its outbox entry was abandoned.
+    """
 
     def __init__(self) -> None:
         super().__init__()
@@ -61,7 +65,7 @@ class Fated(NodeDouble):
             await node.write(PATH, Stored(b"", (), 0, fate), condition=NO_CONDITION, write_id=None, content_type="")
 
     async def abandon_all(self) -> list[int]:
-        """Returns the generations that are left in the outbox."""
+        """Apply the late writes, abandon unresolved entries, and return the generations left in the outbox."""
         while self.late:
             await self.late.pop()()
         outboxes = self.writers.outboxes
@@ -101,7 +105,7 @@ def test_a_full_outbox_refuses_a_change_before_it_is_made(fate: str, least: int)
 
 
 @pytest.mark.parametrize(("versioned", "event"), [(False, "Delete"), (True, "DeleteMarkerCreated")])
-def test_a_delete_without_versioning_is_reported_as_what_it_did(versioned: bool, event: str) -> None:
+def test_the_event_of_a_delete_without_versioning_matches_its_effect(versioned: bool, event: str) -> None:
     removals = NotificationConfiguration((Subscription("id", "hook", event=("s3:ObjectRemoved:*",)),))
     bucket = Bucket("bucket", 0, "owner", "region", documents=Documents(notification=removals))
 

@@ -1,4 +1,4 @@
-"""What the storage machine asks of a store: steps of several paths at once, and their answers."""
+"""Bursts of concurrent requests that the storage state machine sends to a store, and their responses."""
 
 import asyncio
 from collections.abc import Callable
@@ -22,7 +22,7 @@ SLOTS: Final = 2
 
 
 class Step(msgspec.Struct, frozen=True):
-    """What is asked of a path: a read, or a step of its acceptor."""
+    """A request for one path: a read, a prepare or an accept. `body` is an index into `BODIES`."""
 
     path: str
     what: Literal["accept", "prepare", "read"]
@@ -50,9 +50,10 @@ def slot_of(path: str) -> int:
 
 
 class Burst:
-    """Steps asked for at once, then a read of each of their paths; what finds no space is asked for once more.
+    """A set of concurrent steps, followed by a read of each of their paths.
 
-    `answers` has the answers in the order in which they came, up to the power cut.
+    Steps that fail with `DiskFull` are retried a limited number of times. `responses` has the responses in order of
+    arrival, up to the power cut.
     """
 
     def __init__(self, asked: list[Step], store: Store, is_dead: Callable[[], bool]) -> None:
@@ -65,7 +66,10 @@ class Burst:
         self._over = asyncio.Event()
 
     async def run(self, stall: AbstractContextManager[None]) -> None:
-        """The reads are asked for when all steps are decided; while the disk stalls, if it does, none is durable."""
+        """Submit the steps, submit the reads once all steps are queued, and wait for all responses.
+
+        Both are submitted inside `stall`, which may block the disk so that no step is durable yet.
+        """
         reads = [Step(path, "read", 0, 0) for path in sorted({step.path for step in self.asked})]
         with stall:
             for step in self.asked:
@@ -102,7 +106,7 @@ class Burst:
 
 
 class PoweredTracer(Remembering):
-    """A trace that ends when the power does."""
+    """A tracer that stops recording durable events once the simulated disk is dead."""
 
     def __init__(self, is_dead: Callable[[], bool]) -> None:
         super().__init__()

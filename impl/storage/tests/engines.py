@@ -26,10 +26,10 @@ from impl.tracing.tracer import Tracer
 SLOTS: Final = 16
 MEMORY: Final = Path("/dev/shm")
 QUICK: Final = MEMORY if os.access(MEMORY, os.W_OK) else None
-"""Where many small stores are made: what a power cut leaves is not asked here, so no fsync need wait."""
+"""An in-memory directory for temporary stores, or None. These tests cut no power, so they need no real fsync."""
 
 OpenStore = Callable[[Path, int], Store]
-"""Opens the store of a node in a directory, with a cache of so many bytes; `begin` was not called yet."""
+"""A function that opens a store from its directory and its cache size in bytes, without calling `begin`."""
 Scenario = Callable[[Store], Awaitable[None]]
 
 
@@ -52,13 +52,16 @@ def one_disk(name: str, directory: Path, cache_bytes: int) -> Store:
 
 
 def memory(directory: Path, cache_bytes: int) -> Store:
-    """The engine `memory`, but a restart finds its dictionary again; `test_memory.py` has what it really finds."""
+    """Open a store on the engine `memory`, with contents that survive a restart.
+
+    A real restart loses the contents, which `test_memory.py` tests.
+    """
     engine = KeyValueEngine(_dictionary(directory))
     return _store(cache_bytes, engine)
 
 
 def log_tier(directory: Path, cache_bytes: int) -> Store:
-    """The hot tier of impl/components/logtier, which is not among those that `storage.engine` can name."""
+    """Open a store on the hot tier of impl/components/logtier, which `storage.engine` cannot select."""
     engine = KeyValueEngine(Versions(directory / "hot"))
     return _store(cache_bytes, engine)
 
@@ -85,7 +88,7 @@ every_engine = pytest.mark.parametrize("engine", ENGINES.values(), ids=ENGINES.k
 async def serving(
     engine: OpenStore, directory: Path, tracer: Tracer | None = None, cache_bytes: int = CACHE_BYTES
 ) -> AsyncIterator[Store]:
-    """The store of a node from its start to its end."""
+    """Open and start a store, yield it, and close it afterwards."""
     store = engine(directory, cache_bytes)
     if not store.records.is_initialised:
         store.records.initialise(1, ())
@@ -110,6 +113,6 @@ def play(engine: OpenStore, directory: Path, *scenarios: Scenario) -> None:
 
 @contextmanager
 def scratch() -> Iterator[Path]:
-    """A directory for one example of a property."""
+    """Yield a temporary directory for one example of a property test."""
     with tempfile.TemporaryDirectory(dir=QUICK) as directory:
         yield Path(directory)

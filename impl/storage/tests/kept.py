@@ -1,8 +1,8 @@
-"""The model of a store: what registers and parts it must have, by what it has answered, and what it may have besides.
+"""A model of the registers and parts that a store must have, given its responses, and of those that it may have.
 
-While all is well the store answers as these dicts do, and each step finds what the one before it on its path left.
-After trouble a path has what was acknowledged, or something that was asked for after it; and the events that are kept
-agree with the registers.
+Without faults, the store responds exactly like the model, and each step sees the result of the previous step on its
+path. After a fault, a path has its acknowledged state or one that was requested later, and the stored events agree with
+the registers.
 """
 
 from collections import Counter
@@ -19,7 +19,7 @@ from impl.storage.uses import Part
 
 
 class KeptRegisters:
-    """The registers by their paths; one that is not named is UNPROMISED."""
+    """The expected registers of a store, by path. A path without an entry is `UNPROMISED`."""
 
     def __init__(self) -> None:
         self.registers: dict[str, Register] = {}
@@ -29,7 +29,7 @@ class KeptRegisters:
         return self.registers.get(path, UNPROMISED)
 
     def start(self) -> None:
-        """A process begins with what is there."""
+        """Remember the current registers as the state with which a process starts."""
         self.at_start = dict(self.registers)
 
     def scan(self, prefix: str, after: str | None, limit: int) -> Rows:
@@ -48,7 +48,7 @@ class KeptRegisters:
         }
 
     def resolve(self, burst: Burst, is_dead: bool) -> list[AmberioError]:
-        """Take over what was answered, in the order in which it came; what was refused."""
+        """Check a burst's responses and apply them to the model in order of arrival, and return the errors."""
         waiting = {path: [step for step in burst.asked if step.path == path and step.what != "read"] for path in PATHS}
         published = {path: [self.of(path)] for path in PATHS}
         refused: list[AmberioError] = []
@@ -75,9 +75,10 @@ class KeptRegisters:
         return refused
 
     def learn(self, burst: Burst, before: Mapping[str, Register], left: Mapping[str, Register]) -> None:
-        """Take over what trouble left.
+        """Check the registers that are `left` after a fault, and take them into the model.
 
-        A path has what was acknowledged, or what was asked for later; and what was read of it, it still has.
+        Each must result from a prefix of the burst's steps, applied to `before`. It must be no older than any state
+        that was acknowledged or read.
         """
         for path in PATHS:
             chain = [before.get(path, UNPROMISED)]
@@ -95,7 +96,13 @@ class KeptRegisters:
     def check_events(
         self, left: Mapping[int, dict[str, Any]], emitted: list[tuple[int, dict[str, object]]], traced: int
     ) -> None:
-        """The events since the start that were written (up to `traced`) or are left agree with the registers."""
+        """Assert that the events since the last start agree with the registers.
+
+        Args:
+            left: The events that are still in the database, by number.
+            emitted: The events that the tracer received, with their numbers.
+            traced: The number of the last event that the database was allowed to prune.
+        """
         assert list(left) == sorted(left)
         assert all(left[number] == event for number, event in emitted if number > traced), (
             "an event was forgotten too soon"
@@ -111,7 +118,7 @@ class KeptRegisters:
 
 
 class KeptParts:
-    """Which parts are there, whole or not, and who uses them. `unused` has since when a part was seen unused."""
+    """A model of which parts exist, are intact and are held. `unused` has the time when each was first seen unused."""
 
     def __init__(self) -> None:
         self.is_whole: dict[Part, bool] = {}
@@ -119,7 +126,7 @@ class KeptParts:
         self.held: Counter[Part] = Counter()
 
     def start(self) -> None:
-        """A restart forgets which parts are in use."""
+        """Forget which parts are held or unused, as a restart does."""
         self.unused, self.held = {}, Counter()
 
     @property
@@ -133,7 +140,7 @@ class KeptParts:
         self.unused.pop(part, None)
 
     def seen(self, named: set[Part], unused: set[Part], now_s: float) -> dict[Part, float]:
-        """A pass has found these; since when those of them are unused that are."""
+        """Record a scan's referenced and unreferenced parts, and return since when each unused part is unused."""
         for part in named:
             self.used(part)
         for part in unused - self.held.keys():
@@ -141,7 +148,7 @@ class KeptParts:
         return {part: since_s for part, since_s in self.unused.items() if part in unused}
 
     def hold(self, part: Part) -> bool:
-        """Hold it; True if it is there."""
+        """Protect a part from collection, and return whether it exists."""
         self.held[part] += 1
         self.used(part)
         return part in self.is_whole
@@ -150,7 +157,7 @@ class KeptParts:
         self.held -= Counter([part])
 
     def discard(self, part: Part) -> bool:
-        """Only what was seen unused goes, and not if anybody has put, read or held it since; True if it is gone."""
+        """Delete a part if it was seen unused and not put, read or held since. Return whether it was deleted."""
         is_gone = part in self.unused and part in self.is_whole
         self.used(part)
         if is_gone:

@@ -1,4 +1,4 @@
-"""What an engine must hold after some batches, and answer to each query: `impl/storage/engine.py` as plain dicts."""
+"""A model of `impl/storage/engine.py` in plain dicts, which gives the expected result of each query."""
 
 from collections.abc import Mapping
 from itertools import product
@@ -62,7 +62,7 @@ registers = st.builds(Register, _promises) | st.builds(
 
 @st.composite
 def batches(draw: st.DrawFn) -> Batch:
-    """Any transaction; `Model.numbered` makes its events follow the last ones."""
+    """Draw an arbitrary transaction. Its events must then be numbered with `Model.numbered`."""
     changed = draw(st.dictionaries(_paths, st.none() | registers | registers, max_size=5))
     floors = st.builds(Register, _promises, st.just(NO_BALLOT), st.sampled_from((None, vacant(7))))
     return Batch(
@@ -94,7 +94,7 @@ DELETIONS: Final = list(product(PATHS, BALLOTS))
 
 
 def query_results(engine: Engine, view: View) -> QueryResults:
-    """All that an engine says of itself, and what one of its views answers."""
+    """Return an engine's state and events and the results of a view's queries, for comparison with `Model`."""
     waiting = view.unshipped(NOTHING_AFTER, 99)
     found: QueryResults = {
         "state": _without_zeros(engine.state()),
@@ -127,7 +127,7 @@ def _without_zeros(state: DiskState) -> DiskState:
 
 
 def _certain(rows: Rows, scan: DiskScan) -> object:
-    """Only what a scan must have of its registers."""
+    """Reduce the result of a scan to the fields that every engine must return alike."""
     if scan.with_tombstones:
         return rows
     shown: list[object] = [
@@ -140,7 +140,7 @@ def _certain(rows: Rows, scan: DiskScan) -> object:
 
 
 class Model(msgspec.Struct, frozen=True):
-    """`events` has one group for each batch."""
+    """The expected contents of an engine. `events` has one group of (number, event) pairs for each batch."""
 
     puts: Mapping[str, Put] = {}
     agreed: frozenset[str] = frozenset()
@@ -152,7 +152,7 @@ class Model(msgspec.Struct, frozen=True):
         return self.events[-1][-1][0] if self.events else 0
 
     def numbered(self, batch: Batch) -> Batch:
-        """The batch, with events that follow those that are stored."""
+        """Return the batch with its events renumbered to follow the stored events."""
         return _replace(batch, events=list(enumerate((event for _, event in batch.events), self.last_event + 1)))
 
     def after(self, batch: Batch) -> "Model":

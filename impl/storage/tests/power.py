@@ -1,8 +1,7 @@
-"""A disk on which the power can fail, or a process be killed, or an fsync fail, at a given write; on real files.
+"""A disk on real files that simulates a power cut, a kill or a failed fsync at a chosen write.
 
-SQLite writes through a VFS that passes everything on to the system and remembers what was not synced yet; parts are
-written through a Disk interface that does the same. At the given moment, what is left is recorded, and later writes no
-longer change it.
+SQLite writes through a VFS that forwards every call and tracks unsynced writes. Parts are written through a `Disk` that
+does the same. When the fault happens, the surviving contents are recorded, and later writes do not change them.
 """
 
 import errno
@@ -19,11 +18,11 @@ from impl.base.environment import RealDisk
 
 Trouble = Literal["power cut", "kill", "fsync fails"]
 SECTOR_BYTES: Final = 512
-"""What a disk writes as a whole, or not at all."""
+"""The size of the unit that a disk writes atomically."""
 
 
 class _Durable:
-    """What of a file is on the medium, and the writes since, in order; None for data is a truncation."""
+    """A file's synced content, and its later writes as (offset, bytes). None instead of bytes is a truncation."""
 
     def __init__(self, content: bytes) -> None:
         self.synced = bytearray(content)
@@ -35,7 +34,10 @@ class _Durable:
         self.unsynced.clear()
 
     def left(self, rng: random.Random | None) -> bytes:
-        """All of it, or what happened to reach the medium: each write whole, torn or not at all."""
+        """Return the content after a power cut, in which `rng` keeps, tears or drops each unsynced write.
+
+        If `rng` is None, all writes are kept, as after a kill.
+        """
         content = bytearray(self.synced)
         for offset, written in self.unsynced:
             fate = rng.random() if rng is not None else 1.0
@@ -56,7 +58,7 @@ def _write(content: bytearray, offset: int, written: bytes | None) -> None:
 
 
 class PoweredDisk(RealDisk):
-    """The disk under one directory. While it exists, all of SQLite goes through it."""
+    """A fault-injecting disk for one directory. It is SQLite's default VFS until it is closed."""
 
     def __init__(self, directory: Path) -> None:
         self.is_dead = False
@@ -78,7 +80,7 @@ class PoweredDisk(RealDisk):
     # -- what a test does to it
 
     def inject(self, trouble: Trouble, after_writes: int, seed: int) -> None:
-        """Trouble comes when so many more writes and syncs were asked for; `seed` decides what a power cut leaves."""
+        """Schedule a fault after `after_writes` more writes and syncs. `seed` selects the writes that survive."""
         self._trouble, self._writes_left, self._rng = trouble, after_writes, random.Random(seed)
 
     @property
@@ -86,7 +88,7 @@ class PoweredDisk(RealDisk):
         return self._trouble is not None and self._writes_left < 0
 
     def start_again(self) -> None:
-        """Everybody is gone who had files open: the files are what trouble left of them, and all is well again."""
+        """Reset the files to the contents that survived the fault, and clear the fault. No file may be open."""
         with self._lock:
             if not self.is_dead:
                 self._die()
@@ -114,7 +116,7 @@ class PoweredDisk(RealDisk):
                 self._files[name].unsynced.append((offset, written))
 
     def synced(self, name: str) -> None:
-        """Raises IOError if it is this sync that fails; so do all after it."""
+        """Record a sync of a file, or raise `apsw.IOError` once an injected fsync failure has begun."""
         with self._lock:
             self._count_down()
             if self._trouble == "fsync fails" and self._writes_left < 0:
@@ -170,9 +172,10 @@ class PoweredDisk(RealDisk):
 
 
 class PoweredFiles(PoweredDisk):
-    """Also injects at the removal of a file, which a power cut may undo until its directory is synced.
+    """A `PoweredDisk` that also injects faults at file removals and directory syncs.
 
-    Whole files are written before or after the trouble, and their syncs fail, too.
+    A power cut may undo a removal until the directory is synced. Whole files are written atomically, and their syncs
+    can fail too.
     """
 
     def __init__(self, directory: Path) -> None:

@@ -1,4 +1,4 @@
-"""A register store on a real disk, steps to take in it, a tracer that only remembers, and a disk with bad sectors."""
+"""Test support for storage: a store on a real disk, acceptor steps, an in-memory tracer, and bad sectors."""
 
 import asyncio
 import errno
@@ -31,7 +31,7 @@ WAIT_S = 60.0
 
 
 class Remembering:
-    """Numbers events as a trace file would, and keeps the durable ones with the number of their step."""
+    """An in-memory tracer that numbers all events, and keeps the durable ones with their commit numbers."""
 
     enabled = is_complete = True
 
@@ -102,7 +102,7 @@ class BadSectors(RealDisk):
 
 
 def store_on(engine: Engine, cache_bytes: int) -> Store:
-    """A store with one disk, not yet started."""
+    """Return a store with one disk, which is not started yet."""
     options = StoreOptions("n1", cache_bytes)
     return Store([DataDisk(engine, options)], options)
 
@@ -114,7 +114,7 @@ def view_of(connection: apsw.Connection) -> SqliteView:
 def scan_of(
     connection: apsw.Connection, prefix: str, after: str | None, limit: int, with_older: bool = False, **more: int
 ) -> Rows:
-    """A scan of a bare database; `more` has further fields of `DiskScan`."""
+    """Scan a database directly, without a store. `more` overrides fields of `DiskScan`."""
     request = DiskScan(prefix, after, limit, with_older, True, True, ADVANCED_DEFAULTS.scan_bytes_max, False)
     return scans.scan(connection, msgspec.structs.replace(request, **more))
 
@@ -135,7 +135,7 @@ async def opened(
     is_only_copy: bool = False,
     advanced: AdvancedSettings = ADVANCED_DEFAULTS,
 ) -> AsyncIterator[Store]:
-    """The store of a directory, closed cleanly at the end."""
+    """Open and start the store in a directory, yield it, and close it cleanly afterwards."""
     options = StoreOptions("n1", cache_bytes, is_only_copy=lambda: is_only_copy, advanced=advanced)
     store = Store([DataDisk(engine or Sqlite(directory / "registers.db"), options, reserve=reserve)], options)
     store.records.begin()
@@ -148,7 +148,7 @@ async def opened(
 
 @contextmanager
 def disk_stalled(directory: Path) -> Iterator[None]:
-    """While this lasts, the store's writer waits in the middle of its commit."""
+    """Hold the database's write lock, so that the store's commits block until the context ends."""
     other = apsw.Connection(str(directory / "registers.db"))  # `open_database` writes the log, as only one process may
     other.execute("BEGIN IMMEDIATE")
     try:
@@ -159,7 +159,7 @@ def disk_stalled(directory: Path) -> Iterator[None]:
 
 
 def head(generation: int, body: bytes | None = b"x", deleted: bool = False) -> Head:
-    """Some head; an etag that differs by generation."""
+    """Return a sample head whose ETag and write id depend on its generation."""
     etag = None if deleted else f"etag{generation}"
     size_bytes = len(body) if body is not None else 0
     applied = Applied(f"w{generation}", generation, etag, size_bytes, deleted)
@@ -170,17 +170,17 @@ def head(generation: int, body: bytes | None = b"x", deleted: bool = False) -> H
 
 
 def accepting(path: str, round: int, body: bytes | None = b"x") -> Decide:
-    """The step of an acceptor asked to accept generation `round` at that round."""
+    """Return an acceptor step that accepts a head of generation `round` at that round."""
     return partial(on_accept, request=Accept(path, Ballot(round, "n1"), head(round, body), NO_BALLOT))
 
 
 def preparing(path: str, round: int) -> Decide:
-    """The step of an acceptor asked to promise a round."""
+    """Return an acceptor step that promises a round."""
     return partial(on_prepare, request=Prepare(path, Ballot(round, "n1")))
 
 
 def limit_pages(disk: DataDisk, more: int) -> None:
-    """Let the database grow by so many pages and no further: a full disk, as SQLite reports it."""
+    """Simulate a full disk by letting the SQLite database grow by only `more` pages."""
     assert isinstance(disk.engine, Sqlite)
     connection = disk.engine.connection
     used = int(connection.pragma("page_count"))

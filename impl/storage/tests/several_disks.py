@@ -24,7 +24,7 @@ def places(directory: Path, *names: str) -> list[ConfiguredDisk]:
 
 
 class Opened:
-    """The registers of a node on these disks, from `start` to `kill` or `close`."""
+    """A store on several disks. `async with` starts and closes it, and `kill` abandons it as a crash would."""
 
     def __init__(self, configured: Sequence[ConfiguredDisk], tracer: Remembering | None = None) -> None:
         for place in configured:
@@ -59,7 +59,7 @@ async def write(node: Store, path: str, round: int = 1, body: bytes = b"x") -> R
 
 
 def break_disk(node: Store, disk: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    """From now on each commit on this disk fails."""
+    """Make every further commit on a disk fail."""
 
     def fail(group: object, prune: int, mark: int) -> float:
         raise InternalError("it is broken, as the test wants it")

@@ -9,7 +9,9 @@ from impl.storage.register_cache import RegisterCache
 
 
 @given(st.integers(1, 50), st.integers(0, 5000), st.integers(0, 50), st.integers(0, 5000))
-def test_an_entry_counts_for_at_least_its_encoding(versions: int, body_bytes: int, parts: int, note_bytes: int) -> None:
+def test_a_cache_entry_is_charged_at_least_its_encoded_size(
+    versions: int, body_bytes: int, parts: int, note_bytes: int
+) -> None:
     refs, attributes = (PartRef("0" * 64, 1),) * parts, (("note", "x" * note_bytes),)
     version = Version(1, False, "0" * 32, 1, "text/plain", 0, bytes(body_bytes), refs, attributes)
     register = msgspec.structs.replace(UNPROMISED, head=head_of(versions, (version,) * versions, (), 0))

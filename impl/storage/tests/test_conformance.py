@@ -1,6 +1,6 @@
-"""What every implementation of `impl/storage/store.py` must do; `engines.py` lists them.
+"""Conformance tests for every implementation of `impl/storage/store.py`, as listed in `engines.py`.
 
-`test_conformance_pages.py` has the queries that are answered in pages.
+Paged queries are tested in `test_conformance_pages.py`.
 """
 
 import asyncio
@@ -32,7 +32,7 @@ from impl.storage.tests.rig import CACHE_BYTES, WAIT_S, Remembering, accepting, 
 PATHS: Final = ("a", "a/b", "a/c", "b", "é", "\U0001f600")
 TINY_CACHE_BYTES: Final = 1500
 Burst = list[tuple[str, str, int, bytes | None]]
-"""Steps that are asked for at once: what, on which path, at which round, with which body."""
+"""A list of concurrent steps, each as (kind, path, round, body)."""
 
 
 # -- Registers
@@ -44,11 +44,11 @@ steps = st.tuples(
     st.sampled_from((None, b"", b"x", b"x" * 5000)),
 )
 programs = st.lists(st.one_of(st.lists(steps, min_size=1, max_size=12), st.none()), min_size=1, max_size=12)
-"""Bursts of steps that are asked for at once, and restarts."""
+"""A strategy for sequences of bursts of concurrent steps, in which None stands for a restart."""
 
 
 class Numbered(Remembering):
-    """Also keeps the numbers of the durable events of each disk."""
+    """An in-memory tracer that also records the numbers of the durable events of each disk."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -60,7 +60,10 @@ class Numbered(Remembering):
 
 
 async def burst(store: Store, model: dict[str, Register], asked: Burst) -> list[str]:
-    """Ask for all steps at once; each must see what those before it on its path did. Returns which paths changed."""
+    """Submit steps concurrently, check them against `model`, and return the path of each step that was taken.
+
+    Each step must see the results of the earlier steps on its path. `model` is updated.
+    """
     responses: list[asyncio.Future[Committed | Register | AmberioError]] = []
     order: list[int] = []
     expected: list[tuple[Register, Register, bool] | None] = []
@@ -205,7 +208,7 @@ def test_no_round_and_no_incarnation_is_ever_used_again(engine: OpenStore, start
 
 
 @every_engine
-def test_what_a_node_has_recorded_outlives_its_process(engine: OpenStore, tmp_path: Path) -> None:
+def test_disk_generations_and_counters_survive_a_restart(engine: OpenStore, tmp_path: Path) -> None:
     async def record(store: Store) -> None:
         for disk_generation in (1, 3, 2):
             await store.records.learn("n2", disk_generation)
@@ -222,7 +225,7 @@ def test_what_a_node_has_recorded_outlives_its_process(engine: OpenStore, tmp_pa
 
 
 @every_engine
-def test_the_mark_of_a_disk_rises_with_the_next_commit_once_it_is_due(engine: OpenStore, tmp_path: Path) -> None:
+def test_the_watermark_of_a_disk_rises_with_the_next_commit_once_it_is_due(engine: OpenStore, tmp_path: Path) -> None:
     class Once:
         is_wanted = False
         risen = 0

@@ -1,7 +1,7 @@
-"""What every engine of `impl/storage/engines.py` must hold and answer (model.py), whatever happens to its disk.
+"""Every engine of `impl/storage/engines.py` matches the model in `model.py`, despite disk faults.
 
-Here the disk is `power.py`, which sees SQLite and the `Disk` interface. `tracegen sim --target crash` sees every system
-call.
+Faults are injected by `power.py`, which intercepts SQLite and the `Disk` interface. `tracegen sim --target crash`
+intercepts every system call.
 """
 
 import shutil
@@ -70,7 +70,7 @@ class EngineMachine(RuleBasedStateMachine):
         seed=st.integers(0, 999),
     )
     def run_into_trouble(self, asked: list[Action], trouble: Trouble, after_writes: int, seed: int) -> None:
-        """All that was acknowledged is there afterwards; the commit that was under way is there as a whole, or not."""
+        """Inject a fault, and check that acknowledged commits survive and that an interrupted commit is atomic."""
         self.disk.inject(trouble, after_writes, seed)
         possible = []
         for action in asked:
@@ -121,7 +121,9 @@ def test_an_engine_matches_the_model_over_restarts_kills_and_power_cuts(name: st
 @pytest.mark.parametrize("name", [name for name, kind in ENGINES.items() if kind.is_durable])
 @settings(max_examples=2, phases=[Phase.generate])
 @given(three=st.lists(batches().filter(lambda batch: len(batch.puts) > 1), min_size=3, max_size=3))
-def test_trouble_at_each_write_of_a_workload_loses_nothing(name: str, trouble: Trouble, three: list[Batch]) -> None:
+def test_a_fault_at_any_write_of_a_workload_loses_no_acknowledged_commit(
+    name: str, trouble: Trouble, three: list[Batch]
+) -> None:
     asked: list[Action] = [three[0], "checkpoint", three[1], Batch(gone=[three[0].puts[0].path]), "restart", three[2]]
     for after_writes in count():
         machine = EngineMachine(name)

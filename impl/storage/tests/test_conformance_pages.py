@@ -1,4 +1,4 @@
-"""What every implementation of `impl/storage/store.py` must answer to queries in pages, and to lists."""
+"""Conformance tests of paged queries and listings, for every implementation of `impl/storage/store.py`."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -50,7 +50,7 @@ def unbodied(register: Register) -> Register:
 
 
 def expected(registers: dict[str, Register]) -> dict[str, list[object]]:
-    """What each query must return in all."""
+    """Return the expected rows of each paged query over these registers, by the query's name."""
     rows = sorted(registers.items(), key=lambda row: row[0].encode())
     waiting = [(path, register) for path, register in rows if register.waits_for_origin]
     return {
@@ -70,7 +70,7 @@ def expected(registers: dict[str, Register]) -> dict[str, list[object]]:
 
 
 async def paged(store: Store, limit: int) -> dict[str, list[object]]:
-    """What each query returns, page after page."""
+    """Read all pages of each query, and return the rows by the query's name."""
     found: dict[str, list[object]] = {name: [] for name in expected({})}
     everywhere = range(SLOTS)
 
@@ -139,7 +139,7 @@ async def fill(store: Store, registers: dict[str, Register]) -> None:
     kinds=st.dictionaries(st.text("ab/é", min_size=1, max_size=4), st.sampled_from(sorted(KINDS)), max_size=20),
     limit=st.integers(1, 7),
 )
-def test_the_pages_of_each_query_have_what_it_is_about_once_and_in_order(
+def test_each_paged_query_returns_its_rows_once_and_in_order(
     engine: OpenStore, kinds: dict[str, str], limit: int
 ) -> None:
     registers = {path: KINDS[kind] for path, kind in kinds.items()}
@@ -164,13 +164,13 @@ def deleting(path: str, round: int) -> Decide:
 
 
 async def listed(store: Store) -> tuple[list[str], list[str]]:
-    """The paths that are there, and the deletions that may not be chosen."""
+    """Scan a store, and return the live paths and the paths whose deletions are not known to be chosen."""
     rows = await store.queries.scan("", None, 100, with_tombstones=False)
     return [path for path, _ in rows.registers], [path for path, _ in rows.deletions]
 
 
 @every_engine
-def test_only_a_deletion_that_is_agreed_on_is_passed_over_until_something_new_is_written(
+def test_scans_skip_only_agreed_deletions_and_only_until_the_path_is_written_again(
     engine: OpenStore, tmp_path: Path
 ) -> None:
     async def agree(store: Store) -> None:

@@ -1,4 +1,4 @@
-"""A register whose row is not as it was written has no word here, until it has accepted something new."""
+"""A replica neither votes nor reports on a register with a corrupt row until the register is recovered."""
 
 import asyncio
 from collections.abc import Callable
@@ -36,7 +36,7 @@ def corrupt_row(directory: Path, change: str, path: str = "corrupt") -> None:
 
 
 async def kept(directory: Path) -> None:
-    """A store with two registers, closed."""
+    """Create a store with the registers "corrupt" and "well", both still intact, and close it."""
     async with opened(directory) as store:
         for path in ("corrupt", "well"):
             await store.registers.apply(path, 0, accepting(path, 7, b"a body"))
@@ -167,7 +167,7 @@ def test_a_row_that_is_corrupted_under_a_register_in_memory_is_rewritten(tmp_pat
 
 
 def test_a_disk_on_which_a_path_is_corrupt_is_out_of_service(tmp_path: Path) -> None:
-    """Nobody knows which path it was, and of that one there seems to be nothing here."""
+    """The original path is unknown, so the disk would wrongly report it as never written."""
 
     async def scenario() -> None:
         await kept(tmp_path)
@@ -181,7 +181,7 @@ def test_a_disk_on_which_a_path_is_corrupt_is_out_of_service(tmp_path: Path) -> 
     asyncio.run(scenario())
 
 
-def test_a_corrupt_checksum_of_a_path_costs_one_register_also_if_that_has_only_a_promise(tmp_path: Path) -> None:
+def test_a_corrupt_path_checksum_on_a_row_with_only_a_promise_does_not_fail_the_disk(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with opened(tmp_path) as store:
             await store.registers.apply("corrupt", 0, preparing("corrupt", 7))
@@ -197,7 +197,7 @@ def explode(*_: Any) -> Any:
     raise ZeroDivisionError("a bug")
 
 
-def test_a_caller_is_answered_whatever_goes_wrong_and_so_are_those_behind_it(tmp_path: Path) -> None:
+def test_an_exception_in_a_step_or_callback_does_not_block_later_steps(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with opened(tmp_path, Remembering()) as store:
             with pytest.raises(AmberioError, match="ZeroDivisionError"):

@@ -1,4 +1,4 @@
-"""The digests of slots: equal where the same is accepted, however it came to be, and not where something else is."""
+"""Slot digests are equal exactly if the accepted ballots are equal, regardless of their history."""
 
 from random import Random
 from unittest.mock import Mock
@@ -23,7 +23,7 @@ Accepted = dict[tuple[str, int], Ballot]
 
 
 def on_disk(accepted: Accepted, random: Random) -> dict[int, int]:
-    """What is counted of a disk that has these registers, in any order."""
+    """Return the slot digests of a disk with these accepted ballots, reading its rows in random order."""
     rows = [(slot, f"{ballot.round} {ballot.node} {path}") for (path, slot), ballot in accepted.items()]
     random.shuffle(rows)
     return slot_digests(rows)
@@ -32,7 +32,10 @@ def on_disk(accepted: Accepted, random: Random) -> dict[int, int]:
 def lived(
     history: list[tuple[tuple[str, int], Ballot]], loaded_after: int = 0, random: Random | None = None
 ) -> tuple[SlotDigests, Accepted]:
-    """A node that lived through this; it started after `loaded_after` steps, and has counted its disk at the end."""
+    """Replay a history of accepts, and return the node's digests and the final accepted ballots.
+
+    The node starts after `loaded_after` steps, and its initial scan of the disk finishes after the last step.
+    """
     digests = SlotDigests(DISKS)
     accepted: Accepted = {}
     for (path, slot), ballot in history[:loaded_after]:
@@ -46,7 +49,7 @@ def lived(
 
 
 @given(histories, st.integers(0, 40), st.randoms())
-def test_what_was_lived_through_is_what_is_read_from_the_disk_whenever_that_is_counted(
+def test_incremental_digests_equal_digests_computed_from_the_disk(
     history: list[tuple[tuple[str, int], Ballot]], loaded_after: int, random: Random
 ) -> None:
     whole, accepted = lived(history)
@@ -64,7 +67,7 @@ def test_no_digest_is_reported_before_the_disk_is_counted() -> None:
 
 
 @given(histories, histories)
-def test_two_nodes_have_one_digest_of_a_slot_just_if_they_have_accepted_the_same_there(
+def test_slot_digests_are_equal_exactly_if_the_accepted_ballots_are_equal(
     one: list[tuple[tuple[str, int], Ballot]], other: list[tuple[tuple[str, int], Ballot]]
 ) -> None:
     first, accepted = lived(one)

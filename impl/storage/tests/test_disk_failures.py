@@ -1,4 +1,4 @@
-"""A disk that is full or broken: nothing acknowledged is lost, nothing refused is there, nothing is guessed."""
+"""A full or broken disk loses no acknowledged write, keeps no refused write, and never guesses an outcome."""
 
 import asyncio
 import subprocess
@@ -36,7 +36,7 @@ BODY = bytes(20_000)
 
 
 async def fill(store: Store, concurrency: int, most: int) -> tuple[dict[str, Register], list[str]]:
-    """Write new paths, some at a time, until the disk is full: what was acknowledged, and what was refused."""
+    """Write new paths until the disk is full, and return the acknowledged registers and the refused paths."""
     kept: dict[str, Register] = {}
     refused: list[str] = []
     for first in range(0, most, concurrency):
@@ -77,7 +77,7 @@ def test_a_full_disk_fails_the_group_and_loses_nothing_acknowledged(tmp_path: Pa
     asyncio.run(scenario())
 
 
-def test_what_was_decided_on_a_lost_state_is_lost_with_it(tmp_path: Path) -> None:
+def test_steps_that_depend_on_a_failed_commit_fail_too(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with opened(tmp_path) as store:
             first = await store.registers.apply("a", 1, accepting("a", 1))
@@ -139,9 +139,9 @@ def test_rounds_are_not_reserved_on_a_full_disk(tmp_path: Path) -> None:
 
 
 class FailingFile(apsw.VFSFile):
-    """A file whose fsync fails while `FailingFile.broken` is set, and that knows what a power cut would take.
+    """A SQLite file whose fsync fails while `broken` is set. `unsynced` names the files with unsynced writes.
 
-    While `database_full` is set, there is space in the log only.
+    While `database_full` is set, only the WAL can be written.
     """
 
     broken = False
@@ -166,7 +166,7 @@ class FailingFile(apsw.VFSFile):
 
 
 class FailingDisk(apsw.VFS):
-    """The system's files, but for their fsync."""
+    """A SQLite VFS that opens every file as a `FailingFile`."""
 
     def __init__(self) -> None:
         super().__init__("failing", "unix")
@@ -215,7 +215,7 @@ def test_after_a_failed_fsync_the_node_stops_rather_than_answer_from_memory(
 def test_a_step_is_durable_though_the_log_cannot_be_copied_back(
     tmp_path: Path, failing_disk: type[FailingFile], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A disk that fills up between the two: the step must not be reported as lost."""
+    """If the disk fills up between a commit and its checkpoint, the step must not be reported as lost."""
     monkeypatch.setattr(database, "WAL_PAGES_MAX", 1)
 
     async def scenario() -> None:
@@ -233,9 +233,7 @@ def test_a_step_is_durable_though_the_log_cannot_be_copied_back(
     asyncio.run(scenario())
 
 
-def test_a_power_cut_right_after_the_acknowledgement_would_take_nothing(
-    tmp_path: Path, failing_disk: type[FailingFile]
-) -> None:
+def test_all_writes_are_synced_before_a_step_is_acknowledged(tmp_path: Path, failing_disk: type[FailingFile]) -> None:
     async def scenario() -> None:
         async with opened(tmp_path) as store:
             failing_disk.unsynced.clear()
@@ -264,7 +262,7 @@ def test_a_damaged_table_of_events_is_refused_at_the_start(tmp_path: Path) -> No
 
 @pytest.fixture
 def small_disk(tmp_path: Path) -> Iterator[Path]:
-    """A file system of 1 MiB; skipped where this process may not mount one."""
+    """Yield a file system of 1 MiB, or skip the test if this process may not mount one."""
     directory = tmp_path / "small"
     directory.mkdir()
     mounted = _mount(directory, "size=1m")
@@ -294,8 +292,8 @@ def test_a_file_system_without_space_is_a_full_disk_too(small_disk: Path) -> Non
 
 
 @pytest.mark.gate
-def test_a_full_disk_takes_what_a_retry_needs(small_disk: Path) -> None:
-    """Another coordinator finds the head with the write id by a promise, and has it accepted again as it is."""
+def test_a_full_disk_still_accepts_the_steps_of_a_retried_write(small_disk: Path) -> None:
+    """A retry needs a promise, to find the head with its write id, and then an accept of the unchanged head."""
 
     async def scenario() -> None:
         reserve = Reserve(small_disk)

@@ -1,4 +1,4 @@
-"""Which disk of a node is which: what it finds at a start after disks were lost, replaced, copied or put back."""
+"""A starting node identifies its disks, even after they were lost, replaced, copied or put back."""
 
 import asyncio
 import itertools
@@ -32,7 +32,7 @@ def refused(configured: Sequence[ConfiguredDisk]) -> str:
 
 @pytest.fixture
 def of_two(tmp_path: Path) -> Iterator[list[ConfiguredDisk]]:
-    """A node with two disks that has served."""
+    """Yield the two disks of a stopped node that has written every path."""
     configured = places(tmp_path, "a", "b")
 
     async def serve() -> None:
@@ -46,7 +46,7 @@ def of_two(tmp_path: Path) -> Iterator[list[ConfiguredDisk]]:
 
 @contextmanager
 def _quarantined(place: ConfiguredDisk) -> Iterator[Path]:
-    """While this lasts, the disk is not there."""
+    """Move a disk's directory away for the duration of the context, and yield its temporary path."""
     moved = place.path.with_suffix(".removed")
     place.path.rename(moved)
     yield moved
@@ -72,7 +72,7 @@ def test_with_a_disk_that_came_back_empty_a_node_is_uninitialised_and_knows_whic
     whole.kill()
 
 
-def test_a_disk_that_replaces_another_begins_a_disk_generation_without_its_slots_and_the_other_disks_keep_theirs(
+def test_replacing_a_disk_begins_a_disk_generation_and_loses_only_the_slots_of_that_disk(
     of_two: list[ConfiguredDisk], tmp_path: Path
 ) -> None:
     a, b = of_two
@@ -130,7 +130,7 @@ def test_a_new_disk_generation_does_not_raise_the_watermark_of_a_disk_with_data_
 def test_an_initialisation_that_crashes_between_two_disks_leaves_an_empty_one_or_is_completed_at_the_next_start(
     of_two: list[ConfiguredDisk], monkeypatch: pytest.MonkeyPatch, tmp_path: Path, replaced: int, is_lost_again: bool
 ) -> None:
-    """So a crash costs one disk generation at most. Disks are identified by their numbers, an empty one too."""
+    """A crash costs at most one disk generation. Every disk, even an empty one, is identified by its number."""
     of_two[replaced].path.rename(tmp_path / "old")
     again = Opened(of_two)
     lost = {slot for slot in range(SLOTS) if again.node.records.is_lost(slot)}
@@ -159,7 +159,7 @@ def test_an_initialisation_that_crashes_between_two_disks_leaves_an_empty_one_or
     assert "was replaced by another disk and is out of date" in refused(both)
 
 
-def test_the_list_of_disks_is_that_of_the_first_start(of_two: list[ConfiguredDisk], tmp_path: Path) -> None:
+def test_the_configured_disks_must_match_the_first_start(of_two: list[ConfiguredDisk], tmp_path: Path) -> None:
     a, b = of_two
     assert "n1 is given 1 disk but was initialised with 2; set the list back" in refused([a])
     assert f"{tmp_path}/c is not one of them; set the list back" in refused([a, b, *places(tmp_path, "c")])
@@ -226,7 +226,7 @@ LISTED = tuple(DiskEntry(disk, NODE, 1.0) for disk in (1, 2, 3))
 
 
 @given(st.permutations((1, 2, 3)), st.sets(st.sampled_from((1, 2, 3)), max_size=2), st.data())
-def test_whatever_their_order_disks_keep_their_numbers_and_empty_ones_get_those_that_are_missing(
+def test_disks_keep_their_numbers_in_any_order_and_empty_disks_get_the_missing_numbers(
     order: list[int], empty: set[int], data: st.DataObject
 ) -> None:
     disk_generations = {disk: data.draw(st.integers(1, 3)) for disk in (1, 2, 3)}
@@ -256,7 +256,7 @@ def test_whatever_their_order_disks_keep_their_numbers_and_empty_ones_get_those_
             identify(NODE, configured, known)
 
 
-def test_a_list_is_kept_as_it_was_written(tmp_path: Path) -> None:
+def test_the_list_of_disks_survives_a_restart(tmp_path: Path) -> None:
     options = StoreOptions(NODE, 0, SLOTS)
     files, weights = [tmp_path / "a.db", tmp_path / "b.db"], {1: 0.5, 2: 3.0}
     store = Store([DataDisk(Sqlite(files[number - 1]), options, weights[number]) for number in weights], options)

@@ -1,4 +1,4 @@
-"""Several disks of one node: what it promised on any of them it keeps, whatever becomes of the others; row R3."""
+"""A node keeps the promises on each of its disks, whatever happens to its other disks (feature R3)."""
 
 import asyncio
 from pathlib import Path
@@ -20,7 +20,7 @@ from impl.storage.tests.several_disks import PATHS, SLOTS, Opened, break_disk, p
 
 
 def by_disk(node: Store) -> dict[int, list[str]]:
-    """The paths of each disk."""
+    """Return the test's paths, grouped by the number of the disk that stores them."""
     return {disk.number: paths for disk, paths in node.disks.split(PATHS, str).items()}
 
 
@@ -75,7 +75,7 @@ def shorten_scans(view: View, bytes_max: int) -> None:
     st.sampled_from(("", "p/0", "p/1", "q")),
     st.sampled_from((1, 300, 1 << 20)),
 )
-def test_pages_over_several_disks_are_those_of_one(
+def test_paged_queries_merge_several_disks_in_order(
     tmp_path_factory: pytest.TempPathFactory, paths: list[str], limit: int, prefix: str, bytes_max: int
 ) -> None:
     async def scenario() -> None:
@@ -184,7 +184,9 @@ def test_rounds_are_reserved_while_one_disk_is_full_and_not_when_all_are(tmp_pat
 # -- a disk that fails
 
 
-def test_a_disk_that_fails_is_silent_and_the_others_go_on(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_failed_disk_refuses_requests_while_the_other_disks_keep_serving(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async def scenario() -> None:
         async with Opened(places(tmp_path, "a", "b")) as node:
             for path in PATHS:

@@ -1,4 +1,4 @@
-"""The engine `files`: people can read it, and what they or the disk change there does not go unnoticed."""
+"""The engine `files` stores human-readable files, and detects manual edits and corruption in them."""
 
 import asyncio
 import errno

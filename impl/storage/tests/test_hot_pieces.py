@@ -1,4 +1,4 @@
-"""The memory for hot pieces is bounded, and goes to what is read repeatedly."""
+"""The memory cache for pieces of parts is bounded, and keeps the pieces that are read repeatedly."""
 
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,4 +1,4 @@
-"""kill -9 at any instant: what was acknowledged is there, and trace and disk agree exactly."""
+"""After `kill -9` at any moment, acknowledged writes survive, and the trace agrees exactly with the disk."""
 
 import asyncio
 import itertools
@@ -16,11 +16,15 @@ from impl.tracing.segments import trace_file
 from impl.tracing.tracer import complete
 
 ENDS = (("kill", 40), ("kill", 1), ("die", 1), ("die", 30), ("kill", 90), ("die", 7), ("kill", 150))
-"""How each incarnation ends: killed after so many acknowledgements, or dead by itself after so many commits."""
+"""The end of each incarnation: ("kill", n) is a kill after n acknowledgements, ("die", n) an exit after n commits."""
 
 
 def load_then_kill(directory: Path, acknowledged: int, commits: int = -1) -> tuple[dict[str, int], int]:
-    """Run the victim until it has acknowledged so much, and kill it in the midst: last generations, first round."""
+    """Run `victim.py`, and kill it after `acknowledged` writes, unless it exits first after `commits` commits.
+
+    Returns:
+        The last acknowledged generation of each path, and the first round that the process reserved.
+    """
     command = [sys.executable, "-m", "impl.storage.tests.victim", str(directory), str(commits)]
     process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
     assert process.stdout is not None
@@ -45,7 +49,7 @@ async def on_disk(directory: Path) -> dict[str, Register]:
 
 
 def trace_lines(directory: Path, incarnation: int) -> list[dict[str, object]]:
-    """The lines of a trace; each must be whole."""
+    """Return the decoded lines of an incarnation's trace. A torn line raises an error."""
     return [msgspec.json.decode(line) for line in trace_file(directory, NODE, incarnation).read_bytes().splitlines()]
 
 
@@ -76,7 +80,7 @@ def test_after_any_kill_everything_acknowledged_is_there_and_trace_and_disk_agre
     assert all(later >= earlier + 1000 for earlier, later in itertools.pairwise(rounds))
 
 
-def test_a_start_that_is_killed_before_it_serves_takes_nothing_from_the_trace_of_the_last(tmp_path: Path) -> None:
+def test_a_start_that_is_killed_early_loses_no_events_of_the_previous_incarnation(tmp_path: Path) -> None:
     generations, _ = load_then_kill(tmp_path, 30)
     assert generations
     before = store_on(Sqlite(tmp_path / DATABASE), 0)

@@ -1,4 +1,4 @@
-"""The engine `memory`: a start finds a lost disk, and nothing grows beyond the budget."""
+"""The engine `memory` restarts like a node that has lost its disk, and stays within its memory budget."""
 
 import asyncio
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Parts are what their names say, or are not served: whatever a disk loses, refuses or cannot read any more."""
+"""A part is served only if it matches its digest, whichever way the disk fails."""
 
 import asyncio
 import hashlib
@@ -121,7 +121,7 @@ def test_a_write_that_was_torn_by_a_power_cut_is_no_part(tmp_path: Path) -> None
 
 
 class BrokenDisk(RealDisk):
-    """Every write fails half way."""
+    """A disk on which every write of a file fails with the given error number."""
 
     def __init__(self, number: int) -> None:
         self._error = OSError(number, os.strerror(number))
@@ -131,7 +131,9 @@ class BrokenDisk(RealDisk):
 
 
 @pytest.mark.parametrize(("number", "error"), [(28, DiskFull), (122, DiskFull), (5, InternalError)])
-def test_a_disk_that_takes_no_part_is_named_for_what_it_is(tmp_path: Path, number: int, error: type[Exception]) -> None:
+def test_a_failed_write_of_a_part_raises_the_error_for_its_errno(
+    tmp_path: Path, number: int, error: type[Exception]
+) -> None:
     async def scenario() -> None:
         parts = PartStore(SlotFiles(DiskLayout(tmp_path), BrokenDisk(number)))
         with pytest.raises(error):
@@ -140,7 +142,7 @@ def test_a_disk_that_takes_no_part_is_named_for_what_it_is(tmp_path: Path, numbe
     asyncio.run(scenario())
 
 
-def test_a_part_that_is_here_needs_no_space(tmp_path: Path) -> None:
+def test_storing_an_existing_part_succeeds_on_a_full_disk(tmp_path: Path) -> None:
     async def scenario() -> None:
         await parts_of(tmp_path).put(SLOT, DIGEST, [PART])
         parts = PartStore(SlotFiles(DiskLayout(tmp_path), RealDisk(), has_free_space=lambda _: False))

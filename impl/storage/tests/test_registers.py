@@ -1,6 +1,6 @@
-"""How one disk makes steps durable: what waits for what, and what is visible when.
+"""A disk commits steps in order, and makes their results visible only once they are durable.
 
-`test_conformance.py` has what holds for every store.
+The properties of every store are tested in `test_conformance.py`.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ from impl.tests.moved import assert_moved
 from impl.tests.waiting import until
 
 
-def test_nobody_sees_a_state_before_it_is_on_disk(tmp_path: Path) -> None:
+def test_a_state_is_not_visible_before_it_is_durable(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with opened(tmp_path) as store:
             first = await store.registers.apply("a", 1, accepting("a", 1))
@@ -62,8 +62,8 @@ def test_a_read_that_waits_behind_a_step_sees_it(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
-def test_what_a_step_found_is_reported_before_it_is_committed(tmp_path: Path) -> None:
-    """A kill after the commit leaves the step in the database, and takes what is not in the trace by then."""
+def test_the_previous_state_of_a_register_is_traced_before_a_step_is_committed(tmp_path: Path) -> None:
+    """A kill after the commit keeps the step, but loses the previous state unless that is already in the trace."""
 
     async def scenario() -> None:
         tracer = Remembering()
@@ -122,8 +122,8 @@ def test_beyond_its_bound_the_queue_refuses_at_once(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
-def test_an_inspection_of_a_register_sees_what_the_trace_recorded_last(tmp_path: Path) -> None:
-    """What comes of the inspection may be an event, and it must fit those before it."""
+def test_an_inspection_of_a_register_sees_the_last_traced_state(tmp_path: Path) -> None:
+    """An inspection may produce a trace event, which must be consistent with the events before it."""
 
     async def scenario() -> None:
         tracer = Remembering()

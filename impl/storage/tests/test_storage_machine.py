@@ -1,6 +1,6 @@
-"""Registers and parts on a real SQLite and real files, over restarts, kills, power cuts, full and failing disks.
+"""Registers and parts on real SQLite and real files survive restarts, kills, power cuts, and disk errors.
 
-What the store must answer is the model's to say (kept.py); here is what may happen to it.
+This module generates the operations and faults. The expected results come from the model in `kept.py`.
 """
 
 import asyncio
@@ -41,7 +41,7 @@ from impl.storage.uses import Part
 
 MEMORY: Final = Path("/dev/shm")
 QUICK: Final = MEMORY if os.access(MEMORY, os.W_OK) else None
-"""Where the directories are made: what a power cut leaves is decided by the rig, so no fsync need wait."""
+"""An in-memory directory for the stores, or None. Power cuts are simulated, so no real fsync is needed."""
 PARTS: Final = {
     (slot, hashlib.sha256(part).hexdigest()): part
     for slot, part in ((0, b""), (0, b"small"), (1, b"small"), (1, b"large" * 3000))
@@ -83,7 +83,7 @@ class StorageMachine(RuleBasedStateMachine):
         after_writes: int,
         seed: int,
     ) -> None:
-        """Each walk has had trouble once; most of them only later again."""
+        """Open the store and inject a first fault, so that every run has at least one."""
         self.cache_bytes, self.log_pages_max = cache_bytes, log_pages_max
         self.runner.run(self.open())
         self.run_into_trouble(trouble, asked, after_writes, seed, None, stalls=False)
@@ -108,7 +108,7 @@ class StorageMachine(RuleBasedStateMachine):
 
     @rule(limit=st.integers(1, 7))
     def scan(self, limit: int) -> None:
-        """Every prefix from every start: if both were drawn, a start that equals its prefix would be rare."""
+        """Check scans for all pairs of prefix and start key, as random draws would rarely make the two equal."""
         last = max((number for number, _ in self.tracer.durable), default=0)
         for prefix, after in product(("", "a", "a/", "b", "\U0001f600", "z"), (None, "", "a", "a/b", "b", "zz")):
             found = self.runner.run(self.store.queries.scan(prefix, after, limit))
@@ -195,7 +195,10 @@ class StorageMachine(RuleBasedStateMachine):
 
     @rule(asked=st.lists(STEPS, min_size=1, max_size=8), more_pages=st.integers(0, 3), stalls=st.booleans())
     def fill_the_disk(self, asked: list[Step], more_pages: int, stalls: bool) -> None:
-        """A group that finds no space is not there, nor is what was decided on top of it; then there is space again."""
+        """Run steps on a nearly full disk, and then free the space again.
+
+        A commit that does not fit must leave no change, and neither must the steps that depend on it.
+        """
         self.runner.run(self.limit(more_pages))
         refused = self.resolve(self.play(asked, stalls))
         self.runner.run(self.limit(1 << 20))
@@ -239,7 +242,7 @@ class StorageMachine(RuleBasedStateMachine):
     # -- how it is done
 
     async def open(self, *, is_known: bool = True) -> None:
-        """`is_known` is what it will find there."""
+        """Open and start the store. `is_known` is false after a fault, when the model may differ from the disk."""
         file = self.directory / "registers.db"
         try:
             self.store = store_on(Sqlite(file, log_pages_max=self.log_pages_max), self.cache_bytes)
@@ -263,7 +266,7 @@ class StorageMachine(RuleBasedStateMachine):
         await self.store.close()
 
     async def limit(self, more_pages: int) -> None:
-        """On the writer's thread, which may still be copying the log back."""
+        """Limit the database's growth. This runs on the writer's thread, which may still be in a checkpoint."""
         await asyncio.get_running_loop().run_in_executor(
             only_disk(self.store)._writer, limit_pages, only_disk(self.store), more_pages
         )
@@ -277,18 +280,18 @@ class StorageMachine(RuleBasedStateMachine):
         return self.runner.run(run())
 
     def resolve(self, burst: Burst) -> list[AmberioError]:
-        """What was refused; the rest is in the model from then on."""
+        """Apply a burst's successful steps to the model, and return the errors of the others."""
         return self.kept.resolve(burst, self.disk.is_dead)
 
     def register(self, path: str) -> Register:
-        """The published register; a database that cannot be read is no answer."""
+        """Read a register from the store, and fail the test if the database is unreadable."""
         try:
             return self.runner.run(self.store.registers.read(path))
         except InternalError as error:
             raise AssertionError("what is left is a database") from error
 
     def check(self) -> None:
-        """What is kept is what is read."""
+        """Assert that every register in the store equals the model."""
         assert {path: self.register(path) for path in PATHS} == {path: self.kept.of(path) for path in PATHS}
 
     def check_parts(self) -> None:
@@ -296,7 +299,7 @@ class StorageMachine(RuleBasedStateMachine):
             assert self.part(key) == PARTS[key], "a part that was acknowledged is there"
 
     def part(self, key: Part) -> bytes | type[AmberioError]:
-        """Its bytes, or the kind of error that a read raises."""
+        """Read a part, and return its bytes or the class of the error that the read raises."""
 
         async def get() -> bytes | type[AmberioError]:
             try:
@@ -310,7 +313,7 @@ class StorageMachine(RuleBasedStateMachine):
         return found
 
     def learn_part(self, key: Part | None) -> None:
-        """An unacknowledged part is either complete or unchanged."""
+        """Assert that an unacknowledged part is either complete or unchanged, and update the model."""
         if key is None or self.kept_parts.is_whole.get(key):
             return
         before = ChecksumMismatch if key in self.kept_parts.is_whole else NeverWritten
@@ -321,5 +324,5 @@ class StorageMachine(RuleBasedStateMachine):
             self.kept_parts.is_whole[key] = True
 
 
-def test_what_was_acknowledged_is_there_whatever_happens_to_process_and_disk(is_small: bool) -> None:
+def test_acknowledged_writes_survive_any_fault_of_the_process_or_disk(is_small: bool) -> None:
     walk(StorageMachine, examples=16 if is_small else 80, steps=40)

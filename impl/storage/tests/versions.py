@@ -14,7 +14,10 @@ REMOVED = 1
 
 
 class Versions:
-    """Changes are entries, and reads are at the number of the last that `apply` has shown. A checkpoint purges all."""
+    """A key-value backend that stores each change as an entry of the log tier's engine.
+
+    Reads see the entries up to the last `apply`. A checkpoint purges the history up to that entry.
+    """
 
     def __init__(self, place: Path) -> None:
         self.place = place

@@ -1,10 +1,9 @@
-"""A process to kill: a store under load that prints what it has acknowledged.
+"""A process for kill tests: a store under load that prints each write that it acknowledges.
 
     python -m impl.storage.tests.victim DIRECTORY [COMMITS]
 
-It starts as a node does (impl/node/startup/opening.py), trace included, and then writes to a few paths without end; or
-until it has made so many commits, and then it dies at the worst moment: the last one is on disk, but not yet
-acknowledged.
+The process starts as a node does (impl/node/startup/opening.py), including the trace, and then keeps writing to a few
+paths. If COMMITS is given, it exits after that many commits, when the last one is on disk but not yet acknowledged.
 """
 
 import asyncio
@@ -70,7 +69,7 @@ def write_next(store: Store, tracer: FileTrace, path: str, generation: int) -> N
 
 
 def die_after(registers: Registers, commits: int) -> None:
-    """End the process between this commit and its publication."""
+    """Make the process exit when commit number `commits` is durable but not yet published."""
     publish, made = registers._publish, itertools.count(1)
 
     def publish_or_die(disk: DataDisk, group: list[PendingStep], commit_s: float) -> None:

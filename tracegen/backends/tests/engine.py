@@ -21,7 +21,7 @@ def need_docker() -> None:
 
 
 def need_engine() -> Images:
-    """The same, and the images of a run, built from this checkout."""
+    """Return the images for a run, built from this checkout. Skip the test if Docker or the images are unavailable."""
     need_docker()
     found = _images()
     if isinstance(found, Images):
@@ -37,7 +37,7 @@ def _why_no_engine() -> str:
 
 @cache
 def _images() -> Images | str:
-    """The images, or the reason why there are none."""
+    """Build the images once, and return them, or the error message if that fails."""
     try:
         return images(connect(), lambda _: None)
     except HarnessError as error:

@@ -1,4 +1,4 @@
-"""The process for the simulations of a Dask worker's thread: it serves calls, may die, and never outlives it."""
+"""Tests of the child process in which a Dask worker's thread runs simulations: calls, crashes and clean-up."""
 
 import os
 import subprocess
@@ -20,7 +20,7 @@ WAIT_S = 30.0
 
 @settings(deadline=None, max_examples=50)
 @given(st.recursive(st.none() | st.integers() | st.binary(max_size=200_000), st.lists))
-def test_what_a_call_returns_comes_back_as_it_was(value: object) -> None:
+def test_a_return_value_reaches_the_caller_unchanged(value: object) -> None:
     assert call_in_child(list, (value,)) == [value]
 
 
@@ -36,7 +36,7 @@ def test_each_thread_has_one_process_for_all_its_calls() -> None:
     assert len(first) == len(second) == len(first - second - {os.getpid()}) == 1
 
 
-def test_what_a_call_raises_is_raised_here_and_the_process_goes_on() -> None:
+def test_an_exception_reaches_the_caller_and_the_child_survives() -> None:
     before = call_in_child(os.getpid)
     with pytest.raises(ValueError, match="invalid literal"):
         call_in_child(int, "seven")
@@ -46,7 +46,7 @@ def test_what_a_call_raises_is_raised_here_and_the_process_goes_on() -> None:
 @pytest.mark.parametrize(
     ("ending", "argument", "expected"), [(os._exit, 3, "with exit code 3"), (os.abort, None, "of SIGABRT")]
 )
-def test_a_call_that_ends_its_process_is_a_mistake_with_a_cause_and_the_next_has_a_new_one(
+def test_the_death_of_a_child_is_reported_and_the_next_call_gets_a_new_child(
     ending: object, argument: int | None, expected: str
 ) -> None:
     before = call_in_child(os.getpid)
@@ -55,7 +55,7 @@ def test_a_call_that_ends_its_process_is_a_mistake_with_a_cause_and_the_next_has
     assert call_in_child(os.getpid) not in (before, os.getpid())
 
 
-def test_a_process_ends_with_the_one_that_started_it_however_that_ends() -> None:
+def test_a_child_exits_when_its_parent_is_killed() -> None:
     program = (
         "import os, time; from tracegen.backends.child import call_in_child; "
         "print(call_in_child(os.getpid), flush=True); time.sleep(600)"

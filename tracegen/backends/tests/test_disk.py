@@ -56,7 +56,7 @@ def disk(tmp_path: Path) -> Iterator[Disk]:
     assert not os.path.ismount(tmp_path / "mount")
 
 
-def test_what_was_synced_stays_and_what_was_written_after_it_is_gone(disk: Disk) -> None:
+def test_a_power_cut_keeps_synced_data_and_drops_later_writes(disk: Disk) -> None:
     disk.write("file", b"0123456789", sync=True)
     disk.write("file", b"AB", sync=False, offset=3)
     disk.write("file", b"more", sync=False, offset=10)
@@ -114,7 +114,7 @@ def test_a_second_name_of_a_file_lasts_when_its_directory_is_synced(disk: Disk) 
     assert sorted(file.name for file in disk.root.iterdir()) == ["file", "kept"]
 
 
-def test_what_was_removed_without_a_sync_comes_back(disk: Disk) -> None:
+def test_a_power_cut_undoes_an_unsynced_removal(disk: Disk) -> None:
     (disk.root / "below").mkdir()
     disk.write("below/file", b"x", sync=True)
     disk.sync_directory("below")
@@ -162,7 +162,7 @@ def test_sqlite_loses_no_commit_unless_it_does_not_sync(disk: Disk, synchronous:
     again.close()
 
 
-def test_nothing_is_remembered_of_what_is_durable(tmp_path: Path) -> None:
+def test_no_undo_state_is_kept_for_synced_data(tmp_path: Path) -> None:
     backing_store = BackingStore(tmp_path / "disk", tmp_path / "removed")
     (tmp_path / "disk").mkdir()
     for number in range(100):
@@ -178,7 +178,7 @@ def test_nothing_is_remembered_of_what_is_durable(tmp_path: Path) -> None:
     assert backing_store.cut() == 0
 
 
-def test_what_lay_about_for_a_while_is_written_back(tmp_path: Path) -> None:
+def test_background_write_back_makes_unsynced_data_durable(tmp_path: Path) -> None:
     backing_store = BackingStore(tmp_path / "disk", tmp_path / "removed")
     (tmp_path / "disk").mkdir()
     file = tmp_path / "disk" / "file"

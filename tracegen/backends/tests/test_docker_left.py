@@ -31,7 +31,7 @@ KINDS = (
 
 
 def scenario(number: int) -> AmberioScenario:
-    """A short scenario; the kinds of faults rotate."""
+    """Return a short scenario. `number` selects its faults, and whether it has an origin."""
     faults = tuple(
         FaultSpec(nemesis, at_s=0.3 + 1.5 * turn, for_s=1.0, target="next")
         for turn, nemesis in enumerate(KINDS[number % len(KINDS)])
@@ -57,11 +57,11 @@ def mounts(root: Path) -> list[str]:
 
 
 def children() -> list[str]:
-    """The child processes of this process."""
+    """Return the pids of this process's children."""
     return Path(f"/proc/self/task/{os.getpid()}/children").read_text().split()
 
 
-def test_nothing_stays_of_many_runs(tmp_path: Path) -> None:
+def test_many_runs_leave_no_containers_mounts_or_processes(tmp_path: Path) -> None:
     need_engine()
     before = children()
     seconds, first_operations = [], []

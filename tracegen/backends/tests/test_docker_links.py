@@ -33,7 +33,7 @@ def packets(machines: dict[str, FakeMachine]) -> PacketFilter:
     return PacketFilter(machines, [8080])  # type: ignore[arg-type]
 
 
-def test_a_cut_link_resets_what_its_source_dials_and_nothing_else(
+def test_a_cut_link_resets_only_connections_that_its_source_opens(
     machines: dict[str, FakeMachine], packets: PacketFilter
 ) -> None:
     FilteredWire("n1", "n2", packets).cut()
@@ -45,7 +45,7 @@ def test_a_cut_link_resets_what_its_source_dials_and_nothing_else(
     assert machines["n3"].rules == []
 
 
-def test_a_stalled_link_drops_all_that_its_source_sends_there(
+def test_a_stalled_link_drops_all_packets_from_its_source_to_its_target(
     machines: dict[str, FakeMachine], packets: PacketFilter
 ) -> None:
     FilteredWire("n1", "n2", packets).stall()
@@ -61,6 +61,6 @@ def test_opening_one_link_leaves_the_others_as_they_are(
     assert machines["n1"].rules == ["-A OUTPUT -d 10.0.0.3 -p tcp -j DROP"]
 
 
-def test_what_a_filter_cannot_do_is_reported(packets: PacketFilter) -> None:
+def test_a_packet_filter_reports_that_a_delay_needs_the_proxy(packets: PacketFilter) -> None:
     with pytest.raises(HarnessError, match="needs the harness's proxy"):
         FilteredWire("n1", "n2", packets).delay(0.1, 0.0, "seed")

@@ -109,7 +109,7 @@ def test_a_cut_resets_connections_and_refuses_new_ones_until_it_is_open_again() 
     run_in_idle_time(main())
 
 
-def test_a_cut_the_other_way_leaves_connections_that_this_side_made() -> None:
+def test_cutting_the_reverse_direction_keeps_outgoing_connections() -> None:
     async def main() -> None:
         async with echo() as node:
             reader, writer = await node.dial()
@@ -121,7 +121,7 @@ def test_a_cut_the_other_way_leaves_connections_that_this_side_made() -> None:
     run_in_idle_time(main())
 
 
-def test_a_stall_holds_bytes_back_without_a_word_and_an_open_wire_delivers_them_in_order() -> None:
+def test_a_stall_holds_bytes_silently_and_delivers_them_in_order_afterwards() -> None:
     async def main() -> None:
         async with echo() as node:
             reader, writer = await node.dial()
@@ -169,7 +169,7 @@ def test_a_stalled_wire_holds_a_bounded_amount() -> None:
     run_in_idle_time(main())
 
 
-def test_a_delay_is_at_least_kept_and_keeps_the_order() -> None:
+def test_a_delay_lasts_at_least_its_duration_and_keeps_the_order() -> None:
     async def main() -> None:
         async with echo() as node:
             reader, writer = await node.dial()

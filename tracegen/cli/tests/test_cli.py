@@ -1,4 +1,4 @@
-"""The command line: mistakes cost a line and exit code 2, and the output of --help and list."""
+"""Tests of the command line: help, listings, and usage errors, which print one line and exit with 2."""
 
 from importlib.metadata import version
 from pathlib import Path

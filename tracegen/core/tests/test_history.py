@@ -83,7 +83,7 @@ def test_a_write_id_is_never_sent_again_when_the_head_may_have_forgotten_it(step
     assert not window.is_full("other")
 
 
-def test_a_path_with_a_write_in_doubt_that_was_sent_twice_takes_only_so_many_more() -> None:
+def test_an_unresolved_retry_limits_further_writes_to_its_path() -> None:
     window = Window()
     bound = window.begin("k")
     window.hold("k", bound)  # sent again, without an answer

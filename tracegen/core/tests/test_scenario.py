@@ -41,7 +41,7 @@ def test_every_scenario_that_a_mutant_names_for_real_nodes_exists() -> None:
     assert set(on_real_nodes().values()) <= set(scenarios.names())
 
 
-def test_what_a_file_leaves_out_has_a_sensible_default() -> None:
+def test_omitted_settings_get_defaults() -> None:
     found = parsed("")
     assert found.cluster.node_ids == ("n1", "n2", "n3")
     assert (found.cluster.factor, found.cluster.min_write_replicas) == (3, 2)
@@ -123,7 +123,7 @@ def test_an_error_names_the_key_the_value_and_the_remedy(text: str, expected: st
         ),
     ],
 )
-def test_what_an_api_does_not_have_is_a_fault(text: str, expected: str) -> None:
+def test_a_workload_setting_that_the_api_does_not_support_is_an_error(text: str, expected: str) -> None:
     (line,) = [line for line in faults_of(f'prefix = "a-bucket/"\n{text}' if "prefix" not in text else text)]
     assert line.startswith(expected)
 

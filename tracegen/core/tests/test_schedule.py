@@ -95,14 +95,14 @@ def test_the_injections_of_one_fault_do_not_overlap(spec: FaultSpec, seed: int) 
 
 
 @given(st.lists(fault_specs(), min_size=1, max_size=3), fault_specs(), SEEDS)
-def test_one_fault_more_in_a_file_moves_no_other(faults: list[FaultSpec], more: FaultSpec, seed: int) -> None:
+def test_adding_a_fault_does_not_move_the_others(faults: list[FaultSpec], more: FaultSpec, seed: int) -> None:
     before = plan(scenario_of(faults), seed)
     after = plan(scenario_of([*faults, more]), seed)
     assert set(before) <= set(after)
 
 
 @given(fault_specs(), SEEDS, st.integers(2, 7))
-def test_links_cross_the_cut_and_processes_have_none(spec: FaultSpec, seed: int, nodes: int) -> None:
+def test_only_network_faults_have_links_and_these_cross_the_partition(spec: FaultSpec, seed: int, nodes: int) -> None:
     for fault in plan(scenario_of([spec], nodes), seed):
         if spec.nemesis not in OF_LINKS:
             assert fault.links == ()
@@ -118,7 +118,7 @@ def test_links_cross_the_cut_and_processes_have_none(spec: FaultSpec, seed: int,
 
 
 @given(SEEDS)
-def test_next_hits_every_node_before_it_hits_one_twice(seed: int) -> None:
+def test_the_target_next_hits_every_node_before_it_repeats_one(seed: int) -> None:
     spec = FaultSpec("kill", 0.0, 1.0, target="next", times=3, every_s=2.0)
     assert {fault.nodes[0] for fault in plan(scenario_of([spec]), seed)} == {"n1", "n2", "n3"}
 
@@ -129,7 +129,7 @@ def test_a_minority_leaves_a_majority(seed: int, nodes: int) -> None:
     assert len(fault.nodes) * 2 < nodes or nodes == 2
 
 
-def test_seeds_between_them_hit_every_node() -> None:
+def test_every_node_is_hit_by_some_seed() -> None:
     spec = FaultSpec("kill", 0.0, 1.0)
     assert {plan(scenario_of([spec]), seed)[0].nodes[0] for seed in range(30)} == {"n1", "n2", "n3"}
 

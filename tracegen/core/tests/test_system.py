@@ -1,4 +1,4 @@
-"""What the interface of plug-ins offers besides its classes."""
+"""Tests of the utility functions in the plug-in interface."""
 
 from pathlib import Path
 

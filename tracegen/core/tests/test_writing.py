@@ -33,7 +33,7 @@ def read_again(scenario: AmberioScenario) -> AmberioScenario:
 
 
 @pytest.mark.parametrize("name", scenarios.names())
-def test_what_comes_with_the_harness_is_the_same_when_it_is_written_and_read(name: str) -> None:
+def test_bundled_scenarios_survive_a_round_trip_through_a_file(name: str) -> None:
     found = scenarios.find(name)
     assert read_again(found) == found
 
@@ -100,7 +100,7 @@ SCENARIOS = st.one_of(scenarios_in("native", "off"), *(scenarios_in("s3", versio
 
 
 @given(SCENARIOS)
-def test_what_is_drawn_is_the_same_when_it_is_written_and_read(scenario: AmberioScenario) -> None:
+def test_generated_scenarios_survive_a_round_trip_through_a_file(scenario: AmberioScenario) -> None:
     assert read_again(scenario) == scenario
 
 

@@ -18,7 +18,7 @@ places = st.builds(
 
 
 @given(st.dictionaries(st.sampled_from(MUTANTS), st.lists(places, min_size=1, max_size=2)), st.integers(1, 5))
-def test_each_mutant_is_in_one_group_with_none_that_changes_its_text(
+def test_each_mutant_is_in_one_group_and_no_changes_in_a_group_overlap(
     of: dict[str, list[SourceRange]], size: int
 ) -> None:
     def characters(mutant: str) -> set[tuple[str, int]]:

@@ -16,7 +16,7 @@ OPTIONS = {"password": "hunter2\nhunter3"}
 
 
 def logged(root: Path, chunks: dict[float, bytes]) -> RunPaths:
-    """A run in which n1 wrote these bytes at these seconds, and n2 never started."""
+    """Return a run in which n1 logged `chunks`, keyed by time in seconds, and n2 never started."""
     run_paths, now_s = RunPaths(root), [0.0]
     run_paths.make()
     sampler = LogSampler(run_paths, ["n1", "n2"], RunClock(lambda: now_s[0]))

@@ -36,7 +36,10 @@ def scenario_of(*faults: FaultSpec, workload: LoadShape | None = None) -> Amberi
 def run_on_stubs(
     scenario: AmberioScenario, root: Path, dies_at: str = "never", kind: type[ProcessCluster] = ProcessCluster
 ) -> RunReport:
-    """Make a run. Node n2 dies when the run says that it begins with `dies_at`."""
+    """Run a scenario on stub nodes, and return its report.
+
+    Node n2 is killed at the first step whose name begins with `dies_at`.
+    """
     run_paths = RunPaths(root)
     system = stub_system(scenario, run_paths)
     cluster = kind(system, run_paths)
@@ -181,6 +184,6 @@ def test_a_run_with_faults_that_took_effect_and_operations_and_traces_is_adequat
         ({"writes_acknowledged": 0}, "no write was acknowledged"),
     ],
 )
-def test_each_thing_that_is_missing_makes_a_run_inadequate(change: dict[str, object], reason: str) -> None:
+def test_each_kind_of_missing_evidence_makes_a_run_inadequate(change: dict[str, object], reason: str) -> None:
     (line,) = reasons_against(dataclasses.replace(EVIDENCE, **change))  # type: ignore[arg-type]
     assert line.startswith(reason)

@@ -30,7 +30,10 @@ def suite_of(name: str, in_the_gate: str) -> pytest.MarkDecorator:
 
 
 def cases_for(name: str, target: str, scenario: str) -> list[Case]:
-    """Fewer than `tracegen mutants` would try, so that it is noticed when a mutant gets harder to catch."""
+    """Return the cases within which a mutant must be caught.
+
+    There are fewer than `tracegen mutants` would try, so that a test fails when a mutant gets harder to catch.
+    """
     if target in ("incidents", "behaviours"):
         return cases_of(target, [scenario])
     if target == "cluster" and scenario:
@@ -39,7 +42,11 @@ def cases_for(name: str, target: str, scenario: str) -> list[Case]:
 
 
 def caught(name: str, cases: list[Case], runs: Path) -> RunResult:
-    """In a cluster, mutants of stripes must be caught in a run that gets to its end. Incidents count nothing."""
+    """Return the result of the first case that catches a mutant, or fail the test.
+
+    A mutant of stripes must be caught by a run that finishes, which its counts show. This applies only to the target
+    `cluster`, because incidents have no counts.
+    """
     for case in cases:
         result = run_case(case, runs, [name])
         assert not result.is_crash, result.found
@@ -74,14 +81,14 @@ def test_a_mutant_is_caught_where_the_catalogue_says(name: str, target: str, sce
         for name in names
     ],
 )
-def test_a_mutant_is_found_within_a_few_seeds_by_the_side_that_can_see_it(name: str, side: str, tmp_path: Path) -> None:
+def test_a_mutant_is_caught_within_a_few_seeds_by_the_expected_check(name: str, side: str, tmp_path: Path) -> None:
     result = caught(name, cases_of("cluster", (), SEEDS), tmp_path)
     assert side in result.by
     assert (Path(result.kept) / "history.ndjson").is_file()
 
 
 @pytest.mark.deep
-def test_a_search_in_forked_processes_comes_to_the_same(tmp_path: Path) -> None:
+def test_a_search_in_forked_processes_gives_the_same_result(tmp_path: Path) -> None:
     name, cases = "promise-lower", cases_of("cluster", (), SEEDS)
     search = MutantSearch({name: catalogue.find(name)}, tmp_path / "there", jobs=2)
     search.alone({name: cases})

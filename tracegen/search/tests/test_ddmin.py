@@ -17,7 +17,7 @@ def without(items: Sequence[int], at: int) -> tuple[int, ...]:
 
 
 @given(st.permutations(range(41)), CULPRITS)
-def test_what_is_left_fails_and_nothing_of_it_can_be_left_out(items: list[int], culprits: list[frozenset[int]]) -> None:
+def test_the_result_fails_and_no_single_item_can_be_removed(items: list[int], culprits: list[frozenset[int]]) -> None:
     def fails(part: Sequence[int]) -> bool:
         return any(culprit <= set(part) for culprit in culprits)
 
@@ -28,7 +28,7 @@ def test_what_is_left_fails_and_nothing_of_it_can_be_left_out(items: list[int], 
 
 
 @given(st.lists(NUMBERS, min_size=1, max_size=60), st.integers())
-def test_also_a_test_without_rhyme_or_reason_leaves_what_cannot_lose_one_item(items: list[int], salt: int) -> None:
+def test_the_result_is_minimal_even_for_a_non_monotonic_predicate(items: list[int], salt: int) -> None:
     """The test need not be monotonic, only deterministic."""
 
     def fails(part: Sequence[int]) -> bool:
@@ -51,7 +51,7 @@ def test_a_few_culprits_among_many_cost_few_tests() -> None:
     assert asked < 200
 
 
-def test_when_time_is_up_what_was_found_so_far_is_kept() -> None:
+def test_the_best_result_so_far_is_kept_when_time_runs_out() -> None:
     asked = 0
 
     def fails(part: Sequence[int]) -> bool:

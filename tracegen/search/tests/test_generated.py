@@ -122,7 +122,7 @@ CHEAP, COSTLY, FAILING = CASES = Case(1), Case(2), Case(3)
 
 
 def scripted(case: Case, runs: Path, group: Group, cpu_s_max: float) -> RunResult:
-    """Every case catches EASY, only the costly one HARD, and one fails whatever the server is."""
+    """Fake a run: every case catches EASY, only COSTLY catches HARD, and FAILING fails even without a mutant."""
     names = {Path(each).stem for each in group}
     fails = EASY.name in names or (case == COSTLY and HARD.name in names) or case == FAILING
     hits = {one.name: 1 for one in MADE if one != UNREACHED}

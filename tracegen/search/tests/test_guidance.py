@@ -1,4 +1,4 @@
-"""What counts as reached, and that a correct server can survive all variations of a scenario."""
+"""Tests of coverage measurement, and that a correct server can survive every variation of a scenario."""
 
 import json
 import random
@@ -49,7 +49,7 @@ def refused(**changed: object) -> Reached:
     return reached
 
 
-def test_a_tuple_says_action_branch_and_whose_ballots_were_there_before() -> None:
+def test_a_coverage_tuple_has_the_action_the_branch_and_the_owners_of_earlier_ballots() -> None:
     assert refused() == ("Refuse", "accept", "other", "own", "1")
     assert refused(step="prepare", was_accepted=None, was_generation=0) == (
         "Refuse",
@@ -75,13 +75,13 @@ def test_a_run_reaches_most_actions_and_the_others_are_listed(tmp_path: Path) ->
     assert never == {coverage.describe(branch) for branch in coverage.never_reached(())} - branches
 
 
-def test_a_run_with_an_origin_forgets_what_is_deleted_there_for_good(tmp_path: Path) -> None:
+def test_the_origin_tombstones_scenario_reaches_the_origin_branches(tmp_path: Path) -> None:
     run_paths = RunPaths(tmp_path / "run")
     simulate(scenarios.find("origin-tombstones"), 1, run_paths)
     assert coverage.branches_of(reached_by_run(run_paths.root)) >= coverage.WITH_AN_ORIGIN
 
 
-def test_what_only_one_scenario_reaches_is_listed_beside_it(tmp_path: Path) -> None:
+def test_the_coverage_report_lists_the_branches_unique_to_each_scenario(tmp_path: Path) -> None:
     def script(name: str, kind: str) -> str:
         file = tmp_path / f"{name}.toml"
         operations = f'[{{ client = "a", node = "n1", kind = "{kind}", key = "k" }}]'
@@ -97,7 +97,7 @@ def test_what_only_one_scenario_reaches_is_listed_beside_it(tmp_path: Path) -> N
     assert {"Evict", "Invalidate"} <= set(report["never"])
 
 
-def test_the_branches_are_those_of_the_manifest_and_what_is_unreachable_is_among_them() -> None:
+def test_all_branches_including_unreachable_ones_come_from_the_manifest() -> None:
     spec = manifest.read(manifest.find())
     everything = {*coverage.never_reached(()), *coverage.UNREACHABLE}
     assert {action for action, _ in everything} == set(spec.kinds)
@@ -115,7 +115,7 @@ def test_the_branches_are_those_of_the_manifest_and_what_is_unreachable_is_among
 
 
 def assert_can_be_outlived(scenario: AmberioScenario) -> None:
-    """The scenario can be written and read as a file, and no two faults conflict."""
+    """Assert that a scenario is a valid file, and that its faults fit the cluster and do not conflict."""
     parsed = scenarios.parse(tomllib.loads(to_toml(scenario)), scenario.path)
     assert parsed == scenario
     for at, one in enumerate(scenario.faults):
@@ -128,7 +128,7 @@ def assert_can_be_outlived(scenario: AmberioScenario) -> None:
 @pytest.mark.parametrize("way", VARIATIONS, ids=lambda way: way.__name__)
 @settings(max_examples=25, deadline=None)
 @given(seed=SEEDS, other=SEEDS)
-def test_a_variation_of_what_is_drawn_can_be_outlived_as_well(way: Variation, seed: int, other: int) -> None:
+def test_a_variation_of_a_generated_scenario_is_still_survivable(way: Variation, seed: int, other: int) -> None:
     rng = random.Random(seed)
     scenario = draw(seed)
     for _ in range(3):

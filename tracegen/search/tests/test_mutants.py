@@ -73,7 +73,7 @@ def test_a_false_positive_is_a_failure(monkeypatch: pytest.MonkeyPatch) -> None:
     assert text.count("-3 FAILS WITHOUT A MUTANT") == 1
 
 
-def test_a_run_without_a_verdict_is_neither(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_run_without_a_verdict_exits_with_2(monkeypatch: pytest.MonkeyPatch) -> None:
     trials = Trials(lambda mutant, seed: "refused", lambda scenario, seed: "unchecked" if seed == 3 else "accepted")
     code, text = measured(monkeypatch, trials)
     assert code == 2

@@ -18,13 +18,13 @@ STATES = st.frozensets(st.tuples(st.sampled_from(("Accept", "Ship")), st.sampled
 
 
 @given(st.dictionaries(st.integers(0, 20), STATES))
-def test_a_seed_comes_before_all_that_reach_only_a_part_of_what_it_does(runs: dict[int, frozenset[Reached]]) -> None:
+def test_a_seed_ranks_above_seeds_that_cover_a_subset_of_its_features(runs: dict[int, frozenset[Reached]]) -> None:
     order = ranked(runs)
     assert sorted(order) == sorted(runs)
     assert not any(runs[seed] < runs[later] for at, seed in enumerate(order) for later in order[at:])
 
 
-def test_something_new_comes_before_a_repetition() -> None:
+def test_new_coverage_ranks_above_repeated_coverage() -> None:
     usual = features([("Propose", str(kind)) for kind in range(50)], ["kill"])
     assert ranked({1: usual, 2: usual, 3: features([("Invalidate", "true")], ["origin_late"])})[-1] == 2
 

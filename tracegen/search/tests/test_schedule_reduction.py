@@ -21,7 +21,7 @@ TIMES = st.lists(st.tuples(st.floats(0, 60), st.floats(0.1, 10)), max_size=9)
 
 
 def schedule(times: list[tuple[float, float]]) -> Scenario:
-    """Each fault has its number as its `delay_ms`."""
+    """Return a scenario with a fault for each (start, duration) in seconds. `delay_ms` numbers the faults from 1."""
     faults = [
         timed(FaultSpec("delay", 0, 0, target="n1", delay_ms=float(number)), at_s, at_s + for_s)
         for number, (at_s, for_s) in enumerate(times, 1)
@@ -34,7 +34,7 @@ def numbers(scenario: Scenario) -> set[int]:
 
 
 class Runner:
-    """A run takes its duration, and the time to start."""
+    """A fake runner whose clock advances by START_S plus the scenario's duration for each run."""
 
     def __init__(self, fails: Callable[[Scenario], bool]) -> None:
         self._fails = fails

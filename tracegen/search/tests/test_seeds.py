@@ -38,7 +38,7 @@ def test_unmutated_seeds_have_no_finding_and_leave_nothing_behind(tmp_path: Path
 
 
 @pytest.mark.deep
-def test_a_mutant_that_some_seed_shows_is_a_success_and_its_runs_are_kept_whole(tmp_path: Path) -> None:
+def test_catching_a_mutant_exits_with_0_and_keeps_the_failing_runs(tmp_path: Path) -> None:
     keep = tmp_path / "sim"
     arguments = ("--seeds", "1..4", "--jobs", "1", "--mutant", "quorum-of-one", "--runs", str(keep))
     code, text, _ = invoke(*arguments)
@@ -71,7 +71,7 @@ def test_the_exit_code_shows_whether_a_seed_failed_or_could_not_be_run(
 
 
 def test_a_cluster_that_cannot_be_run_is_a_finding(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """In simulated time no machine is too busy, so the server is to blame."""
+    """A timeout in simulated time cannot be caused by a busy machine, so it counts against the server."""
 
     def stuck(*_: object, **__: object) -> None:
         raise HarnessError("clients still wait 60 s after the load's end")
@@ -83,7 +83,7 @@ def test_a_cluster_that_cannot_be_run_is_a_finding(tmp_path: Path, monkeypatch: 
 
 
 @pytest.mark.deep
-def test_two_processes_find_what_one_finds(tmp_path: Path) -> None:
+def test_two_processes_give_the_same_results_as_one(tmp_path: Path) -> None:
     def facts(jobs: int) -> list[tuple[int, dict[str, int], dict[str, int]]]:
         outcomes = SeedSearch(tmp_path / str(jobs), jobs=jobs).results(cases_of("cluster", (), range(1, 25)))
         return sorted((one.seed, one.counts, one.injected) for one in outcomes)
@@ -92,7 +92,7 @@ def test_two_processes_find_what_one_finds(tmp_path: Path) -> None:
 
 
 @pytest.mark.deep
-def test_a_run_that_is_wanted_is_kept_although_nothing_is_wrong_with_it(tmp_path: Path) -> None:
+def test_keep_all_keeps_passing_runs(tmp_path: Path) -> None:
     kept = [
         one for one in SeedSearch(tmp_path, keep_all=True).results(cases_of("cluster", (), range(1, 3))) if one.kept
     ]
@@ -100,9 +100,7 @@ def test_a_run_that_is_wanted_is_kept_although_nothing_is_wrong_with_it(tmp_path
     assert all(one.is_adequate and (Path(one.kept) / "run.json").exists() for one in kept)
 
 
-def test_what_breaks_the_harness_is_an_outcome_and_no_end_of_the_swarm(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_harness_crash_is_reported_and_the_swarm_continues(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(*_: object, **__: object) -> None:
         raise ZeroDivisionError("a bug of ours")
 
@@ -141,12 +139,12 @@ def test_the_processes_of_a_swarm_end_with_it_however_it_ends(tmp_path: Path) ->
 
 
 def of_session(leader: int) -> list[str]:
-    """The living processes of a session."""
+    """Return the pids of a session's processes, except zombies."""
     listed = subprocess.run(["ps", "-e", "-o", "sess=,stat=,pid="], capture_output=True, text=True, check=True)
     lines = (line.split() for line in listed.stdout.splitlines())
     return [pid for session, state, pid in lines if int(session) == leader and not state.startswith("Z")]
 
 
-def test_no_seeds_at_all_is_a_mistake(tmp_path: Path) -> None:
+def test_an_empty_list_of_seeds_is_an_error(tmp_path: Path) -> None:
     code, _, text = invoke("--seeds", "", "--runs", str(tmp_path))
     assert code == 2 and "--seeds is ''" in text

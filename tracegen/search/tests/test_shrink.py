@@ -62,7 +62,7 @@ Failing = Callable[[str], RunPaths]
 
 @pytest.fixture
 def failing(tmp_path: Path) -> Failing:
-    """Returns a failing run with a mutant, from the first seed that reveals it."""
+    """Return a function that simulates a mutant with successive seeds, and returns the first failing run."""
 
     def make(mutant: str) -> RunPaths:
         for seed in range(1, 20):
@@ -110,11 +110,11 @@ def asked(run_paths: RunPaths) -> list[tuple[object, ...]]:
 
 
 def _written_bytes(operation: ObjectOperation) -> int:
-    """The size of the body that a put sends; the size that a read returns is not part of the request."""
+    """Return the size of a put's body, or 0 for other operations, whose size is not part of the request."""
     return operation.size_bytes or 0 if operation.kind == "put" else 0
 
 
-def test_a_recorded_run_asks_for_the_same_when_it_is_done_again(tmp_path: Path) -> None:
+def test_a_replay_of_a_recorded_run_sends_the_same_requests(tmp_path: Path) -> None:
     first, second = RunPaths(tmp_path / "first"), RunPaths(tmp_path / "second")
     simulate(replace(SCENARIO, faults=()), 7, first)
     listed = recorded(first)
@@ -126,7 +126,7 @@ def test_a_recorded_run_asks_for_the_same_when_it_is_done_again(tmp_path: Path) 
     assert {(each.client, each.op) for each in listed.operations} <= again
 
 
-def test_an_origin_that_does_not_matter_is_shrunk_away_and_one_that_does_is_made_plainer() -> None:
+def test_shrinking_removes_an_irrelevant_origin_and_simplifies_a_relevant_one() -> None:
     rules = (ModeRule("stirred/k", "none"),)
     origin = OriginShape("s3", "write_back", rules, 9, 9, settings={"a": 1})
     scenario = replace(SCENARIO, origin=origin, faults=())
@@ -147,7 +147,7 @@ def test_a_run_with_nothing_wrong_cannot_be_shrunk(tmp_path: Path) -> None:
         shrink(run_paths)
 
 
-def test_a_directory_that_is_no_run_is_reported(tmp_path: Path) -> None:
+def test_a_directory_that_is_not_a_run_is_reported(tmp_path: Path) -> None:
     result = CliRunner().invoke(app, ["shrink", str(tmp_path)])
     assert result.exit_code == 2
     assert "is not the directory of a run" in result.output

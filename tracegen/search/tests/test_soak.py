@@ -36,7 +36,7 @@ def invoke(*arguments: str) -> tuple[int, str]:
 
 
 @pytest.mark.parametrize("backend", BACKENDS)
-def test_what_a_seed_draws_could_stand_in_a_file_and_the_backend_can_do_it(backend: str) -> None:
+def test_a_drawn_scenario_is_a_valid_file_that_its_backend_supports(backend: str) -> None:
     for seed in SEEDS:
         drawn = draw(seed, CATALOGUE, partial(can_do, backend))
         read = scenarios.parse(tomllib.loads(to_toml(drawn)), Path("drawn.toml"))
@@ -44,7 +44,7 @@ def test_what_a_seed_draws_could_stand_in_a_file_and_the_backend_can_do_it(backe
         assert can_do(backend, drawn)
 
 
-def test_seeds_draw_most_of_the_catalogue_crossed_and_not_and_each_the_same_again() -> None:
+def test_seeds_reproducibly_draw_most_scenarios_with_and_without_an_extra_fault() -> None:
     drawn = [draw(seed, CATALOGUE, partial(can_do, "process")) for seed in SEEDS]
     assert drawn == [draw(seed, CATALOGUE, partial(can_do, "process")) for seed in SEEDS]
     whole = {f"soak-{one.name}": len(one.faults) for one in CATALOGUE}
@@ -56,7 +56,7 @@ def test_seeds_draw_most_of_the_catalogue_crossed_and_not_and_each_the_same_agai
         assert all(are_compatible(more, other) for other in others)
 
 
-def test_faults_of_one_sort_that_overlap_are_not_joined() -> None:
+def test_overlapping_faults_of_one_kind_are_incompatible() -> None:
     sorts = [fault for one in CATALOGUE for fault in one.faults]
     for one, other in itertools.combinations(sorts, 2):
         if are_compatible(one, other) and one.nemesis == other.nemesis:
@@ -78,7 +78,7 @@ def test_a_failing_run_is_kept_whole(failed: SoakResult) -> None:
     assert list((kept / "traces").glob("*.ndjson"))
 
 
-def test_a_soak_test_ends_in_time_and_leaves_nothing_of_what_is_accepted(tmp_path: Path) -> None:
+def test_a_soak_test_ends_in_time_and_deletes_accepted_runs(tmp_path: Path) -> None:
     code, text = invoke("soak", "--minutes", "0.1", "--backend", "sim", "--runs", str(tmp_path))
     assert code == 0, text
     assert " accepted  soak-" in text and " runs in " in text
@@ -120,7 +120,7 @@ def test_a_replay_of_a_simulated_run_comes_to_the_same_verdict(failed: SoakResul
     assert "was refused, is refused" in text and "0 with another verdict" in text
 
 
-def test_what_is_no_run_cannot_be_replayed(tmp_path: Path) -> None:
+def test_a_directory_without_runs_cannot_be_replayed(tmp_path: Path) -> None:
     assert invoke("replay", str(tmp_path)) == (
         2,
         f"tracegen: {tmp_path} is not the directory of a run, nor are there any in it\n",

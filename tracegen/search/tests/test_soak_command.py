@@ -29,7 +29,7 @@ MINUTES: Final = "0.5"
 
 
 class Runs:
-    """Each run takes RUN_S, and ends as `results` say, the last of which is that of all further runs."""
+    """Fake runs that each take RUN_S and end with the next of `results`. The last result repeats."""
 
     def __init__(self, *results: str) -> None:
         self.made = 0
@@ -57,7 +57,7 @@ class Runs:
 
 
 def soaked(monkeypatch: pytest.MonkeyPatch, runs: Path, *results: str) -> tuple[int, list[dict[str, Any]]]:
-    """The exit code, and the lines of a soak test whose runs end like this."""
+    """Run `tracegen soak` on fake runs with the given results, and return its exit code and its JSON lines."""
     replace(monkeypatch, Runs(*results))
     done = CliRunner().invoke(app, ["soak", "--minutes", MINUTES, "--runs", str(runs), "--json"])
     assert done.exception is None or isinstance(done.exception, SystemExit), done.exception

@@ -12,6 +12,9 @@ from tracegen.systems.loading import default_scenario
 
 
 def run_system(system: System, run_paths: RunPaths, faults: Sequence[str] | None = None, **settings: Any) -> Verdict:
-    """Unless `duration_s` is given, it ends when each fault has taken effect once."""
+    """Run a system's default scenario, and return the verdict.
+
+    Unless `duration_s` is given, the run ends when each fault has taken effect once.
+    """
     settings.setdefault("duration_s", 0.0)
     return asyncio.run(run(system, default_scenario(system, faults, **settings), run_paths))

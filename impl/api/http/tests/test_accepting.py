@@ -1,4 +1,4 @@
-"""How connections are accepted: many at once, and limited from that moment on, not only once they are encrypted."""
+"""Connections are accepted in batches, and limits apply to them even before the TLS handshake."""
 
 import asyncio
 import gc
@@ -24,7 +24,7 @@ LOOPS = {"asyncio": asyncio.new_event_loop, "uvloop": uvloop.new_event_loop}
 
 
 def context(protocol: int) -> ssl.SSLContext:
-    """TLS without any certificate, for either end."""
+    """Return a client or server TLS context that needs no certificate."""
     made = ssl.SSLContext(protocol)
     made.check_hostname, made.verify_mode = False, ssl.CERT_NONE
     made.maximum_version = ssl.TLSVersion.TLSv1_2
@@ -41,7 +41,7 @@ Run = Callable[[Scenario, HttpLimits, ssl.SSLContext | None], None]
 
 @pytest.fixture(params=LOOPS)
 def run(request: pytest.FixtureRequest) -> Run:
-    """Runs a scenario against a fresh node, on each event loop."""
+    """Return a function that runs a scenario against a fresh node. Parametrized over the event loops."""
 
     def run_on_loop(scenario: Scenario, limits: HttpLimits, tls: ssl.SSLContext | None) -> None:
         async def main() -> None:
@@ -54,8 +54,8 @@ def run(request: pytest.FixtureRequest) -> Run:
     return run_on_loop
 
 
-def test_a_crowd_is_accepted_in_a_few_turns_of_the_event_loop(run: Run) -> None:
-    """A turn takes long when a node is busy, and a client that comes after the crowd waits for all of them."""
+def test_many_connections_are_accepted_in_a_few_iterations_of_the_event_loop(run: Run) -> None:
+    """An iteration is slow on a busy node, and a new client waits until all earlier connections are accepted."""
 
     async def scenario(rig: Rig) -> None:
         with ExitStack() as crowd:
@@ -70,7 +70,7 @@ def test_a_crowd_is_accepted_in_a_few_turns_of_the_event_loop(run: Run) -> None:
     run(scenario, HttpLimits(), None)
 
 
-def test_clients_that_do_not_begin_their_handshake_are_closed_for_others(run: Run) -> None:
+def test_connections_without_a_handshake_are_closed_to_admit_new_clients(run: Run) -> None:
     async def scenario(rig: Rig) -> None:
         async with rig.client() as first, rig.client() as second:
             await until(lambda: len(rig.frontend.connections) == 2)
@@ -105,7 +105,7 @@ def test_a_handshake_has_a_time_limit(run: Run) -> None:
     run(scenario, HttpLimits(header_s=0.05), OURS)
 
 
-def test_a_handshake_that_fails_counts_no_longer(run: Run) -> None:
+def test_a_failed_handshake_releases_its_connection(run: Run) -> None:
     async def scenario(rig: Rig) -> None:
         async with rig.client() as client:
             await until(lambda: len(rig.frontend.connections) == 1)
@@ -135,7 +135,7 @@ def test_the_port_serves_again_after_the_files_were_used_up(run: Run, monkeypatc
 
 @contextmanager
 def no_more_files() -> Iterator[None]:
-    """Whatever opens a file or accepts a connection in this process fails."""
+    """Lower the limit on file descriptors, so that this process can open no file and accept no connection."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     lowest_free = os.dup(0)
     os.close(lowest_free)
@@ -157,7 +157,7 @@ def test_a_node_that_stops_does_not_wait_for_handshakes(run: Run) -> None:
 
 
 def test_the_buffers_of_a_connection_are_freed_when_it_ends_without_a_collection_of_cycles(run: Run) -> None:
-    """Collections depend on the number of objects, and a TLS connection has few, but large ones."""
+    """Python's cycle collector is triggered by object counts, and a TLS connection has few but large objects."""
 
     def sessions() -> int:
         return sum(type(each) is ssl.SSLObject and each.server_side for each in gc.get_objects())

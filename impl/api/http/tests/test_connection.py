@@ -128,7 +128,7 @@ def test_a_large_body_in_the_midst_of_a_pipeline_is_read_by_its_own_request(http
     run(http_server, scenario)
 
 
-def test_requests_before_a_fault_are_still_answered(http_server: str) -> None:
+def test_pipelined_requests_before_a_malformed_one_are_still_answered(http_server: str) -> None:
     async def scenario(rig: Rig, client: Client) -> None:
         client.send(request_bytes("PUT", BLOBS + "a", b"1") + b"\x00garbage\r\n\r\n")
         assert (await client.reply()).status == 201
@@ -428,7 +428,7 @@ def test_events_are_out_before_the_first_byte_of_any_response(
 
 
 def test_both_servers_respond_with_the_same_bytes(http_server: str) -> None:
-    """Every status line, header and body, except date and request id."""
+    """Compare every status, header and body, except for the date and the request id."""
 
     async def replies(of: str) -> list[tuple[int, dict[str, str], bytes]]:
         battery: list[tuple[str, str, bytes | None, dict[str, str]]] = [

@@ -1,4 +1,4 @@
-"""Limits on clients: the sizes and numbers of what they send, and the memory for it."""
+"""The HTTP server limits the size and number of requests and connections, and the memory that they use."""
 
 import asyncio
 from contextlib import AsyncExitStack
@@ -24,7 +24,7 @@ pytestmark = both_servers
 
 
 def padded(header_bytes: int) -> bytes:
-    """A request with `header_bytes` of headers, as the server counts them: names, values, and four bytes a line."""
+    """Return a request with `header_bytes` of headers as the server counts them: names, values, 4 bytes a line."""
     used = len("Host") + len("t") + 4 + len("x-pad") + 4
     pad = "p" * (header_bytes - used)
     return f"GET {HEALTH} HTTP/1.1\r\nHost: t\r\nx-pad: {pad}\r\n\r\n".encode()
@@ -128,7 +128,7 @@ def test_the_connection_that_is_idle_for_longest_is_closed_for_a_new_one(http_se
     run(http_server, scenario, HttpLimits(connections_max=3))
 
 
-def test_limits_that_are_reloaded_count_for_connections_that_are_open(http_server: str) -> None:
+def test_reloaded_limits_apply_to_open_connections(http_server: str) -> None:
     async def scenario(rig: Rig, client: Client) -> None:
         assert (await client.request("GET", HEALTH)).status == 200
         rig.frontend.set_limits(HttpLimits(connections_max=1, object_bytes_max=1))
@@ -140,7 +140,7 @@ def test_limits_that_are_reloaded_count_for_connections_that_are_open(http_serve
     run(http_server, scenario)
 
 
-def test_an_address_with_too_many_connections_loses_its_own(http_server: str) -> None:
+def test_an_address_over_its_connection_limit_displaces_only_its_own_connections(http_server: str) -> None:
     async def scenario(rig: Rig, client: Client) -> None:
         assert (await client.request("GET", HEALTH)).status == 200
         async with rig.client("127.0.0.2") as other, rig.client("127.0.0.2") as second:
@@ -199,11 +199,11 @@ def test_too_many_requests_at_once_are_refused_with_slow_down_and_nothing_is_don
 
 
 def waiting_for_clients(rig: Rig) -> int:
-    """How many requests wait for their clients to read or send more."""
+    """Return the number of requests that wait for their clients to read or send more."""
     return sum(each.exchange.waiting_since_s is not None for each in rig.connections if each.exchange)
 
 
-def test_slow_readers_lose_a_place_to_a_client_with_fewer_requests(http_server: str) -> None:
+def test_a_slow_reader_is_disconnected_to_admit_a_client_with_fewer_requests(http_server: str) -> None:
     async def scenario(rig: Rig, client: Client) -> None:
         await client.request("PUT", BLOBS + "huge", bytes(64 * 1024 * 1024))
         async with AsyncExitStack() as stack:
@@ -301,7 +301,7 @@ def test_bodies_that_wait_to_be_read_have_one_bound_together(http_server: str) -
 
 
 @pytest.mark.parametrize("fate", ["refused", "closed"])
-def test_a_body_that_nobody_reads_counts_no_longer_when_its_request_is_over(http_server: str, fate: str) -> None:
+def test_an_unread_body_releases_its_memory_when_its_request_ends(http_server: str, fate: str) -> None:
     async def scenario(rig: Rig, client: Client) -> None:
         rig.node.gate.clear()
         client.send(request_bytes("PUT", BLOBS + "a", bytes(LARGE_BYTES)))

@@ -21,7 +21,7 @@ CHUNKED: Final = (
 )
 LIMITS: Final = HttpLimits(header_bytes_max=4096, request_line_bytes_max=1024)
 BYTES_MAX: Final = 32 * 1024
-"""More than any state allows with these limits, but harmless."""
+"""A harmless amount of input that exceeds the test's limit for every state of the parser."""
 ENDLESS: Final = {
     "blank lines before a request": (b"", b"\r\n"),
     "URL": (b"GET /", b"a"),
@@ -41,7 +41,7 @@ ENDLESS: Final = {
 
 
 class Socket:
-    """A client that only sends, without a network."""
+    """A fake transport that records the bytes that the server writes, and whether it was closed."""
 
     def __init__(self) -> None:
         self.is_closed = False
@@ -138,7 +138,7 @@ trailers = st.dictionaries(names | st.sampled_from(["Authorization", "Content-Ty
 
 @settings(max_examples=20, deadline=None)
 @given(trailers=trailers, is_late=st.booleans())
-def test_trailers_are_no_headers_whenever_they_come(trailers: dict[str, str], is_late: bool) -> None:
+def test_trailers_never_change_the_headers_of_a_request(trailers: dict[str, str], is_late: bool) -> None:
     async def scenario() -> None:
         seen: list[dict[bytes, bytes]] = []
 

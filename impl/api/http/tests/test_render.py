@@ -1,4 +1,4 @@
-"""The head of an answer has the lines that the server means, whatever was stored or imported."""
+"""No stored or imported header value can inject lines into a response."""
 
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,4 +1,4 @@
-"""What happens to connections when the node stops."""
+"""A stopping node finishes its requests within a time limit, and accepts no new ones."""
 
 import asyncio
 

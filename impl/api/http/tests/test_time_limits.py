@@ -18,7 +18,7 @@ pytestmark = both_servers
 
 
 async def later(rig: Rig, seconds: float) -> None:
-    """Advance the clock and run a sweep."""
+    """Advance the clock, and let the server check the deadlines of its connections."""
     rig.clock.ahead_s += seconds
     rig.frontend.tick()
     await asyncio.sleep(0)
@@ -75,7 +75,7 @@ def test_a_connection_without_requests_is_closed_without_a_response(http_server:
     run(http_server, scenario)
 
 
-def test_a_request_that_takes_long_here_is_not_the_clients_fault(http_server: str) -> None:
+def test_a_slow_server_does_not_make_the_request_of_a_client_time_out(http_server: str) -> None:
     async def scenario(rig: Rig, client: Client) -> None:
         rig.node.gate.clear()
         client.send(request_bytes("PUT", BLOBS + "a", bytes(8 * HIGH_BYTES)))  # enough that the server stops reading
@@ -169,7 +169,7 @@ def test_a_body_that_comes_bit_by_bit_must_come_fast_enough(
     run(http_server, scenario, HttpLimits(slow_bytes_min=1000))
 
 
-def test_a_client_that_goes_on_sending_what_was_refused_is_cut_off(http_server: str) -> None:
+def test_a_client_that_keeps_sending_a_refused_body_is_disconnected(http_server: str) -> None:
     async def scenario(rig: Rig, client: Client) -> None:
         client.send(request_bytes("PUT", BLOBS + "a", None, {"Content-Length": "100001"}))
         assert refusal(await client.reply()) == (413, "TooLarge")
@@ -186,7 +186,7 @@ def test_a_client_that_goes_on_sending_what_was_refused_is_cut_off(http_server: 
     run(http_server, scenario, HttpLimits(object_bytes_max=100_000))
 
 
-def test_a_connection_that_cannot_be_checked_ends_and_the_others_have_their_limits(http_server: str) -> None:
+def test_an_error_in_the_deadline_check_of_one_connection_does_not_disable_other_timeouts(http_server: str) -> None:
     def fail() -> None:
         raise ZeroDivisionError("a bug")
 

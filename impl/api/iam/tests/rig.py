@@ -38,7 +38,7 @@ class Clock(RealClock):
 
 
 class _Repeatable(RealRandom):
-    """Equal calls draw equal ids, so that they lead to equal states."""
+    """A random source whose token depends only on the IAM call, so that equal calls lead to equal states."""
 
     def __init__(self, call: object) -> None:
         self._call = call
@@ -48,7 +48,7 @@ class _Repeatable(RealRandom):
 
 
 class Iam:
-    """One node, whose keys file has OWNER and `others`."""
+    """The IAM and STS APIs of one node double, whose keys file has the identities `OWNER` and `others`."""
 
     def __init__(self, *others: Identity, node: NodeDouble | None = None) -> None:
         self.node, self.clock = node or NodeDouble(), Clock()
@@ -62,7 +62,7 @@ class Iam:
         return await self.api.run(IamCall(name, caller, PROPERTIES, Parameters(given), Account(""), random, (ISSUER,)))
 
     async def identity(self, result: Any) -> Identity:
-        """The caller with the credentials in a result."""
+        """Return the identity of the access key or session credentials in the result of an IAM or STS call."""
         keys = result.get("AccessKey") or result["Credentials"]
         return (await self.directory.credential(keys["AccessKeyId"], keys.get("SessionToken", ""))).identity
 

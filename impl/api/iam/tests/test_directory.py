@@ -1,4 +1,4 @@
-"""When credentials end, what vended ones may do, and that every failure denies."""
+"""Credentials expire and can be revoked, vended credentials stay restricted, and every failure denies access."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -21,7 +21,7 @@ MIXED = (Identity("AKIAMIXED", "mixed"), Identity("AKIAMIXEDROOT", "mixed", root
 
 
 def steps(tell: Callable[[Iam], Awaitable[None]]) -> Callable[[], None]:
-    """Makes a test of a coroutine that takes a new node."""
+    """Turn a coroutine function into a synchronous test that runs it with a fresh `Iam`."""
 
     async def main() -> None:
         await tell(Iam(ROOT, *MIXED))
@@ -97,7 +97,7 @@ async def test_a_policy_that_cannot_be_parsed_or_found_does_not_allow(iam: Iam) 
 
 
 @steps
-async def test_a_full_account_still_takes_revocations(iam: Iam) -> None:
+async def test_an_account_at_its_size_limit_can_still_revoke_keys(iam: Iam) -> None:
     key = {"UserName": "ann", "AccessKeyId": (await iam.user("ann", allow("*"))).access_key_id}
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(store, "ACCOUNT_BYTES_MAX", 1)
@@ -108,7 +108,7 @@ async def test_a_full_account_still_takes_revocations(iam: Iam) -> None:
 
 
 @steps
-async def test_the_right_to_manage_ones_own_keys_does_not_reach_those_of_others(iam: Iam) -> None:
+async def test_permission_to_manage_own_keys_does_not_extend_to_other_users(iam: Iam) -> None:
     ann, bob = [await iam.user(name, allow("iam:*", "arn:aws:iam::*:user/${aws:username}")) for name in ("ann", "bob")]
     with pytest.raises(NoSuchEntity):
         await iam.call(ann, "DeleteAccessKey", AccessKeyId=bob.access_key_id)

@@ -1,8 +1,8 @@
-"""No sequence of calls gives a restricted caller more than it had: a breadth-first search over the real API.
+"""No sequence of IAM calls escalates a restricted caller's privileges: a breadth-first search over the real API.
 
-The account is small, and full of temptations: a user, a group, a role and policies that may read `secret/`. The moves
-are all changing actions of the API, each with all combinations of a few values for the parameters in AWS's model, so a
-new action is covered by itself. The attacker keeps every credential that it gets, and uses them all.
+The account is small, but has a user, a group, a role and policies that may read `secret/`. The search tries every
+mutating action, with all combinations of a few values for the parameters in AWS's model, so a new action is covered
+automatically. The attacker keeps every credential that it obtains, and uses them all.
 """
 
 import asyncio
@@ -83,7 +83,7 @@ GRANTING = {
     "bounded user": _FOR_BOTH - {"SetDefaultPolicyVersion", "UpdateAssumeRolePolicy"}
     | {"DeleteUserPermissionsBoundary", "PutUserPermissionsBoundary"},
 }
-"""By kind of caller, the actions whose very purpose gives it more here. They show that the search finds ways."""
+"""The actions that are meant to grant more privileges, by kind of caller. The search must find each of them."""
 NARROWED = ("limited key", "role session", "federated user", "vended", "vended by the account")
 
 
@@ -106,7 +106,7 @@ def _model(service: str) -> Any:
 
 
 def shapes_of(action: str) -> Iterator[tuple[list[Statement], bool]]:
-    """Statements that mention an action, and whether they allow it."""
+    """Yield lists of policy statements that mention an action, each with whether it allows the action."""
     name = f"{SERVICES[action]}:{action}"
     yield [allow(name)], True
     yield [allow(name[:-1].upper() + "?", "arn:aws:*", Condition={"Bool": {"aws:SecureTransport": True}})], True
@@ -118,7 +118,7 @@ def shapes_of(action: str) -> Iterator[tuple[list[Statement], bool]]:
 
 
 class Search(Iam):
-    """The account, which can be put back into any earlier state."""
+    """A search for privilege escalations in a test account that can be reset to any earlier state."""
 
     async def set_up(self) -> Head:
         self.boss = await self.user("boss", allow("*"))
@@ -145,7 +145,11 @@ class Search(Iam):
             self.node.heads[PATH] = msgspec.structs.replace(head, generation=now.generation + 1)
 
     async def attacker(self, kind: str, statements: Iterable[Statement]) -> Identity:
-        """A caller that these statements restrict. If they are a limit, what it limits may do everything."""
+        """Return a caller of the given kind that is restricted to its own files and to `statements`.
+
+        If the statements act as a limit, such as a boundary or a session policy, the underlying identity may do
+        everything.
+        """
         policy = document(OWN_FILES, *statements)
         own = {"PolicyName": "own", "PolicyDocument": policy if kind in ("user", "role") else EVERYTHING}
         if kind.startswith("role"):
@@ -167,7 +171,7 @@ class Search(Iam):
         return await self.directory.refreshed(self.mallory)
 
     async def escalation(self, attacker: Identity, actions: Iterable[str], depth: int) -> tuple[Move, ...]:
-        """The shortest sequence of up to `depth` calls that yields more; () if there is none."""
+        """Return the shortest sequence of up to `depth` calls that gains privileges, or () if there is none."""
         assert may(attacker, "own/k") and not _has_more(attacker)
         keys = (await self.directory.accounts.open(OWNER.name)).account.every(AccessKey)
         moves = [move for action in actions for one in moves_of(action) for move in _with_keys(one, keys)]
@@ -186,7 +190,7 @@ class Search(Iam):
         return ()
 
     async def _after(self, held: Sequence[Identity], caller: Identity, move: Move) -> tuple[Identity, ...] | None:
-        """The attacker's valid credentials after a call; None if that is refused."""
+        """Make a call, and return the attacker's valid credentials afterwards, or None if the call is refused."""
         try:
             result = await self.call(caller, move[0], **move[1]) or {}
         except AmberioError:
@@ -244,7 +248,7 @@ def test_every_action_needs_the_permission_of_its_own_name() -> None:
 
 @pytest.mark.gate
 @pytest.mark.parametrize("kind", [*GRANTING, *NARROWED])
-def test_a_single_action_in_any_shape_of_statement_yields_more_only_if_that_is_its_purpose(kind: str) -> None:
+def test_a_single_action_escalates_privileges_only_if_its_purpose_is_to_grant_them(kind: str) -> None:
     async def steps() -> None:
         search = Search()
         start = await search.set_up()
@@ -261,7 +265,7 @@ def test_a_single_action_in_any_shape_of_statement_yields_more_only_if_that_is_i
 
 @pytest.mark.gate
 @pytest.mark.parametrize("kind", GRANTING)
-def test_all_other_actions_together_yield_nothing(kind: str) -> None:
+def test_all_non_granting_actions_together_do_not_escalate_privileges(kind: str) -> None:
     assert (
         escalation(kind, [allow([f"{SERVICES[name]}:{name}" for name in CHANGES if name not in GRANTING[kind]])], 2)
         == ()

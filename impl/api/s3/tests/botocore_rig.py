@@ -1,4 +1,4 @@
-"""botocore as an oracle: its parsers read our answers, its serialisers write our requests. And test values."""
+"""Test values, and botocore as an oracle: its parsers read our responses, and its serialisers write requests."""
 
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -19,7 +19,7 @@ XML_TEXT = st.text(
 
 
 def parsed(operation: str, body: bytes) -> Any:
-    """The response as boto3 returns it, without the metadata; url-encoded names are decoded as in boto3."""
+    """Parse a response body as boto3 does, including url-encoded names, and return it without the metadata."""
     shape = MODEL.operation_model(operation).output_shape
     response = {"body": body, "headers": {}, "status_code": 200}
     found = botocore.parsers.RestXMLParser().parse(response, shape)
@@ -35,7 +35,7 @@ def parsed(operation: str, body: bytes) -> Any:
 
 
 def serialised(operation: str, **parameters: Any) -> bytes:
-    """The body that boto3 would send."""
+    """Return the request body that boto3 would send for an operation."""
     request = botocore.serialize.RestXMLSerializer().serialize_to_request(parameters, MODEL.operation_model(operation))
     body = request["body"]
     return body if isinstance(body, bytes) else body.encode()
@@ -46,5 +46,5 @@ def moment(at_ms: int) -> datetime:
 
 
 def present(**members: Any) -> dict[str, Any]:
-    """The members that botocore returns: missing and empty ones are left out."""
+    """Return the members that are neither None nor an empty list, as botocore omits those."""
     return {name: value for name, value in members.items() if value is not None and value != []}

@@ -20,7 +20,7 @@ class Reply(msgspec.Struct):
     body: bytes
 
     def text(self, name: str) -> str | None:
-        """The text of the first element with this name, or None."""
+        """Return the text of the first XML element with this name, or None if there is none."""
         found = ElementTree.fromstring(self.body).find(f".//{{*}}{name}")
         return None if found is None else found.text or ""
 

@@ -17,7 +17,7 @@ def test_an_operation_needs_an_action_that_policies_know(row: S3Operation) -> No
 
 
 @pytest.mark.parametrize("action", sorted({row.action for row in OPERATIONS} & ON_OBJECTS))
-def test_what_names_a_version_needs_the_versions_own_action_if_there_is_one(action: str) -> None:
+def test_a_request_for_a_version_needs_the_version_specific_action_if_there_is_one(action: str) -> None:
     of_version = action.replace("Object", "ObjectVersion")
     assert action_on(action, None) == action
     assert action_on(action, "null") == (of_version if of_version in ON_OBJECTS else action)

@@ -21,10 +21,13 @@ from impl.services.rules.bucket import Bucket
 NAME = "the-bucket"
 KNOWN = NoSuchBucket | BucketNotEmpty | OperationAborted | OutcomeUnknown
 OVERWRITTEN = [6, 6, 11, 5, 6, 7, 4, 1, 1, 1, 0, 1, 6, 8, 11, 1, 2, 2, 6, 4, 2, 9, 2, 11]
-"""A write finds its bucket recreated, after another write that found no bucket has overwritten it (found by TLC)."""
+"""A schedule, found by TLC, in which a write finds its bucket recreated.
+
+Before that, another write that found no bucket has overwritten the object.
+"""
 
 BOTH_GONE = [6, 10, 2, 2, 8, 3, 0, 3, 8, 8, 3]
-"""Two writes create versions of one key, both find the bucket gone, and each undoes its own."""
+"""A schedule in which two writes create versions of one key, find the bucket gone, and each undo their version."""
 
 
 class _Written(msgspec.Struct, frozen=True):
@@ -111,7 +114,7 @@ def _version(applied: Any) -> int:
 
 
 def versions_of(head: Head) -> set[int]:
-    """The ids of all versions in a head."""
+    """Return the ids of all versions in a head."""
     current = set() if head.deleted and not head.marker else {head.version}
     return current | {version.id for version in head.older}
 
@@ -125,7 +128,7 @@ async def create(node: Registers, token: str) -> None:
 
 
 async def put(node: Registers, guard: BucketGuard, key: str, token: str, versioned: bool = False) -> tuple[str, int]:
-    """What PutObject does. Returns path and version once the write is acknowledged."""
+    """Take the steps of PutObject, and return the path and version once the write is acknowledged."""
     head = await node.head(registers.path_of(NAME))
     if head is None or head.deleted:
         raise NoSuchBucket()
@@ -160,7 +163,7 @@ def played(order: list[int], clients: Clients) -> tuple[Registers, list[Any]]:
 )
 @example(OVERWRITTEN, 2, 1, 1, True, False)
 @example(BOTH_GONE, 2, 1, 1, False, True)
-def test_what_was_acknowledged_is_there_and_its_bucket_too(
+def test_acknowledged_writes_and_their_bucket_survive_concurrent_bucket_deletions(
     order: list[int], writers: int, keys: int, deleters: int, again: bool, versioned: bool
 ) -> None:
     def clients(node: Registers, guard: BucketGuard) -> Sequence[Awaitable[object]]:
@@ -184,8 +187,8 @@ def test_what_was_acknowledged_is_there_and_its_bucket_too(
 
 @settings(max_examples=300, deadline=None)
 @given(st.lists(st.integers(0, 11), max_size=60), st.integers(1, 2), st.booleans())
-def test_a_delete_of_one_bucket_never_deletes_the_next_of_its_name(order: list[int], late: int, writes: bool) -> None:
-    """Requests to delete the first bucket may arrive, or get on, when somebody has deleted it and made another."""
+def test_a_late_delete_never_deletes_a_recreated_bucket(order: list[int], late: int, writes: bool) -> None:
+    """A delete of the first bucket may arrive or resume after another client has deleted and recreated it."""
 
     def clients(node: Registers, guard: BucketGuard) -> Sequence[Awaitable[object]]:
         async def make_again() -> None:
@@ -202,7 +205,7 @@ def test_a_delete_of_one_bucket_never_deletes_the_next_of_its_name(order: list[i
         assert not bucket.deleted and registers.of_head(NAME, bucket).creation_id == "second"
 
 
-def test_a_mark_whose_maker_crashed_is_taken_away_by_the_next_write() -> None:
+def test_the_next_write_clears_the_deletion_mark_of_a_crashed_delete_bucket() -> None:
     async def play() -> None:
         node = Registers([])
         guard = BucketGuard(node, NoCheckpoint().release_name)  # type: ignore[arg-type]  # as above
@@ -219,7 +222,7 @@ def test_a_mark_whose_maker_crashed_is_taken_away_by_the_next_write() -> None:
     asyncio.run(play())
 
 
-def test_deleting_a_bucket_that_is_not_empty_leaves_no_mark() -> None:
+def test_deleting_a_non_empty_bucket_leaves_no_deletion_mark() -> None:
     def clients(node: Registers, guard: BucketGuard) -> Sequence[Awaitable[object]]:
         async def one_after_the_other() -> None:
             await put(node, guard, "k", "p")

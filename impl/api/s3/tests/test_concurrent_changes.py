@@ -14,7 +14,7 @@ POLICY = b'{"Version":"2012-10-17","Statement":[%b]}' % STATEMENT
 
 
 class Slow(NodeDouble):
-    """Yields to other tasks before each read and write."""
+    """A node double that yields to other tasks before each read and write."""
 
     async def _pass(self) -> None:
         await asyncio.sleep(0)

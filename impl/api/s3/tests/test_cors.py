@@ -112,7 +112,7 @@ def test_the_responses_to_the_example_of_s3s_manual() -> None:
     )
 
 
-def test_a_request_without_origin_and_a_bucket_without_rules_get_nothing() -> None:
+def test_there_are_no_cors_headers_without_an_origin_header_or_without_rules() -> None:
     assert actual(EXAMPLE, None, "GET") == ()
     assert actual([], "http://a.b", "GET") == ()
 
@@ -132,7 +132,9 @@ def test_a_refusal_that_depends_on_the_origin_has_a_vary_header_too() -> None:
         ("http://a.b", "PUT", CorsForbidden),
     ],
 )
-def test_a_preflight_that_is_none_is_refused(origin: str | None, method: str | None, error: type[S3Error]) -> None:
+def test_an_invalid_or_forbidden_preflight_is_refused(
+    origin: str | None, method: str | None, error: type[S3Error]
+) -> None:
     with pytest.raises(error):
         preflight(EXAMPLE, origin, method, None)
     with pytest.raises((BadRequest, CorsForbidden)):

@@ -22,7 +22,7 @@ CONDITIONS = tuple(product((None, "*", ETAG, "0" * 32), (None, 4, 5), (None, NOW
 
 
 def expected(found: str, etag: str | None, size_bytes: int | None, modified_at_s: int | None) -> str | None:
-    """The error that S3 answers, or None if the object is deleted."""
+    """Return S3's error code for a conditional delete, or None if the delete succeeds."""
     if found != "object":
         return None if etag is None else "NoSuchKey"
     holds = etag in (None, "*", ETAG) and size_bytes in (None, 4) and modified_at_s in (None, NOW_MS // 1000)

@@ -3,7 +3,7 @@
 from impl.api.s3.tests.rig import BUCKET, S3Rig, run
 
 
-def test_their_bucket_cannot_be_deleted() -> None:
+def test_a_bucket_with_objects_that_await_import_cannot_be_deleted() -> None:
     async def steps(rig: S3Rig) -> None:
         rig.node.not_imported.add(f"{BUCKET[1:]}/key")
         assert (await rig.request("DELETE", BUCKET)).error == "BucketNotEmpty"
@@ -11,7 +11,7 @@ def test_their_bucket_cannot_be_deleted() -> None:
     run(steps)
 
 
-def test_nobody_gets_them_by_creating_their_bucket_first() -> None:
+def test_creating_a_bucket_gives_no_access_to_objects_that_await_import() -> None:
     async def steps(rig: S3Rig) -> None:
         rig.node.not_imported.add("archived/key")
         assert (await rig.request("PUT", "/archived", headers={"x-amz-acl": "public-read"})).status == 409

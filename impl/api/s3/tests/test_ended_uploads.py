@@ -17,7 +17,7 @@ KEY = f"{BUCKET}/k"
 
 
 class Mortal(NodeDouble):
-    """Dies at its `changes_left`-th change from now on: that one and all later calls never end."""
+    """A node double that simulates a crash: after `changes_left` more deletes, every delete hangs."""
 
     changes_left: int | None = None
 
@@ -30,7 +30,7 @@ class Mortal(NodeDouble):
 
 
 class Slow(NodeDouble):
-    """Runs `meanwhile` while a body arrives."""
+    """A node double that runs `meanwhile` once, while the next body is being stored."""
 
     meanwhile: Callable[[], Awaitable[object]] | None = None
 
@@ -43,7 +43,7 @@ class Slow(NodeDouble):
 
 
 class Listed(NodeDouble):
-    """Calls `before` ahead of each page of a list, with the start of the list and the path that the page follows."""
+    """A node double that awaits `before(prefix, after)` before it lists each page."""
 
     before: Callable[[str, str | None], Awaitable[None]] | None = None
 
@@ -62,7 +62,7 @@ class Listed(NodeDouble):
 
 
 def left(rig: S3Rig) -> list[str]:
-    """The registers of uploads and parts that still exist."""
+    """Return the paths of the upload and part registers that still exist."""
     starts = (f"{SYSTEM_START}u/", f"{SYSTEM_START}p/")
     return [path for path, head in rig.node.heads.items() if path.startswith(starts) and not head.deleted]
 
@@ -119,10 +119,8 @@ async def end_somehow(rig: S3Rig, end: str, query: str, etag: str) -> None:
 
 @pytest.mark.parametrize("changes_left", range(5))
 @pytest.mark.parametrize("end", ["abort", "complete", "delete the bucket"])
-def test_what_a_node_leaves_of_an_upload_when_it_dies_is_collected_though_no_client_retries(
-    end: str, changes_left: int
-) -> None:
-    """The node dies before the upload is deleted, between that and its parts, in the midst of them, or not at all."""
+def test_upload_leftovers_of_a_crashed_node_are_collected_without_a_client_retry(end: str, changes_left: int) -> None:
+    """The node crashes before it deletes the upload, before or while it deletes the parts, or not at all."""
     node = Mortal()
 
     async def steps(rig: S3Rig) -> None:
@@ -144,7 +142,7 @@ def test_what_a_node_leaves_of_an_upload_when_it_dies_is_collected_though_no_cli
     run(steps, node)
 
 
-def test_an_upload_that_goes_on_is_left_alone() -> None:
+def test_collecting_leftovers_spares_an_upload_in_progress() -> None:
     async def steps(rig: S3Rig) -> None:
         query = await begin(rig)
         etag = (await rig.request("PUT", KEY, f"partNumber=1&{query}", b"x")).headers["etag"]

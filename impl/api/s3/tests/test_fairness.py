@@ -24,7 +24,7 @@ async def logging_to_itself(rig: S3Rig, name: str, **documents: Any) -> None:
 
 
 async def logs_after(rig: S3Rig, name: str, requests: int) -> int:
-    """How many logs a bucket has after so many requests, each followed by a flush."""
+    """Send requests to a bucket, flush the access log after each, and return the number of log objects."""
     for _ in range(requests):
         await rig.request("HEAD", f"/{name}")
         await rig.services.access_logs.close()

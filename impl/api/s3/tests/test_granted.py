@@ -1,4 +1,4 @@
-"""Inputs that were once accepted and ignored."""
+"""Rarely used S3 inputs take effect, instead of being accepted and ignored."""
 
 from email.utils import formatdate
 
@@ -13,7 +13,7 @@ from impl.protocol.operations import NO_CONDITION
 KEY = f"{BUCKET}/k"
 
 
-def test_an_upload_is_aborted_only_if_it_was_begun_when_the_client_thinks() -> None:
+def test_a_conditional_abort_requires_the_initiation_time_of_the_upload() -> None:
     async def steps(rig: S3Rig) -> None:
         upload = (await rig.request("POST", KEY, "uploads")).text("UploadId")
         query = f"uploadId={upload}"
@@ -47,7 +47,7 @@ def test_a_copy_has_the_requested_checksum() -> None:
 @pytest.mark.parametrize("copied", ["native", "copy"])
 @pytest.mark.parametrize("size_bytes", [0, 3, 100_000])
 def test_a_copy_of_an_object_without_a_checksum_gets_one(size_bytes: int, copied: str) -> None:
-    """Neither the native API nor an import from an origin makes one."""
+    """Objects that come from the native API, or are imported from an origin, have no checksum."""
 
     async def steps(rig: S3Rig) -> None:
         stored = Stored(bytes(size_bytes), (), size_bytes, "an-etag")
@@ -77,7 +77,7 @@ def test_a_copy_has_storage_class_and_redirect_from_its_own_request() -> None:
     run(steps)
 
 
-def test_buckets_of_another_region_are_none() -> None:
+def test_list_buckets_filters_by_region() -> None:
     async def steps(rig: S3Rig) -> None:
         assert (await rig.request("GET", "/", "bucket-region=us-east-1")).text("Name") == "the-bucket"
         assert (await rig.request("GET", "/", "bucket-region=eu-west-1")).text("Name") is None

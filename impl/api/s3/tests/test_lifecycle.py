@@ -1,4 +1,4 @@
-"""What the lifecycle worker removes and when, on a node whose time the tests set."""
+"""The lifecycle worker removes the right objects at the right time. The tests set the node's clock."""
 
 from typing import Any
 
@@ -16,7 +16,7 @@ from impl.services.rules.elements import DAY_MS
 from impl.tests.moved import assert_moved
 
 MIDNIGHT_MS = NOW_MS - NOW_MS % DAY_MS
-"""2023-11-14, the day on which the double's time begins."""
+"""The start of 2023-11-14, the day on which the node double's clock begins."""
 DAILY = {"Expiration": {"Days": 1}}
 A, B = {"Key": "a", "Value": "1 +"}, {"Key": "b", "Value": ""}
 
@@ -33,7 +33,7 @@ async def keep_versions(rig: S3Rig) -> None:
 
 
 async def left_on(rig: S3Rig, day: int, early_ms: int = 0) -> dict[str, tuple[int, ...]]:
-    """The versions of each key after a pass at the beginning of this day."""
+    """Run a lifecycle pass `early_ms` before a day begins, and return the remaining version ids of each key."""
     rig.node.now_ms = MIDNIGHT_MS + day * DAY_MS - early_ms
     await lifecycle.Lifecycle(rig.services.buckets).run_pass()
     heads = rig.node.heads.items()
@@ -119,7 +119,7 @@ def test_an_old_upload_is_aborted_with_its_parts() -> None:
 
 
 class Interrupted(NodeDouble):
-    """Calls `meanwhile` before it returns a page of objects."""
+    """A node double that awaits `meanwhile` after it has read a page of versions and before it returns the page."""
 
     meanwhile: Any = None
 
@@ -139,7 +139,7 @@ class Interrupted(NodeDouble):
 
 
 @pytest.mark.parametrize("change", [("PUT", f"{BUCKET}/k"), ("DELETE", BUCKET, "lifecycle")], ids=["object", "rules"])
-def test_what_changes_after_it_was_listed_is_checked_again(change: Any) -> None:
+def test_an_object_or_rule_that_changes_after_the_listing_is_checked_again(change: Any) -> None:
     async def steps(rig: S3Rig) -> None:
         await configure(rig, DAILY)
         await rig.request("PUT", f"{BUCKET}/k")

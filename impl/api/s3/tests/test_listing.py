@@ -33,8 +33,10 @@ MARKERS = st.none() | PREFIXES | KEYS
 
 
 class FakeSource(Generic[T]):
-    """A source over a dict. It scans at most `rows_max` rows at a time, some of which are `hidden`. If `hopeful`, it
-    reports that there may be more until it has reached the end.
+    """A source of list pages that is backed by a dict.
+
+    Each call scans at most `rows_max` rows, and omits the keys in `hidden`. If `hopeful` is true, every call that scans
+    a row reports that more may follow.
     """
 
     def __init__(
@@ -61,7 +63,7 @@ class FakeSource(Generic[T]):
 
 
 def run(job: Coroutine[Any, Any, T]) -> T:
-    """The result of a coroutine that never waits."""
+    """Run a coroutine that never suspends, and return its result."""
     try:
         job.send(None)
     except StopIteration as stop:
@@ -75,7 +77,7 @@ def entry_of(key: str, prefix: str, delimiter: str) -> str:
 
 
 def model(keys: set[str], prefix: str, delimiter: str, marker: str | None) -> list[tuple[bool, str]]:
-    """All entries after the marker, in byte order, as (is a common prefix, name)."""
+    """Return the expected entries after the marker in byte order, each as (is a common prefix, name)."""
     entries = set()
     for key in keys:
         if key.startswith(prefix):
@@ -257,7 +259,7 @@ def test_an_upload_id_marker_counts_by_order_and_only_for_its_own_key() -> None:
 
 
 @pytest.mark.parametrize("prefix, delimiter", [("b", ""), ("", "/")])
-def test_a_version_marker_shows_no_key_that_the_list_does_not_have(prefix: str, delimiter: str) -> None:
+def test_a_version_marker_does_not_bypass_the_prefix_or_delimiter(prefix: str, delimiter: str) -> None:
     source = FakeSource({"a/": [("2", 0), ("1", 0)], "b": [("1", 0)]})
     page = run(
         list_versions(
@@ -279,7 +281,7 @@ def test_a_list_of_no_keys_is_empty_and_reads_nothing() -> None:
     assert (page.items, page.common_prefixes, page.next_marker, source.calls) == ([], [], None, 0)
 
 
-def test_common_prefixes_are_passed_without_reading_what_is_in_them() -> None:
+def test_a_listing_skips_the_keys_below_a_common_prefix_without_reading_them() -> None:
     source = FakeSource({f"{tree:02}/{leaf:04}": 0 for tree in range(20) for leaf in range(2000)})
     page = run(list_keys(source, prefix="", delimiter="/", marker=None, max_keys=1000))
     assert page.common_prefixes == [f"{tree:02}/" for tree in range(20)]
@@ -324,24 +326,24 @@ def test_a_token_that_was_changed_is_refused(marker: str, data: st.DataObject) -
         pass
 
 
-def test_a_token_given_out_by_an_earlier_version_is_still_good() -> None:
+def test_a_continuation_token_of_an_earlier_release_is_still_valid() -> None:
     assert decode_token("nsExEwFwaG90b3MvMjAwNi8=") == "photos/2006/"
 
 
 @pytest.mark.parametrize(
     "text, expected", [(None, 1000), ("", 1000), ("0", 0), ("7", 7), ("1000", 1000), ("5000", 1000)]
 )
-def test_how_many_entries_a_page_may_have(text: str | None, expected: int) -> None:
+def test_the_page_size_defaults_to_1000_and_is_capped_at_1000(text: str | None, expected: int) -> None:
     assert max_entries("max-keys", text) == expected
 
 
 @pytest.mark.parametrize("text", ["-1", "x", "1.0", "٣", "2147483648", "9" * 5000, " 1", "+1"])
-def test_what_is_no_number_of_entries_is_refused(text: str) -> None:
+def test_an_invalid_max_keys_is_refused(text: str) -> None:
     with pytest.raises(InvalidArgument):
         max_entries("max-keys", text)
 
 
-def test_there_is_one_way_to_encode_names() -> None:
+def test_url_is_the_only_valid_encoding_type() -> None:
     assert (is_url_encoded("url"), is_url_encoded(None), is_url_encoded("")) == (True, False, False)
     with pytest.raises(InvalidArgument):
         is_url_encoded("base64")

@@ -27,9 +27,9 @@ SAME = {
     "PutBucketNotification": "PutBucketNotificationConfiguration",
     "ListDirectoryBuckets": "ListBuckets",
 }
-"""Operations that cannot be told apart from another one, which answers them."""
+"""Operations whose requests are indistinguishable from another operation, mapped to that operation."""
 NOT_AWS = {"PostObject"}
-"""An operation for browsers, which SDKs do not have."""
+"""The operations that AWS's model omits, because only browsers use them."""
 NOT_IN_MODEL = {"if-range"}
 """HTTP headers that AWS's model omits."""
 ADDED = {name: set(sse.MANAGED) for name in ("UploadPart", "UploadPartCopy", "CompleteMultipartUpload")}
@@ -41,7 +41,7 @@ DOCUMENT = b"<Delete><Object><Key>k</Key></Object></Delete>"
 
 
 def inputs(operation: str, required: bool = False) -> Iterator[str]:
-    """The inputs of an operation, named as in `input_policy.py`."""
+    """Yield the inputs of an operation in AWS's model, named as in `input_policy.py`."""
     shape = (CONTROL if operation in OF_CONTROL else MODEL).operation_model(operation).input_shape
     for name, member in shape.members.items() if shape else ():
         if required and name not in shape.required_members:
@@ -63,7 +63,7 @@ def inputs(operation: str, required: bool = False) -> Iterator[str]:
 
 
 def elements(shape: Any) -> Iterator[str]:
-    """The elements below one in the XML of a body, by their paths; those without elements of their own."""
+    """Yield the paths of the leaf XML elements below a shape of AWS's model."""
     if shape.type_name == "list":
         flat = shape.serialization.get("flattened")
         item = "" if flat else shape.member.serialization["name"]
@@ -77,7 +77,7 @@ def elements(shape: Any) -> Iterator[str]:
 
 
 def row_for(operation: str) -> S3Operation | None:
-    """The row that a request for this operation is routed to, or None if it is refused."""
+    """Return the `S3Operation` that a request for an AWS operation is routed to, or None if it is refused."""
     http = MODEL.operation_model(operation).http
     path, _, query = http["requestUri"].partition("?")
     path = path.replace("{Bucket}", "the-bucket").replace("{Key+}", "k")
@@ -126,7 +126,7 @@ REFUSED = [
     for name in input_policy.names
 ]
 ELEMENTS = {(row.name, name) for row, name in REFUSED if name[0].isupper()}
-"""The refused elements of bodies."""
+"""The XML elements that are refused in request bodies, as (operation, element path)."""
 
 
 def request_with(row: S3Operation, name: str, value: str = "x") -> dict[str, Any]:
@@ -230,7 +230,7 @@ def test_an_element_that_is_refused_with_all_it_contains_is_named_in_the_error()
 
 
 @pytest.mark.parametrize("name", ["if-match", "if-none-match", "if-unmodified-since", "content-range"])
-def test_a_write_does_not_happen_if_it_does_not_know_its_condition(name: str) -> None:
+def test_a_write_with_an_unsupported_condition_is_refused_and_changes_nothing(name: str) -> None:
     async def steps(rig: S3Rig) -> None:
         before = dict(rig.node.heads)
         assert (await rig.request("PUT", BUCKET, "policy", b"{}", {name: "x"})).error == "NotImplemented"
@@ -253,7 +253,7 @@ def test_headers_that_a_presigned_url_has_in_its_query_count() -> None:
     run(steps)
 
 
-def test_version_2_signs_all_that_counts_of_the_query_of_an_object() -> None:
+def test_sigv2_signs_all_query_parameters_of_object_operations_except_pagination() -> None:
     named = {
         name[1:] for row in OPERATIONS if row.place[1] == "object" for name in row.inputs.honoured if name[0] == "?"
     }

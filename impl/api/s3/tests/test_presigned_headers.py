@@ -4,7 +4,7 @@ from impl.api.s3.input_policy import moved_to_query
 
 
 def test_of_two_spellings_of_a_header_the_signed_one_counts() -> None:
-    """The signature of Version 2 covers the last one: a client must not choose another media type beside it."""
+    """SigV2 covers the last spelling, so a client must not be able to set a content type with another one."""
     arguments = {"AWSAccessKeyId": "key", "content-type": "text/html", "Content-Type": "image/png"}
     assert moved_to_query(arguments) == {"content-type": "image/png"}
     assert moved_to_query({"content-type": "text/html"}) == {}

@@ -33,7 +33,7 @@ TAGS = "<Tagging><TagSet><Tag><Key>n</Key><Value>{}</Value></Tag></TagSet></Tagg
 
 
 class Sites:
-    """Two clusters, and the delivery client between them, which keeps what it has `sent`."""
+    """A source cluster (`near`), a destination (`far`), and a delivery client that records requests in `sent`."""
 
     def __init__(self) -> None:
         self.near, self.far = S3Rig(rules=RuleSettings(targets=(TargetSettings("far", "s3", ("*",)),))), S3Rig()
@@ -72,15 +72,15 @@ class Sites:
 
 
 async def listed(site: S3Rig, query: str = "") -> list[tuple[str, str]]:
-    """The id and the time of each version and delete marker, newest first."""
+    """Return the id and the modification time of each version and delete marker, newest first."""
     page = (await site.request("GET", BUCKET, f"versions{query}")).body.decode()
     return re.findall("<VersionId>(.*?)<.*?<LastModified>(.*?)<", page)
 
 
 @given(st.lists(st.sampled_from(["PUT", "DELETE", "own", "restore"]), min_size=1, max_size=10), st.randoms())
 @example(["own", "PUT", "PUT", "DELETE", "restore", "PUT", "own"], random.Random(1))
-def test_each_id_reaches_its_own_version_among_replicas_and_others(steps: list[str], rng: random.Random) -> None:
-    """A9: the destination writes the key, too, and the source is restored, so that all of them use the same numbers."""
+def test_version_ids_of_replicas_and_of_local_writes_never_collide(steps: list[str], rng: random.Random) -> None:
+    """A9: version numbers repeat, because the destination writes the same key and the source is restored."""
 
     async def check() -> None:
         await (sites := Sites()).open()

@@ -63,7 +63,7 @@ def complete(send: Send) -> Response:
 
 
 @pytest.mark.parametrize("write", [copy, complete])
-def test_what_took_effect_is_never_called_failed(write: Callable[[Send], Response]) -> None:
+def test_an_applied_write_is_never_reported_as_failed(write: Callable[[Send], Response]) -> None:
     async def steps() -> Response:
         node = LosesItsQuorum()
         api = services_over(node, s3=S3Settings(anonymous=True)).s3

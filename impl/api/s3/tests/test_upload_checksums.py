@@ -25,7 +25,7 @@ def expected(algorithm: Algorithm, checksum_type: ChecksumType, parts: Sequence[
 
 
 class Upload:
-    """An upload of PARTS, each with a checksum of `algorithm` if there is one."""
+    """A multipart upload of `PARTS`, optionally with checksums, that a test drives step by step."""
 
     def __init__(self, rig: S3Rig, created: Reply) -> None:
         assert created.status == 200, created
@@ -102,7 +102,7 @@ def test_attributes_have_the_checksum_without_the_number_of_parts(algorithm: Alg
 
 
 @pytest.mark.parametrize("algorithm", [None, *Algorithm])
-def test_an_upload_that_names_no_checksum_has_that_of_s3_even_if_its_parts_have_others(
+def test_an_upload_without_a_checksum_algorithm_gets_crc64nvme_regardless_of_its_parts(
     algorithm: Algorithm | None,
 ) -> None:
     async def steps(rig: S3Rig) -> None:

@@ -29,7 +29,7 @@ MARK = Mark(versioned=True)
 
 
 @given(st.just(NULL_VERSION) | st.integers(1, 10**18 - 1), st.sampled_from(["", shared.new_global_id("c", "w")]))
-def test_a_version_id_names_the_version_that_it_is_of(version: int, global_id: str) -> None:
+def test_a_version_id_round_trips_to_its_version_number(version: int, global_id: str) -> None:
     assert shared.number_in(versions.read(shared.version_text(version, global_id))) == version
 
 

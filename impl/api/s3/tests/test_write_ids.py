@@ -64,7 +64,7 @@ def test_different_calls_take_effect_each_though_a_client_gives_them_one_invocat
 
 
 @pytest.mark.parametrize("call", [*PUTS, *ON_THE_BUCKET], ids=lambda call: f"{call.method} {call.query}")
-def test_the_second_attempt_of_a_call_finds_what_the_first_one_did(call: Call) -> None:
+def test_a_retry_with_the_same_invocation_id_changes_nothing(call: Call) -> None:
     async def steps(rig: S3Rig) -> None:
         for name in ("source", "other", "k"):
             await rig.request("PUT", f"{BUCKET}/{name}", body=name.encode())
@@ -78,7 +78,7 @@ def test_the_second_attempt_of_a_call_finds_what_the_first_one_did(call: Call) -
     run(steps)
 
 
-def test_a_repeated_copy_is_answered_with_what_was_copied_though_its_source_has_changed() -> None:
+def test_a_retried_copy_returns_its_first_result_even_if_the_source_has_changed() -> None:
     async def steps(rig: S3Rig) -> None:
         headers = {"amz-sdk-invocation-id": "1", "x-amz-copy-source": "the-bucket/source"}
         responses = []
@@ -91,7 +91,7 @@ def test_a_repeated_copy_is_answered_with_what_was_copied_though_its_source_has_
     run(steps)
 
 
-def test_a_batch_delete_with_a_used_invocation_id_deletes_what_it_names() -> None:
+def test_a_different_batch_delete_with_a_used_invocation_id_deletes_its_keys() -> None:
     async def steps(rig: S3Rig) -> None:
         for names in (b"a", b"ba", b"ac"):
             for name in "abc":
@@ -104,7 +104,7 @@ def test_a_batch_delete_with_a_used_invocation_id_deletes_what_it_names() -> Non
     run(steps)
 
 
-def test_an_upload_is_not_completed_with_other_parts_than_it_was() -> None:
+def test_a_completed_upload_cannot_be_completed_again_with_other_parts() -> None:
     async def steps(rig: S3Rig) -> None:
         upload = (await rig.request("POST", KEY, "uploads")).text("UploadId")
         for number in (1, 2):

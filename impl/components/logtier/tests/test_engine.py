@@ -26,7 +26,7 @@ def newest(log: list[LogRow], key: str, at: int) -> LogRow | None:
 
 @settings(max_examples=60, deadline=None)
 @given(steps, st.randoms(use_true_random=True))
-def test_a_read_is_exact_or_its_response_was_purged(
+def test_a_read_returns_the_exact_entry_unless_it_was_purged(
     steps: list[list[tuple[str, int]] | str], rng: random.Random
 ) -> None:
     log: list[LogRow] = []
@@ -58,7 +58,7 @@ def test_a_read_is_exact_or_its_response_was_purged(
             assert list(engine.scan("a", "", at)) == list(filter(None, (engine.read(key, at) for key in KEYS[:2])))
 
 
-def test_a_gap_is_refused(tmp_path: Path) -> None:
+def test_a_gap_in_the_sequence_numbers_is_refused(tmp_path: Path) -> None:
     with closing(RealFiles(tmp_path)) as files, pytest.raises(ValueError, match="entry 3 arrived instead of 2"):
         HotEngine(files, SMALL).apply([LogRow("a", 1, 1, b""), LogRow("a", 3, 3, b"")])
 

@@ -1,4 +1,4 @@
-"""Objects, on a tier that only pretends."""
+"""Tests of the log tier's object operations, with a fake tier."""
 
 import asyncio
 from types import SimpleNamespace
@@ -61,6 +61,6 @@ def test_a_body_is_refused_if_its_first_part_may_have_expired_before_the_last_ca
     ("lock", "outcome"),
     [(ObjectLock(hold="OFF"), "deleted"), (ObjectLock(hold="ON"), "locked"), (ObjectLock("GOVERNANCE", 1), "locked")],
 )
-def test_a_restore_leaves_a_version_with_any_retention_or_a_hold_that_is_on(lock: ObjectLock, outcome: str) -> None:
+def test_a_restore_does_not_delete_a_version_with_retention_or_a_legal_hold(lock: ObjectLock, outcome: str) -> None:
     head = Head(1, False, "etag", 0, "", 0, b"", (), (), with_lock((), lock))
     assert outcome_of(in_head(None), in_head(head)) == outcome

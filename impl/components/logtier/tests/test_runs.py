@@ -1,4 +1,4 @@
-"""Which blocks of a run a scan reads."""
+"""A scan of a run in the log tier reads only the blocks that it needs."""
 
 from hypothesis import given
 from hypothesis import strategies as st

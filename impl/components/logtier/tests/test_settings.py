@@ -1,4 +1,4 @@
-"""The section `log`, in both its forms."""
+"""The log tier can be configured with the section `log` or with flat `log_*` keys."""
 
 import pytest
 
@@ -19,7 +19,7 @@ def read(**more: object) -> LogSettings:
     return settings_of(BASE | more, {}, "config.yaml").of(LogSettings)
 
 
-def test_the_flat_keys_mean_what_the_section_does() -> None:
+def test_the_flat_log_keys_are_equivalent_to_the_log_section() -> None:
     assert read(log=LOG) == read(**{f"log_{key}": value for key, value in LOG.items()}) != read()
 
 
@@ -43,7 +43,7 @@ def test_an_error_says_what_to_do(more: dict[str, object], text: str) -> None:
         read(**more)
 
 
-def test_the_log_decides_a_bucket_with_its_register_and_its_uploads_and_nothing_else() -> None:
+def test_the_log_tier_handles_only_the_objects_record_and_uploads_of_its_buckets() -> None:
     decides = read(log=LOG).decides
     assert all(map(decides, ("photos/a", "/b/photos", "/u/photos/1/2/3", "/p/123L/00001")))
     assert not any(map(decides, ("photos2/a", "/b/photos2", "/u/other/1/2/3", "/p/123/00001", "/c/photos")))

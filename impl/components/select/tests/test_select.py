@@ -1,4 +1,4 @@
-"""Queries give what S3's documentation says, and what SQLite does where both have the same SQL."""
+"""S3 Select agrees with S3's documentation, and with SQLite where both support the same SQL."""
 
 import bz2
 import gzip
@@ -21,7 +21,7 @@ WITH_HEADER = {"CSV": {"FileHeaderInfo": "USE"}}
 
 
 def select(sql: str, body: bytes, read_as: dict[str, Any], **more: Any) -> str:
-    """The result, in the format of the input; or the error."""
+    """Run a query, and return its result in the format of the input, or "error: " and the error."""
     fields = {"Expression": sql, "ExpressionType": "SQL", "InputSerialization": read_as}
     fields["OutputSerialization"] = {"CSV" if "CSV" in read_as else "JSON": {}}
     job = SelectJob(msgspec.convert(fields | more, SelectObjectContentRequest), len(body))
@@ -43,7 +43,7 @@ def select(sql: str, body: bytes, read_as: dict[str, Any], **more: Any) -> str:
         ("SELECT EXTRACT(HOUR FROM since) FROM S3Object WHERE since > TO_TIMESTAMP('2021-01-01T')", "10"),
     ],
 )
-def test_a_query_of_csv(sql: str, result: str) -> None:
+def test_a_csv_query_returns_the_expected_rows(sql: str, result: str) -> None:
     for compression, body in (("NONE", CSV), ("GZIP", gzip.compress(CSV)), ("BZIP2", bz2.compress(CSV))):
         assert select(sql, body, WITH_HEADER | {"CompressionType": compression}) == result + "\n"
 
@@ -58,7 +58,7 @@ def test_a_query_of_csv(sql: str, result: str) -> None:
         ("SELECT COUNT(*) FROM S3Object", '{"_1":2}'),
     ],
 )
-def test_a_query_of_nested_json(sql: str, result: str) -> None:
+def test_a_query_of_nested_json_returns_the_expected_rows(sql: str, result: str) -> None:
     assert select(sql, NESTED, {"JSON": {"Type": "DOCUMENT"}}).split() == result.split()
 
 
@@ -79,7 +79,7 @@ def test_a_query_of_nested_json(sql: str, result: str) -> None:
         "SELECT (",
     ],
 )
-def test_what_cannot_be_done_as_written_is_refused(sql: str) -> None:
+def test_an_invalid_or_unsupported_query_is_refused(sql: str) -> None:
     assert select(sql, CSV, WITH_HEADER).startswith("error: ")
 
 
@@ -107,7 +107,7 @@ CONDITIONS = st.recursive(
 
 
 @given(NUMBERS, CONDITIONS)
-def test_arithmetic_and_three_valued_logic_are_those_of_sqlite(value: str, condition: str) -> None:
+def test_arithmetic_and_three_valued_logic_match_sqlite(value: str, condition: str) -> None:
     rows = [(a, b) for a in (None, -7, 0, 7) for b in (None, -3, 5)]
     database = apsw.Connection(":memory:")
     database.execute("CREATE TABLE S3Object (a, b)").executemany("INSERT INTO S3Object VALUES (?, ?)", rows)

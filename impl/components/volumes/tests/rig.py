@@ -21,7 +21,7 @@ SIZE: Final = TINY.span_bytes(TINY.height)
 
 
 class MemoryStore:
-    """A `Store`. `before` is awaited ahead of each read and write, with "get" or "put" and the path."""
+    """An in-memory `Store` that awaits `before("get" or "put", path)` before each read and write."""
 
     def __init__(self, registers: dict[str, TaggedValue]) -> None:
         self.registers = registers
@@ -51,7 +51,7 @@ class MemoryStore:
 
 
 class JumpingClock:
-    """Time passes only by sleeping, which does not wait."""
+    """A simulated clock in which `sleep` advances the time and returns at once."""
 
     now_s = 0.0
 
@@ -67,7 +67,7 @@ class JumpingClock:
 
 
 class Rig:
-    """One node. It takes all others for dead, unless they are in `alive`."""
+    """The volume service of one node, which considers other nodes dead unless they are in `alive`."""
 
     def __init__(self, registers: dict[str, TaggedValue] | None = None, node: str = "n1", cache_bytes: int = 0) -> None:
         self.registers = {} if registers is None else registers
@@ -87,7 +87,7 @@ class Rig:
             return await disk.read(0, disk.size_bytes)
 
     def after_crash(self) -> "Rig":
-        """Another node, with a copy of what is durable now."""
+        """Return another node with a copy of the durable state, as if this node had crashed now."""
         return Rig(dict(self.registers), "n2")
 
 

@@ -1,4 +1,4 @@
-"""Volumes behave like arrays of bytes, whatever is done to them, and a crash leaves them as some request did."""
+"""Volumes behave like byte arrays, and a crash keeps a prefix of the writes that includes all flushed ones."""
 
 import asyncio
 from itertools import combinations, product
@@ -115,11 +115,17 @@ def test_every_export_has_its_bytes_and_nothing_is_left_after_all_are_deleted(
 
 
 SHAPES = ((3, 1, 1), (2, 5, 1), (3, 3, 0), (4, 1, 1))
-"""First sector, sectors, and 0 for a discard: in a record or in extents, nested, adjacent, across chunks."""
+"""The writes to try, as (first sector, number of sectors, 1 for a write or 0 for a discard).
+
+They cover data in a journal record and in extents, and ranges that are nested, adjacent or span chunks.
+"""
 
 
 async def crashes_of(pattern: list[tuple[int, int, int] | None]) -> int:
-    """Run writes and flushes (None), with a crash after each of them and before each write to the store."""
+    """Run a pattern of writes and flushes, check each crash point, and return the number of crash points.
+
+    None stands for a flush. A crash is simulated after each step, and before each write to the store.
+    """
     rig, images, flushed = Rig(), [filled(9)], 0
     crashes: list[tuple[Rig, list[bytes]]] = []
 

@@ -16,7 +16,7 @@ from impl.components.volumes.tests.rig import SECTOR, SIZE, TINY, Rig, filled
 
 
 def scenario(test: Callable[[Rig, VolumeDevice], Awaitable[None]]) -> Callable[[], None]:
-    """Run a test with an open volume that is full of ones, all in its checkpoint."""
+    """Decorate a test so that it runs with an open volume that is filled with ones and checkpointed."""
 
     async def run() -> None:
         rig = Rig()
@@ -30,7 +30,7 @@ def scenario(test: Callable[[Rig, VolumeDevice], Awaitable[None]]) -> Callable[[
 
 
 def before_first(rig: Rig, step: tuple[str, str], interfere: Callable[[], Awaitable[object]]) -> None:
-    """Let something happen just before a node's next "get" or "put" of a path with this prefix."""
+    """Run `interfere` once, before the next store access that matches `step`: ("get" or "put", path prefix)."""
     usual = rig.store.before
 
     async def before(verb: str, path: str) -> None:
@@ -50,7 +50,7 @@ def stored_bytes(rig: Rig) -> int:
 
 
 @scenario
-async def test_flush_is_not_a_no_op_and_the_journal_is_recovered(rig: Rig, disk: VolumeDevice) -> None:
+async def test_a_write_survives_a_crash_once_it_is_flushed(rig: Rig, disk: VolumeDevice) -> None:
     await disk.write(0, filled(2))
     assert await rig.after_crash().read() == filled(1)
     await disk.flush()
@@ -80,7 +80,9 @@ async def test_a_partial_write_to_an_uncached_chunk_does_not_destroy_the_rest(ri
 
 
 @scenario
-async def test_a_snapshot_does_not_capture_nothing_nor_does_a_clone_read_zeros(rig: Rig, disk: VolumeDevice) -> None:
+async def test_a_snapshot_and_its_clone_have_the_data_from_the_time_of_the_snapshot(
+    rig: Rig, disk: VolumeDevice
+) -> None:
     await disk.write(0, filled(2), is_durable=True)
     await rig.operations.snapshot("v", "s")
     await disk.write(0, filled(3), is_durable=True)
@@ -95,7 +97,7 @@ async def test_the_id_of_a_volume_does_not_change_at_a_restart_or_a_rollback(rig
 
 
 @scenario
-async def test_qos_is_not_left_uncalled_and_changes_while_a_request_waits(rig: Rig, disk: VolumeDevice) -> None:
+async def test_qos_limits_are_enforced_and_a_change_applies_to_a_waiting_request(rig: Rig, disk: VolumeDevice) -> None:
     for qos, wanted_s in ((Qos(iops=10, burst_s=2), 1), (Qos(bytes_per_s=5 * SECTOR, burst_s=0), 6), (Qos(), 0)):
         await rig.operations.configure("v", qos=qos)
         began_s = rig.clock.now_s
@@ -111,7 +113,7 @@ async def test_qos_is_not_left_uncalled_and_changes_while_a_request_waits(rig: R
 
 
 @scenario
-async def test_a_record_that_arrives_after_a_takeover_and_laps_of_the_ring_does_not_land(
+async def test_a_late_write_of_a_fenced_writer_is_refused_even_after_the_journal_wraps_around(
     rig: Rig, disk: VolumeDevice
 ) -> None:
     async def take_over() -> None:
@@ -162,7 +164,7 @@ async def test_no_flush_succeeds_after_one_has_failed(rig: Rig, disk: VolumeDevi
 
 
 @scenario
-async def test_reads_and_snapshots_survive_the_collection_of_what_they_have_found(rig: Rig, disk: VolumeDevice) -> None:
+async def test_reads_and_snapshots_survive_concurrent_garbage_collection(rig: Rig, disk: VolumeDevice) -> None:
     async def replace_all() -> None:
         await disk.write(0, filled(2))
         await disk.writer.checkpoint()

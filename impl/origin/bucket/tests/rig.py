@@ -41,7 +41,7 @@ class Clock:
 
 
 class FixedRandom:
-    """Always returns the same random number, and numbers its tokens."""
+    """A random source with a constant jitter and sequentially numbered tokens."""
 
     def __init__(self, jitter: float = 0.5) -> None:
         self._jitter = jitter
@@ -60,7 +60,7 @@ async def nothing(operation: str) -> None:
 
 
 class StubBucket:
-    """Stores objects in memory. `before` runs when a request arrives, `after` when it is done; either may raise."""
+    """An in-memory bucket with the hooks `before` and `after`, which run around requests and may raise."""
 
     def __init__(self) -> None:
         self.objects: dict[str, tuple[OriginObject, bytes]] = {}

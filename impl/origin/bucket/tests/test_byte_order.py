@@ -1,4 +1,4 @@
-"""Pages have the next keys in byte order, whichever order the store has."""
+"""Listings of an origin are paged in byte order, even if the origin sorts its keys differently."""
 
 import asyncio
 import random
@@ -11,7 +11,7 @@ from impl.origin.bucket.interface import OriginEntry, OriginPage
 
 
 @pytest.mark.parametrize("order", [list, lambda key: key.split("/")], ids=["bytes", "tree"])
-def test_no_key_is_passed_over(order: Callable[[str], list[str]]) -> None:
+def test_pages_are_in_byte_order_and_skip_no_key(order: Callable[[str], list[str]]) -> None:
     def draw() -> str:
         return "/".join(rng.choices(("a", "a-", "a.", "a-a", "a0", "b"), k=rng.randint(1, 3)))
 

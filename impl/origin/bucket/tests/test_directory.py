@@ -63,7 +63,7 @@ def body_of(tree: DirectoryTree, key: str) -> bytes | None:
 
 
 def leftovers(root: Path) -> list[str]:
-    """Files and directories that no object needs."""
+    """Return the files and directories below `root` that no object needs."""
     tree = opened(root)
     needed: set[Path] = set()
     for each in tree.page("", None, 1000).objects:
@@ -91,7 +91,11 @@ SCENARIO: Sequence[tuple[str, tuple[bytes, ...] | None]] = (
 
 
 def live_until(root: Path, calls: int) -> int:
-    """Run the scenario in a child process that dies at its n-th system call, and return how many steps it finished."""
+    """Run `SCENARIO` in a child process that crashes after `calls` file system calls.
+
+    Returns:
+        The number of steps that the child finished, or -1 if it ended without a crash.
+    """
     reading, writing = os.pipe()
     child = os.fork()
     if not child:
@@ -177,7 +181,7 @@ def test_a_commit_whose_response_was_lost_may_be_repeated(tmp_path: Path) -> Non
 
 
 def test_a_commit_that_is_repeated_after_the_object_was_replaced_changes_nothing(tmp_path: Path) -> None:
-    """Its parts are gone, so it must not name them again."""
+    """The parts of the first object are deleted by now, so the repeated commit must not refer to them again."""
     tree = opened(tmp_path)
     about = written(tree, A)
     tree.commit(about, ALWAYS)
@@ -195,7 +199,7 @@ def test_a_commit_that_is_repeated_after_the_object_was_replaced_changes_nothing
 # -- several at once
 
 
-def test_of_many_that_replace_one_object_each_sees_the_one_before(tmp_path: Path) -> None:
+def test_concurrent_conditional_puts_lose_no_update(tmp_path: Path) -> None:
     trees = [opened(tmp_path) for _ in range(2)]
     put(trees[0], "n", b"0")
     wins: list[int] = []
@@ -296,7 +300,7 @@ def test_a_part_that_is_gone_is_corruption_and_not_a_missing_object(tmp_path: Pa
 
 
 class FailingDisk(RealDisk):
-    """Fails writes with this error once it is set."""
+    """A disk whose writes fail with the error number `errno` while that is set."""
 
     def __init__(self) -> None:
         self.errno: int | None = None
@@ -311,7 +315,9 @@ class FailingDisk(RealDisk):
     ("number", "kind"),
     ((errno.ENOSPC, OriginRefused), (errno.EROFS, OriginRefused), (errno.EIO, OriginUnavailable)),
 )
-def test_a_disk_that_fails_is_the_operators_or_passes(number: int, kind: type[OriginError], tmp_path: Path) -> None:
+def test_a_full_or_read_only_disk_is_a_refusal_and_an_io_error_is_an_outage(
+    number: int, kind: type[OriginError], tmp_path: Path
+) -> None:
     async def scenario() -> None:
         disk = FailingDisk()
         origin_bucket = open_directory(tmp_path, LIMITS, disk)
@@ -347,7 +353,7 @@ def test_a_put_that_is_refused_leaves_no_part_behind(tmp_path: Path) -> None:
 # -- what is no origin
 
 
-def test_what_is_no_origin_is_refused_and_left_alone(tmp_path: Path) -> None:
+def test_a_directory_with_foreign_files_or_another_format_is_refused_and_unchanged(tmp_path: Path) -> None:
     strange, other = tmp_path / "strange", tmp_path / "other"
     strange.mkdir()
     (strange / "thesis.tex").write_text("years of work")
@@ -359,7 +365,7 @@ def test_what_is_no_origin_is_refused_and_left_alone(tmp_path: Path) -> None:
     assert [path.name for path in strange.iterdir()] == ["thesis.tex"]
 
 
-def test_an_origin_that_is_away_is_waited_for_and_no_other_is_made_where_it_was_mounted(tmp_path: Path) -> None:
+def test_an_unmounted_origin_is_unavailable_and_its_mount_point_stays_empty(tmp_path: Path) -> None:
     root, elsewhere = tmp_path / "mount", tmp_path / "elsewhere"
 
     async def scenario() -> None:

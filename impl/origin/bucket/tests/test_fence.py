@@ -1,4 +1,4 @@
-"""What an operator learns when the origin refuses to return the fence."""
+"""The error for an unreadable fence mentions permissions only if the origin denied access."""
 
 import asyncio
 from unittest.mock import AsyncMock, Mock

@@ -23,7 +23,7 @@ def archived(label: ObjectLabel) -> OriginObject:
 
 
 @given(st.integers(1, 10**9), st.text(min_size=1, max_size=60), attributes, texts)
-def test_every_origin_takes_the_label_and_our_words_come_back(
+def test_a_label_is_valid_s3_metadata_and_round_trips(
     generation: int, etag: str, pairs: tuple[tuple[str, str], ...], content_type: str
 ) -> None:
     label = labels.label(head(generation, etag, pairs, content_type), "c1", "n1.1.7")
@@ -36,7 +36,7 @@ def test_every_origin_takes_the_label_and_our_words_come_back(
     assert labels.seen(OriginObject("k", 5, "E", 0, kind, metadata, None), "c2").generation == 0
 
 
-def test_user_metadata_is_what_other_clients_read_and_importers_find() -> None:
+def test_user_metadata_is_shipped_as_standard_s3_metadata_and_imported_unchanged() -> None:
     pairs = (("x-amz-meta-place", "Rome"), ("x-amz-meta-who", "Zo\u00c3\u00ab"), ("cache-control", "no-cache"))
     label = labels.label(head(1, "e", pairs), "c1", "")
     assert (label.metadata["place"], label.metadata["who"]) == ("Rome", "=?UTF-8?B?Wm/Dqw==?=")
@@ -61,7 +61,7 @@ def test_metadata_that_others_encoded_is_read_unless_it_would_break_a_header(val
     ("name", "value"), [("amberio-acl", "public-read-write"), ("amberio-tags", "a"), ("amberio-tags", "a=%zz&b=1")]
 )
 def test_an_acl_and_tags_that_no_client_could_set_are_not_taken_over(name: str, value: str) -> None:
-    """Somebody else wrote them into the origin. Such an object could not be read."""
+    """Another writer may have put such values at the origin. Importing them would make the object unreadable."""
     assert labels.attributes(archived(ObjectLabel("text/plain", {name: value}))) == ()
 
 

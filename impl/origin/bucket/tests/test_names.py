@@ -52,7 +52,7 @@ def test_keys_can_be_recovered_from_a_directory(some: list[str]) -> None:
     assert found == {key.encode() for key in some}
 
 
-def test_what_a_write_leaves_is_known_by_its_name() -> None:
+def test_leftover_files_of_a_write_are_recognised_by_their_names() -> None:
     left = ("cat=b.7", "cat=b.7.ab12.tmp", "cat=m.ab12.tmp")
     kept = ("cat=m", "cat=b.8", "cat=b.77", "cat=b.8.ab12.tmp", "dog=b.7", "dog=m.ab12.tmp", "cat=d", "cat")
     assert [name for name in (*left, *kept) if is_left(name, "cat", "7")] == list(left)

@@ -41,7 +41,7 @@ def test_a_list_of_records_begins_with_the_null_version_and_the_newest(ids: set[
 
 
 @given(heads())
-def test_an_object_is_described_exactly_by_its_label_or_the_record_that_this_names(head: Head) -> None:
+def test_an_object_is_recovered_exactly_from_its_label_and_its_record(head: Head) -> None:
     sent = labels.label(head, "old", "n1.1.1", key="k")
     about = OriginObject("k", head.size_bytes, "E", 1, sent.content_type, {**sent.metadata}, None, {**sent.headers})
     seen = labels.seen(about, site_name("new", 1))

@@ -163,7 +163,7 @@ def test_a_flipped_bit_is_never_the_end_of_a_whole_body(where: tuple[int, int]) 
     asyncio.run(scenario())
 
 
-def test_an_object_that_is_deleted_while_it_is_read_has_changed() -> None:
+def test_a_read_of_an_object_that_is_deleted_meanwhile_raises_origin_changed() -> None:
     async def scenario() -> None:
         bucket = StubBucket()
         origin_bucket = origin_shape_of(bucket)

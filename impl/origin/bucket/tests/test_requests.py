@@ -39,7 +39,7 @@ class Rig:
         self.sent = 0
 
     def responding(self, *outcomes: OriginError | str) -> Callable[[], Awaitable[str]]:
-        """A request that has these outcomes one after the other, and then repeats the last."""
+        """Return a request function that gives the outcomes in order, and then repeats the last."""
         left = list(outcomes)
 
         async def request() -> str:
@@ -69,7 +69,7 @@ def test_an_outage_costs_no_more_than_the_calls_and_the_retry_budget() -> None:
 
 
 @pytest.mark.parametrize("refusal", (NotAtOrigin("no"), OriginChanged("no"), OriginRefused("no")), ids=str)
-def test_a_refusal_is_a_response_it_is_not_repeated(refusal: OriginError) -> None:
+def test_a_refused_request_is_not_retried(refusal: OriginError) -> None:
     async def scenario() -> None:
         rig = Rig()
         for calls in range(1, 51):
@@ -102,7 +102,7 @@ LOST, SLOW, GONE, DONE = OriginUnavailable("lost"), OriginThrottled("slow"), Not
     st.sampled_from(("put_object", "delete_object", "complete_upload", "get_object", "upload_part")),
     st.lists(st.sampled_from((LOST, SLOW, GONE, DONE)), min_size=1, max_size=6),
 )
-def test_a_write_without_a_response_stays_in_doubt_until_one_succeeds(
+def test_a_write_without_a_response_has_an_unknown_outcome_unless_a_retry_succeeds(
     operation: str, outcomes: list[OriginError | str]
 ) -> None:
     async def scenario() -> None:
@@ -125,7 +125,7 @@ def test_a_write_without_a_response_stays_in_doubt_until_one_succeeds(
     run_in_idle_time(scenario())
 
 
-def test_no_more_are_sent_at_once_than_allowed_and_no_more_wait() -> None:
+def test_requests_in_flight_and_waiting_requests_are_limited() -> None:
     async def scenario() -> None:
         rig = Rig(replace(LIMITS, waiting_max=5))
         now = most = 0

@@ -15,7 +15,7 @@ SIZES = st.sampled_from([1, 2, HEADER.size, 1000, BUFFER_BYTES - HEADER.size, BU
 
 
 class Pipe(asyncio.Transport):
-    """Delivers to the other end in pieces of these sizes."""
+    """A transport that delivers bytes to the second of two channels, in pieces whose sizes come from `cuts`."""
 
     def __init__(self, ends: tuple[Channel, Channel], cuts: Iterator[int]) -> None:
         super().__init__()

@@ -29,7 +29,7 @@ def client_hello(*protocols: str) -> bytes:
         ("PRI * HTTP/2.0", False),
     ],
 )
-def test_workers_get_only_what_is_known_to_be_for_s3(line: str, is_s3: bool) -> None:
+def test_workers_get_only_connections_whose_request_line_is_clearly_for_s3(line: str, is_s3: bool) -> None:
     assert is_for_workers(line.encode(), has_tls=False) == is_s3
     assert not any(is_for_workers(line.encode()[:end], has_tls=False) for end in range(line.rindex(" ")))
 

@@ -31,7 +31,7 @@ def test_a_flood_of_denials_pushes_out_only_denials(tmp_path: Path) -> None:
     assert asyncio.run(times_after_a_flood(AuditLog(tmp_path, 3, RealClock()))) == [100, 99, 98, 97, 0]
 
 
-def test_without_a_disk_some_events_wait_and_the_rest_is_counted(
+def test_without_a_disk_some_events_are_buffered_and_the_others_are_counted_as_lost(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(audit_log, "WAITING_MAX", 2)
@@ -42,7 +42,9 @@ def test_without_a_disk_some_events_wait_and_the_rest_is_counted(
 
 
 @pytest.mark.parametrize("flood", [{"account": "mallory"}, {"operation": "sts_get_session_token"}], ids=str)
-def test_a_flood_of_changes_pushes_out_only_its_like(tmp_path: Path, flood: dict[str, str]) -> None:
+def test_a_flood_of_changes_displaces_only_events_of_the_same_account_and_operation(
+    tmp_path: Path, flood: dict[str, str]
+) -> None:
     async def times_after(*events: AuditEvent) -> list[int]:
         log = AuditLog(tmp_path, 4, RealClock())
         for each in events:

@@ -32,7 +32,7 @@ def kept(*spans: tuple[int, int, int], scope: Scope = SCOPE) -> dict[str, Kept]:
         kept((2, 0, 100)) | {"n2": kept((1, 0, 10))["n1"]},
     ],
 )
-def test_traces_continue_it_across_restarts_new_disks_and_new_members(found: dict[str, Kept]) -> None:
+def test_a_checkpoint_is_continued_across_restarts_new_disks_and_new_members(found: dict[str, Kept]) -> None:
     assert why_discontinued(PROGRESS, found) == ""
 
 
@@ -49,7 +49,7 @@ def test_traces_continue_it_across_restarts_new_disks_and_new_members(found: dic
         pytest.param(kept((2, 0, 100)) | {"n2": Kept(SCOPE, [])}, id="a new node without a trace"),
     ],
 )
-def test_other_traces_do_not(found: dict[str, Kept]) -> None:
+def test_a_checkpoint_is_not_continued_by_traces_with_a_gap_or_another_scope(found: dict[str, Kept]) -> None:
     assert why_discontinued(PROGRESS, found)
 
 

@@ -1,4 +1,4 @@
-"""A limit admits its rate, and one second's worth at once: no more, and no less."""
+"""A rate limit admits exactly its rate, plus a burst of one second's worth of requests."""
 
 from contextlib import suppress
 from itertools import accumulate, combinations

@@ -1,4 +1,4 @@
-"""Wherever the copies of traces end, the snapshot keeps exactly the events whose whole past was copied."""
+"""A snapshot of truncated traces keeps exactly the events whose direct and indirect causes were all copied."""
 
 import json
 import tempfile

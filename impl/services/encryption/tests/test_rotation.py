@@ -1,4 +1,4 @@
-"""The races of a rotation, each at the worst moment. They are the mutants of the spec KeyRotation, in the real code."""
+"""Key rotation survives the races that the spec mutants of KeyRotation describe, each at its worst moment."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -25,7 +25,7 @@ Step = Callable[[], Awaitable[object]]
 
 
 class Grace(RealClock):
-    """Runs its steps instead of sleeping."""
+    """A clock whose `sleep` runs the queued `steps` instead of waiting, so they happen during the grace period."""
 
     def __init__(self) -> None:
         self.steps: list[Step] = []
@@ -36,7 +36,10 @@ class Grace(RealClock):
 
 
 class Rig(NodeDouble):
-    """A node with the key `old`. It runs one of `before_amend` before each amend; those of `full` paths fail."""
+    """A node double with the master key "old".
+
+    Each amend first runs one step from `before_amend`. An amend of a path in `full` raises `DiskFull`.
+    """
 
     def __init__(self) -> None:
         super().__init__()
@@ -55,7 +58,7 @@ class Rig(NodeDouble):
         return await super().amend(path, **rest)
 
     async def sealed(self, path: str, body: bytes, while_uploading: Step | None = None) -> Step:
-        """Upload and seal an object; the result writes its head."""
+        """Encrypt and store a body, and return a function that writes its head."""
         key = await self.encryption.new_key(Method("AES256"))
         stored = await self.encryption.store(lambda source: self.store(path, source, 1000), WholeBody(body), key)
         if while_uploading is not None:
@@ -77,7 +80,7 @@ class Rig(NodeDouble):
         await self.rotation.run_pass()
 
     def read(self, path: str, secret: str = "new") -> bytes:
-        """Read an object with one key alone, which the canary must find sufficient."""
+        """Decrypt an object with a single master key, after checking that the cluster requires no other key."""
         keys, head = keys_of(self, secret), self.heads[path]
         keys.require(asyncio.run(keys.canary()))
         content = asyncio.run(Encryption(self, keys, RealRandom()).content(path, head))
@@ -109,14 +112,14 @@ def test_an_upload_may_outlast_a_whole_rotation(rig: Rig) -> None:
     assert rig.read("b") == b"slow"
 
 
-def test_a_node_with_the_old_order_of_keys_cannot_undo_it(rig: Rig) -> None:
+def test_a_node_with_the_old_order_of_keys_cannot_undo_a_rotation(rig: Rig) -> None:
     asyncio.run(rig.rotate())
     for step in (rig.begin("old", "new"), rig.upload("b", b"")):
         with pytest.raises(KeyUnavailable, match="retired"):
             asyncio.run(step)
 
 
-def test_a_pass_retires_only_the_keys_that_it_looked_for(rig: Rig) -> None:
+def test_a_pass_does_not_retire_a_key_that_was_superseded_while_it_ran(rig: Rig) -> None:
     rig.before_amend.append(lambda: rig.begin("newest", "new", "old"))
     asyncio.run(rig.rotate())
     asyncio.run(rig.rotation.run_pass())
@@ -170,7 +173,7 @@ def test_an_abandoned_key_that_is_found_again_is_rotated_before_it_is_called_ret
 
 
 @pytest.mark.parametrize("planted", ["{sealed}", "{sealed:.30}", "{sealed} amk1.0123456789abcdef.AAAA"])
-def test_what_a_tenant_writes_into_its_records_is_not_taken_for_a_secret(rig: Rig, planted: str) -> None:
+def test_tenant_text_that_resembles_a_sealed_secret_is_not_resealed(rig: Rig, planted: str) -> None:
     path, sealed = CONTROL_START + "account", asyncio.run(rig.rotation.keys.seal(b"secret", ""))
     kept = (("key", sealed), ("journal", f'["{planted.format(sealed=sealed)}"]'))
     stored = Stored(b"", (), 0, "")

@@ -1,4 +1,7 @@
-"""What no round trip shows: a repeated nonce decrypts well, and gives away both plaintexts (NIST SP 800-38D, 8)."""
+"""Encryption never repeats a nonce, which would expose both plaintexts (NIST SP 800-38D, section 8).
+
+A round-trip test cannot detect this, because decryption still succeeds.
+"""
 
 import asyncio
 from functools import partial

@@ -1,4 +1,4 @@
-"""Whatever is encrypted comes back, in any range, and nothing else does."""
+"""Any range of an encrypted body can be decrypted, and any tampering is detected."""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator, Sequence

@@ -76,7 +76,7 @@ def test_a_commit_for_which_one_copy_has_no_space_is_undone_on_the_others(copies
     assert copies.mirror.read_all(["a", "b"]) == {"a": register(b"old")}
 
 
-def test_a_copy_that_keeps_a_refused_commit_has_left_the_table_when_that_returns(
+def test_a_copy_that_cannot_undo_a_refused_commit_leaves_the_disk_table_before_the_commit_returns(
     copies: Copies, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def fill(batch: Batch) -> float:
@@ -90,7 +90,9 @@ def test_a_copy_that_keeps_a_refused_commit_has_left_the_table_when_that_returns
     assert copies.recorded(on=1) == (1, 2)
 
 
-def test_a_disk_that_is_back_gets_no_table_before_the_others(copies: Copies, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_new_disk_table_is_not_written_first_to_a_returning_disk(
+    copies: Copies, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def kill(directory: Path) -> None:
         raise KeyboardInterrupt
 
@@ -106,7 +108,7 @@ def test_a_disk_that_is_back_gets_no_table_before_the_others(copies: Copies, mon
     assert copies.recorded(on=1) == NUMBERS, "it still has the table from before its absence"
 
 
-def test_a_start_gets_above_any_table_of_a_disk_that_was_excluded_before(copies: Copies) -> None:
+def test_the_disk_table_of_a_start_supersedes_any_table_on_an_excluded_disk(copies: Copies) -> None:
     directories = copies.directories
     directories.fail(directories.by_number[1], "does not exist")
     copies.mirror.record()

@@ -33,7 +33,7 @@ OLD_REGISTERS: Final = {
 
 
 def make_old(file: Path, rows: list[SqlRow], *, is_log_left: bool = False, vfs: str | None = None) -> None:
-    """With `is_log_left`, it is as after a kill: its newest rows are in the log."""
+    """Create a database in the old format. If `is_log_left` is true, the rows stay in the WAL, as after a kill."""
     connection = apsw.Connection(str(file), vfs=vfs)
     if vfs is not None:
         connection.pragma("locking_mode", "exclusive")
@@ -53,7 +53,7 @@ def make_old(file: Path, rows: list[SqlRow], *, is_log_left: bool = False, vfs: 
 
 
 def old_row(path: str, register: Register) -> SqlRow:
-    """A row without summary."""
+    """Return a register's row in the old format, which has no summary."""
     *before, _, _, head, body = row_of(path, slot_of(path), register)
     return (*before, head, body)
 

@@ -1,4 +1,4 @@
-"""What an API keeps beside a body comes back from the disk."""
+"""The attributes of an object are stored and read back with its head."""
 
 from pathlib import Path
 

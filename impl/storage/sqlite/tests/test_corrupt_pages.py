@@ -1,4 +1,4 @@
-"""Whatever page of a database is corrupt or unreadable, results are right, or report what is lost."""
+"""A corrupt or unreadable database page never gives a wrong result, and lost registers are reported."""
 
 import asyncio
 import gc
@@ -27,7 +27,7 @@ NAMES = [f"{number:02}" + "/long" * 40 for number in range(24)]
 
 @pytest.fixture(scope="module")
 def kept(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, dict[str, Register]]:
-    """The database of a store that was closed, and what is in it."""
+    """Return the database file of a cleanly closed store, and its registers by path."""
     file = tmp_path_factory.mktemp("kept") / "registers.db"
 
     async def fill() -> dict[str, Register]:
@@ -48,7 +48,7 @@ def kept(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, dict[str, Regi
 
 
 async def count_lost(store: Store, registers: dict[str, Register]) -> int:
-    """How many registers are lost; the others are as they were."""
+    """Return the number of lost registers, and assert that the others are unchanged."""
     lost = set()
     for path, register in registers.items():
         try:
@@ -106,7 +106,7 @@ def test_a_bit_that_flips_in_any_page_is_noticed_and_nothing_wrong_is_answered(
 
 
 def root_of(file: Path, name: str) -> int:
-    """The number of the first page of a table or an index."""
+    """Return the zero-based number of the root page of a table or an index."""
     connection = apsw.Connection(str(file))
     ((page,),) = connection.execute("SELECT rootpage - 1 FROM sqlite_master WHERE name = ?", (name,))
     connection.close()
@@ -134,7 +134,7 @@ def test_a_write_into_a_corrupt_page_is_durable(kept: tuple[Path, dict[str, Regi
 def test_a_page_that_is_just_being_written_is_not_corrupt(
     kept: tuple[Path, dict[str, Register]], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The scrub reads beside the writer, and may find half of a page that is copied back from the log."""
+    """The scrub runs concurrently with the writer, and may read a page that a checkpoint has half written."""
     shutil.copy(kept[0], tmp_path)
     # only the scrub may see the torn page: SQLite's own readers, such as the count at the start, get it from the log
     (tmp_path / "torn").mkdir()
@@ -192,7 +192,7 @@ class BadPages(apsw.VFS):
 
 @pytest.fixture
 def unreadable() -> Iterator[set[int]]:
-    """The pages that cannot be read."""
+    """Install a VFS with bad sectors, and yield the set to which a test adds the numbers of unreadable pages."""
     disk = BadPages()
     apsw.set_default_vfs("bad-pages")
     yield BadPagesFile.unreadable
@@ -217,7 +217,7 @@ def test_a_page_on_a_bad_sector_is_rewritten(
     asyncio.run(scenario())
 
 
-def test_a_page_that_was_written_over_is_corrupt_though_the_node_is_killed_then(
+def test_an_unreadable_page_that_was_overwritten_is_still_detected_as_corrupt(
     kept: tuple[Path, dict[str, Register]], tmp_path: Path, unreadable: set[int]
 ) -> None:
     file = Path(shutil.copy(kept[0], tmp_path))
@@ -227,7 +227,7 @@ def test_a_page_that_was_written_over_is_corrupt_though_the_node_is_killed_then(
 
 
 @pytest.mark.parametrize("is_only_copy", [False, True])
-def test_the_only_copy_is_kept_of_a_database_of_which_something_is_lost(
+def test_a_repair_that_loses_data_keeps_the_damaged_database_if_it_is_the_only_copy(
     kept: tuple[Path, dict[str, Register]], tmp_path: Path, is_only_copy: bool
 ) -> None:
     async def scenario() -> None:
@@ -240,7 +240,7 @@ def test_the_only_copy_is_kept_of_a_database_of_which_something_is_lost(
 
 
 def large_old_database(file: Path) -> list[str]:
-    """A database of the old format that is larger than SQLite's cache of 2 MB; returns its paths."""
+    """Create a database in the old format that exceeds SQLite's cache of 2 MB, and return its registers' paths."""
     register = Register(Ballot(1, "n1"), Ballot(1, "n1"), head(1, bytes(2000)))
     paths = [f"{number:04}" for number in range(1500)]
     make_old(file, [old_row(path, register) for path in paths])

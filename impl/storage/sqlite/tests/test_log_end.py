@@ -1,4 +1,4 @@
-"""The log that a killed node left: corruption is detected, and an interrupted commit is not taken for it."""
+"""Corruption in the WAL of a killed node is detected, and an interrupted commit is not mistaken for corruption."""
 
 import itertools
 import tempfile
@@ -22,7 +22,7 @@ COMMITS = 6
 
 @pytest.fixture(scope="module")
 def directory() -> Iterator[Path]:
-    """In memory, as the tests themselves decide what reaches the disk."""
+    """Yield a temporary directory, in memory if possible, because the tests simulate lost writes themselves."""
     with tempfile.TemporaryDirectory(dir=QUICK) as name:
         yield Path(name)
 
@@ -32,7 +32,10 @@ def log_of(file: Path) -> Path:
 
 
 def cut_power(log: Path, durable: bytes, frames: int, lost: set[int]) -> None:
-    """Of the commit after the first `frames` frames, these writes are lost: a header and a page for each frame."""
+    """Simulate a power cut by reverting some writes of the last commit to the WAL's `durable` content.
+
+    The commit follows the first `frames` frames. In `lost`, 2n is the header of its frame n, and 2n + 1 is the page.
+    """
     left = bytearray(log.read_bytes())
     for write in lost:
         start = log_end.HEADER_BYTES + (frames + write // 2) * log_end.FRAME_BYTES
@@ -49,7 +52,7 @@ def cut_power(log: Path, durable: bytes, frames: int, lost: set[int]) -> None:
 def test_a_log_is_not_corrupt_however_often_the_power_fails_during_a_commit(
     directory: Path, cuts: list[tuple[int, set[int]]]
 ) -> None:
-    """What an earlier power cut left of a longer commit is still there, behind a shorter one."""
+    """Frames of a longer commit that an earlier power cut interrupted may remain behind a shorter commit."""
     file = directory / "cut.db"
     file.unlink(missing_ok=True)
     database.open_database(file).close()
@@ -68,7 +71,7 @@ def test_a_log_is_not_corrupt_however_often_the_power_fails_during_a_commit(
 
 @pytest.fixture(scope="module")
 def logged(directory: Path) -> tuple[bytes, bytes]:
-    """A database and its log, as a kill leaves them after some commits."""
+    """Return the contents of a database and of its WAL, as a kill leaves them after some commits."""
     file = directory / "logged.db"
     connection = database.open_database(file)
     # so that the number of pages is no power of two: if it were, one bit could hide that a frame ends a commit
@@ -83,7 +86,7 @@ def logged(directory: Path) -> tuple[bytes, bytes]:
 
 
 def steps_left(file: Path, logged: tuple[bytes, bytes], place: int, bit: int) -> int | None:
-    """How many commits a start finds after a bit flipped in the log; None if it says that the log is corrupt."""
+    """Flip a bit in the WAL, and return how many commits a start finds, or None if it reports corruption."""
     content, log = logged
     flipped = bytearray(log)
     flipped[place] ^= 1 << bit

@@ -1,4 +1,4 @@
-"""An older database becomes one of our format with all that was in it, whatever interrupts it, or is left as it was."""
+"""A migration keeps all data, and an interrupted migration leaves either the old or the new format intact."""
 
 import itertools
 import shutil
@@ -31,7 +31,7 @@ def schema_of(connection: apsw.Connection) -> list[tuple[object, ...]]:
 
 
 def assert_all_there(connection: apsw.Connection, registers: dict[str, Register]) -> None:
-    """All that the old database had is in this one."""
+    """Assert that a migrated database has all registers, counters and events of the old one."""
     for path, register in registers.items():
         assert view_of(connection).read_all([path]) == {path: register}
     assert [path for path, _ in scan_of(connection, "", None, 1000).registers] == sorted(registers)
@@ -50,7 +50,7 @@ def assert_all_there(connection: apsw.Connection, registers: dict[str, Register]
 def test_a_database_of_the_old_format_is_migrated_with_all_its_registers_and_a_whole_backup(
     tmp_path: Path, is_log_left: bool
 ) -> None:
-    """Row B7."""
+    """This test covers feature B7."""
     file = tmp_path / "registers.db"
     make_old(file, old_rows(), is_log_left=is_log_left)
     connection = database.open_database(file)
@@ -70,7 +70,7 @@ def test_a_database_of_the_old_format_is_migrated_with_all_its_registers_and_a_w
 
 
 def is_as_it_was(backup: apsw.Connection) -> bool:
-    """Does a backup have the very rows of the old database?"""
+    """Return whether a backup has exactly the register rows of the old database."""
     return list(backup.execute("SELECT * FROM registers ORDER BY path")) == sorted(old_rows())
 
 
@@ -122,7 +122,7 @@ registers = st.builds(
 
 @settings(max_examples=25, deadline=None)
 @given(st.dictionaries(texts.filter(bool), registers, max_size=8), st.booleans())
-def test_whatever_an_old_database_held_is_what_the_new_one_holds(
+def test_a_migration_preserves_arbitrary_registers(
     tmp_path_factory: pytest.TempPathFactory, held: dict[str, Register], is_log_left: bool
 ) -> None:
     directory = tmp_path_factory.mktemp("old")
@@ -182,7 +182,7 @@ def test_a_backup_that_was_left_by_an_earlier_attempt_is_rewritten(tmp_path: Pat
     backup.close()
 
 
-def test_what_is_no_backup_is_not_written_over(tmp_path: Path) -> None:
+def test_a_foreign_file_at_the_backup_path_is_not_overwritten(tmp_path: Path) -> None:
     file = tmp_path / "registers.db"
     make_old(file, old_rows())
     migrate.backup_of(file, OLD).write_bytes(b"somebody's diary" * 1000)
@@ -225,7 +225,7 @@ def test_an_older_format_is_refused_and_left_alone_unless_migration_is_allowed(t
     database.open_database(tmp_path / "new.db", may_migrate=False).close()
 
 
-def test_a_database_of_something_else_is_refused_and_left_alone(tmp_path: Path) -> None:
+def test_a_database_of_another_application_is_refused_and_left_alone(tmp_path: Path) -> None:
     file = tmp_path / "registers.db"
     other = apsw.Connection(str(file))
     other.execute("CREATE TABLE bookmarks (url TEXT)")

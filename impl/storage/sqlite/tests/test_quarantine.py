@@ -1,4 +1,4 @@
-"""A database that is quarantined is there with its log, or not at all, even if the node dies in between."""
+"""A crash while a database is being quarantined never leaves the database in place without its WAL."""
 
 from functools import partial
 from pathlib import Path
@@ -12,11 +12,11 @@ from impl.storage.sqlite import database
 
 
 class Killed(BaseException):
-    """The process ends here."""
+    """An exception that simulates the death of the process."""
 
 
 class LastMoves(RealDisk):
-    """A disk under a process that is killed after some renames."""
+    """A disk that allows `count` renames, and then raises `Killed`."""
 
     def __init__(self, count: int) -> None:
         self._count = count
@@ -30,7 +30,7 @@ class LastMoves(RealDisk):
 
 @pytest.mark.parametrize("moves", [0, 1, 2])
 def test_a_database_is_never_found_without_its_log(tmp_path: Path, moves: int) -> None:
-    """Else the next start would take it for whole, without the commits in the log."""
+    """The next start would treat a database without its WAL as complete, and lose the commits in the WAL."""
     file = tmp_path / "registers.db"
     connection = database.open_database(file)
     database.commit(connection, partial(database.write_batch, connection, Batch(numbers={"step": 1})))

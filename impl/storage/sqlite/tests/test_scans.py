@@ -1,4 +1,4 @@
-"""Lists read what there is to list: deletions that are agreed on cost them nothing, and nothing else is passed over."""
+"""Scans skip agreed deletions at no cost, and skip no other row."""
 
 from collections.abc import Callable
 from functools import partial
@@ -33,7 +33,7 @@ HEADS: Final = {
 
 
 def filled(kinds: list[tuple[str, bool]]) -> apsw.Connection:
-    """A database with a register of each kind, named by its place; of some it is known that a quorum has them."""
+    """Return a database with one register for each (kind of head, whether it is agreed), named by its index."""
     connection = database.open_database(Path(":memory:"))
     paths = [f"{at:05}" for at in range(len(kinds))]
     rows = [row_of(path, 1, Register(AT, AT, HEADS[kind])) for path, (kind, _) in zip(paths, kinds, strict=True)]
@@ -80,7 +80,7 @@ def test_a_list_has_older_versions_only_if_it_asks_for_them(versions: int, with_
 
 
 def steps_of(connection: apsw.Connection, query: Callable[[apsw.Connection], Page]) -> tuple[int, Page]:
-    """How many steps SQLite takes for a page, and the page."""
+    """Run a query, and return the number of SQLite's virtual machine steps and the resulting page."""
     steps = 0
 
     def count() -> bool:
@@ -94,7 +94,7 @@ def steps_of(connection: apsw.Connection, query: Callable[[apsw.Connection], Pag
     return steps, page
 
 
-def test_a_page_reads_no_more_for_deletions_beside_it_that_are_agreed_on() -> None:
+def test_agreed_deletions_add_no_cost_to_a_scan() -> None:
     objects = [("object", False)] * 7
     for with_older, kind in ((False, "tombstone"), (False, "marker"), (True, "tombstone")):
         scan = partial(scan_of, prefix="", after=None, limit=1000, with_older=with_older, with_tombstones=False)
@@ -107,7 +107,7 @@ def test_a_page_reads_no_more_for_deletions_beside_it_that_are_agreed_on() -> No
 
 
 def summaries_in(connection: apsw.Connection) -> list[Summary] | None:
-    """The packed page of all objects; None if it is not packed."""
+    """Scan the objects and return their summaries, or None if the page is not packed."""
     page = scan_of(connection, "", None, 100, with_tombstones=False, may_pack=True).packed
     return None if page is None else listing.summaries(page)
 

@@ -1,4 +1,4 @@
-"""What a commit writes to the log."""
+"""A commit writes no more pages to the WAL than it must."""
 
 from contextlib import closing
 from pathlib import Path

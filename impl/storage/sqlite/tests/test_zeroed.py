@@ -1,4 +1,4 @@
-"""The scrub notices what is zeroed or cut off, in every engine, and does not take harmless zeros for that."""
+"""The scrub detects zeroed or truncated data in every engine, and ignores zeros in unused pages."""
 
 import asyncio
 import shutil
@@ -24,12 +24,12 @@ from impl.storage.tests.rig import accepting, only_disk, opened
 BODIES = {"k" * 1080: b"its index entries overflow", "large": b"x" * 14_000, "zeros": bytes(14_000)}
 BODIES |= {f"{number:02}" + "/long" * 40: b"small" for number in range(24)}
 POINTER_MAP = 1
-"""The page with the parent of each other page, by which the file can shrink."""
+"""The zero-based number of SQLite's pointer map page, which records parent pages so that the file can shrink."""
 
 
 @pytest.fixture(scope="module")
 def intact(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A database with interior, leaf, overflow and free pages."""
+    """Return a database file with interior, leaf, overflow and free pages."""
     file = tmp_path_factory.mktemp("intact") / "registers.db"
 
     async def fill() -> None:

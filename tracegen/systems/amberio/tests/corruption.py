@@ -13,7 +13,7 @@ def event_id(line: Line) -> str:
 
 
 class ComposedRun:
-    """The traces of a run composed of many stories, each with its own path."""
+    """A run that combines many independent traces, each under a path of its own."""
 
     def __init__(self, nodes: Sequence[str]) -> None:
         self._nodes = tuple(nodes)

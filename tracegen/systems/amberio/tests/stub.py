@@ -14,7 +14,7 @@ STUB = (sys.executable, str(Path(__file__).parent / "stub_node.py"))
 
 
 def stub_system(scenario: AmberioScenario, run_paths: RunPaths) -> Amberio:
-    """The plug-in, with stubs for its nodes."""
+    """Return Amberio's plug-in, configured to run stubs in place of real nodes."""
     system = Amberio.with_mutants()
     system.program = STUB
     system.configure(scenario, "process", run_paths, lambda _: None)
@@ -32,7 +32,7 @@ def stub_cluster(
 
 @asynccontextmanager
 async def running(cluster: ProcessCluster) -> AsyncIterator[ProcessCluster]:
-    """The cluster runs for the duration of the block."""
+    """Start a cluster, yield it, and stop it after the block."""
     try:
         await cluster.start()
         yield cluster

@@ -62,7 +62,7 @@ def test_a_malformed_trace_counts_against_the_server(run: RunPaths, tmp_path: Pa
     assert [each.name for each in verdict.check("trace").anomalies] == [MALFORMED]
 
 
-def test_a_run_fails_if_tlc_does(run: RunPaths, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_run_fails_if_tlc_crashes(run: RunPaths, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tlc.Tool, "replay", lambda *_, **__: tlc.parse("", 137, 0.0))
     assert check_run(run)[0].refused_by == ("harness",)
 

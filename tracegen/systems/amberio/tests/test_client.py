@@ -56,7 +56,7 @@ class FakeCluster:
 def written_down(
     kind: str, responses: Sequence[Response | None], directory: Path, api: Api | None = None
 ) -> tuple[str, int | None]:
-    """The outcome and the generation in the history."""
+    """Run one operation against scripted responses, and return the outcome and generation that the history records."""
 
     async def main() -> None:
         recorder = Recorder(directory / "history.ndjson", RunClock())

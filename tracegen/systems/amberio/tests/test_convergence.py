@@ -18,7 +18,7 @@ def accepted(generation: int, etag: str = "e") -> dict[str, Any]:
 
 
 def held(root: Path, *last: dict[str, Any]) -> ReplicaHeads:
-    """What replicas hold after they have all accepted generation 1, and then each its own `last` event."""
+    """Return the replicas' heads from traces in which each accepts generation 1, and then logs its event in `last`."""
     for node, event in zip(NODES, last, strict=True):
         events = [{"event": "Read", "path": "k", "generation": 0, "replicas": NODES}, accepted(1), event]
         file = root / "traces" / f"{node}.1.ndjson"
@@ -30,7 +30,7 @@ def held(root: Path, *last: dict[str, Any]) -> ReplicaHeads:
 
 
 @pytest.mark.parametrize("late", [accepted(1), accepted(2, "other"), {"event": "Collect", "path": "k"}])
-def test_a_replica_with_another_head_is_a_difference(late: dict[str, Any], tmp_path: Path) -> None:
+def test_a_replica_with_a_different_head_is_reported(late: dict[str, Any], tmp_path: Path) -> None:
     assert held(tmp_path, accepted(2), accepted(2), accepted(2)).differences() == []
     (line,) = held(tmp_path, accepted(2), accepted(2), late).differences()
     assert line.startswith("k: n1 has generation 2, n2 has generation 2, n3 has generation ")

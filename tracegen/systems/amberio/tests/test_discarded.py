@@ -15,7 +15,7 @@ def injection(nemesis: str, node: str) -> Fault:
 
 
 @pytest.mark.parametrize("nemesis", ["kill", "disk_full", *sorted(TAKES_DISKS)])
-def test_a_disk_is_given_up_only_where_a_fault_took_it(nemesis: str, tmp_path: Path) -> None:
+def test_a_node_may_discard_a_disk_only_after_a_fault_that_destroys_it(nemesis: str, tmp_path: Path) -> None:
     (tmp_path / "n1.1.ndjson").write_text('{"event":"Start"}\n')
     (tmp_path / "n2.7.ndjson").write_text('{"event":"Start"}\n{"event":"Lose","slots":null}\n')
     assert len(discarded(tmp_path, [injection(nemesis, "n2")])) == (nemesis not in TAKES_DISKS)

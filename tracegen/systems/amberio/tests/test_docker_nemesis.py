@@ -55,7 +55,7 @@ class World:
         return injection
 
     async def _write_to(self, node: str) -> None:
-        """An idle node may not ask for any memory while it is limited."""
+        """Send large writes to a node, because an idle node might never reach its memory limit."""
 
         async def write(number: int) -> None:
             with closing(self.cluster.connection(node)) as connection, suppress(NotSent, Lost):
@@ -130,7 +130,7 @@ def test_a_fault_is_seen_to_take_effect_and_heals(fault: PlannedFault, filtered:
 
 
 @pytest.mark.parametrize("fault", [planned("delay", delay_ms=60.0), planned("drop")], ids=["delay", "drop"])
-def test_what_a_packet_filter_cannot_do_the_proxies_do(fault: PlannedFault, proxied: World) -> None:
+def test_proxies_inject_delays_and_dropped_connections(fault: PlannedFault, proxied: World) -> None:
     injection = proxied.injected(fault)
     assert injection.took_effect, injection.detail
     assert proxied.is_well()
@@ -151,7 +151,7 @@ def test_a_machine_that_loses_its_power_comes_back_with_what_was_synced(powered:
 
 
 def nothing(*_: object) -> None:
-    """Takes the place of a fault, so that it has no effect."""
+    """Do nothing. Tests substitute this function for a fault's injection, so that the fault has no effect."""
 
 
 @pytest.mark.parametrize(

@@ -67,7 +67,7 @@ def report_nodes(run_paths: RunPaths) -> list[str]:
 
 @pytest.fixture
 def started(tmp_path: Path) -> Iterator[tuple[subprocess.Popen[str], str]]:
-    """A harness in the middle of a run, and the run's label at the engine."""
+    """Start a run in containers, and yield the harness's process and the run's Docker label once it serves."""
     command = [sys.executable, "-m", "tracegen", "run", "quiet", "--backend", "docker", "--out", str(tmp_path / "run")]
     harness = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     try:
@@ -86,7 +86,7 @@ def _serves(run: Path) -> bool:
 
 @pytest.mark.deep
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGINT, signal.SIGTERM], ids=lambda number: number.name)
-def test_nothing_stays_of_a_run_whose_harness_is_ended(
+def test_a_killed_or_interrupted_harness_leaves_nothing_in_docker(
     started: tuple[subprocess.Popen[str], str], number: signal.Signals
 ) -> None:
     harness, run = started

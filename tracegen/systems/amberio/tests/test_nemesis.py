@@ -137,7 +137,7 @@ async def nothing(cluster: ProcessCluster) -> None:
     ],
     ids=lambda value: value.spec.nemesis if isinstance(value, PlannedFault) else value.__name__,
 )
-def test_a_fault_that_is_not_what_it_should_be_is_seen_not_to_take_effect(
+def test_a_disabled_fault_is_reported_as_having_no_effect(
     fault: PlannedFault, meanwhile: Callable[[ProcessCluster], Coroutine[Any, Any, None]], tmp_path: Path
 ) -> None:
     async def main() -> None:
@@ -147,7 +147,7 @@ def test_a_fault_that_is_not_what_it_should_be_is_seen_not_to_take_effect(
     run_in_idle_time(main())
 
 
-def test_a_partition_from_a_dead_node_is_not_taken_for_one(tmp_path: Path) -> None:
+def test_a_partition_from_a_dead_node_does_not_count_as_effective(tmp_path: Path) -> None:
     async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
             await cluster.kill("n1")

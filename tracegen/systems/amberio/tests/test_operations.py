@@ -47,19 +47,19 @@ def parsed(operations: str, more: str = "") -> AmberioScenario:
         ('{ at_s = 2.5, client = "a", node = "n1", kind = "list" }', "operations[0].at_s is 2.5; use a number from 0"),
     ],
 )
-def test_an_error_in_a_list_names_the_key_the_value_and_the_remedy(operation: str, expected: str) -> None:
+def test_an_error_in_a_listed_operation_names_the_key_the_value_and_the_remedy(operation: str, expected: str) -> None:
     with pytest.raises(ScenarioError) as error:
         parsed(operation)
     assert str(error.value).startswith(f"x.toml: {expected}")
     assert len(str(error.value).splitlines()) == 1
 
 
-def test_a_list_and_a_drawn_load_exclude_each_other() -> None:
+def test_listed_operations_and_a_random_workload_exclude_each_other() -> None:
     with pytest.raises(ScenarioError, match=r"workload\.keys does nothing with \[\[operations\]\]"):
         parsed('{ client = "a", node = "n1", kind = "list" }', "[workload]\nkeys = 3\ndeadline_s = 1.0\n")
 
 
-def test_a_list_is_done_in_its_order_at_its_times_at_its_nodes(tmp_path: Path) -> None:
+def test_listed_operations_run_in_order_at_their_times_and_nodes(tmp_path: Path) -> None:
     story = parsed(
         """
         { at_s = 0.1, client = "a", node = "n1", kind = "put_if_absent", key = "k", size_bytes = 10 },
@@ -92,7 +92,9 @@ def test_a_list_is_done_in_its_order_at_its_times_at_its_nodes(tmp_path: Path) -
 
 @pytest.mark.deep
 @pytest.mark.parametrize(("api", "kind"), [(api, kind) for api, kinds in KINDS_OF.items() for kind in kinds])
-def test_every_kind_can_be_listed_and_a_correct_cluster_answers_it_well(api: str, kind: str, tmp_path: Path) -> None:
+def test_every_kind_of_operation_can_be_listed_and_passes_on_a_correct_cluster(
+    api: str, kind: str, tmp_path: Path
+) -> None:
     again = ", again = 1" if kind in REPLAYS else ""
     key = "" if kind in LISTS else ', key = "k"'
     source = ', source = "k"' if kind in COPIES else ""
@@ -163,7 +165,7 @@ def test_operations_on_versions_are_recorded_as_the_api_reports_them(tmp_path: P
 
 
 @pytest.mark.parametrize(("between", "generation"), [(17, 1), (25, None)])
-def test_a_late_retry_is_the_write_that_it_was_or_of_unknown_outcome(
+def test_a_late_retry_returns_the_first_result_or_has_an_unknown_outcome(
     between: int, generation: int | None, tmp_path: Path
 ) -> None:
     """Every fifth put of b is refused, as it reuses the id of another one."""
@@ -179,7 +181,7 @@ def test_a_late_retry_is_the_write_that_it_was_or_of_unknown_outcome(
     assert (again.write_id == first.write_id) == (generation == 1)
 
 
-def test_uploads_of_parts_old_versions_and_bodies_that_come_again_are_written_down(tmp_path: Path) -> None:
+def test_multipart_uploads_old_versions_and_repeated_bodies_are_recorded(tmp_path: Path) -> None:
     story = parsed(
         """
         { at_s = 0.1, client = "a", node = "n1", kind = "multipart", key = "k", size_bytes = 100, parts = 3 },

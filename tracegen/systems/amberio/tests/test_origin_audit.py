@@ -61,7 +61,7 @@ def test_each_difference_is_reported(current: dict[str, Current], held: dict[str
 
 
 def past(*changes: tuple[float, str, int | None]) -> Past:
-    """Changes: second of the run, path, and generation; None for a deletion."""
+    """Return an origin's history from tuples of time in seconds, path, and generation (None for a deletion)."""
     arrived = (
         OriginChange(100.0 + at_s, KEYS.prefix + path, number, f"e{number}" if number else None)
         for at_s, path, number in changes
@@ -69,19 +69,19 @@ def past(*changes: tuple[float, str, int | None]) -> Past:
     return Past(arrived, KEYS.prefix, 100.0)
 
 
-def test_an_origin_that_only_goes_on_took_no_step_back() -> None:
+def test_generations_that_never_decrease_are_not_a_regression() -> None:
     assert (
         past((1, "run/k", 1), (2, "run/k", 1), (3, "run/k", 5), (4, "run/k", None), (5, "run/k", 7)).steps_back() == []
     )
 
 
-def test_an_older_object_over_a_newer_one_is_a_step_back_and_one_that_was_gone_may_be_back() -> None:
+def test_an_older_generation_is_a_regression_unless_it_follows_a_deletion() -> None:
     over = "the origin went back: run/k was at generation 3, and then at 2"
     assert past((1, "run/k", 3), (2, "run/k", 2)).steps_back() == [over]
     assert past((1, "run/k", 3), (2, "run/k", None), (3, "run/k", 2)).steps_back() == []
 
 
-def test_a_late_write_may_take_bytes_that_came_again_for_those_that_it_saw() -> None:
+def test_a_late_write_may_replace_a_newer_object_that_repeats_an_earlier_etag() -> None:
     def changes(*etags: tuple[int, str]) -> Past:
         return Past((OriginChange(at, "run/k", number, etag) for at, (number, etag) in enumerate(etags)), "", 0.0)
 
@@ -90,7 +90,7 @@ def test_a_late_write_may_take_bytes_that_came_again_for_those_that_it_saw() -> 
 
 
 @pytest.mark.parametrize(("original", "steps"), [("empty", 0), ("other", 1)])
-def test_the_bytes_that_came_again_may_be_those_of_an_object_from_before_the_cluster(original: str, steps: int) -> None:
+def test_a_repeated_etag_may_belong_to_an_object_from_before_the_cluster(original: str, steps: int) -> None:
     changes = [
         OriginChange(0, "run/k", 2, None, "etag_is", "empty", is_refused=True),
         OriginChange(1, "run/k", 3, "empty", "etag_is", original),

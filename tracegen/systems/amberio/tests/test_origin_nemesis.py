@@ -125,7 +125,7 @@ def processes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Processes]:
 
 
 @pytest.mark.parametrize("fault", FAULTS, ids=name_of)
-def test_a_fault_of_a_nodes_way_is_seen_to_take_effect_and_heals(
+def test_a_fault_on_a_nodes_route_to_the_origin_takes_effect_and_heals(
     fault: PlannedFault, processes: Processes, tmp_path: Path
 ) -> None:
     async def main() -> None:
@@ -169,7 +169,7 @@ def test_the_origin_outlives_its_nodes_and_ends_with_the_run(tmp_path: Path) -> 
     run_in_idle_time(main())
 
 
-def test_an_origin_that_is_a_directory_is_one_of_the_run_and_cannot_be_broken(tmp_path: Path) -> None:
+def test_a_directory_origin_is_inside_the_run_and_supports_no_faults(tmp_path: Path) -> None:
     async def main() -> None:
         async with stubs(tmp_path, OriginShape("directory", "write_through")) as cluster:
             assert (tmp_path / "origin").is_dir()
@@ -218,7 +218,7 @@ def simulated() -> Iterator[Simulated]:
 
 
 @pytest.mark.parametrize("fault", FAULTS, ids=name_of)
-def test_a_simulated_fault_affects_those_that_it_hits_and_heals(
+def test_a_simulated_fault_affects_only_its_target_and_heals(
     fault: PlannedFault, simulated: Simulated, tmp_path: Path
 ) -> None:
     async def main() -> None:

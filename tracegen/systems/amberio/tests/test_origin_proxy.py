@@ -134,7 +134,7 @@ def world(started: World) -> Iterator[World]:
     started.run(started.ask("n2", "delete_object", Key=KEY))
 
 
-def test_what_a_node_stores_any_client_may_read_and_the_harness_sees_it(world: World) -> None:
+def test_a_write_of_one_node_is_visible_to_other_nodes_and_to_the_harness(world: World) -> None:
     async def main() -> None:
         began_s = asyncio.get_running_loop().time()
         await world.put("n1", b"x" * 100_000, generation=7)
@@ -207,7 +207,7 @@ def test_a_request_that_waits_in_a_silent_outage_ends_with_it(world: World) -> N
     world.run(main())
 
 
-def test_a_slow_way_takes_as_long_as_it_should_and_throttling_does_nothing(world: World) -> None:
+def test_a_slow_route_delays_requests_and_a_throttled_write_has_no_effect(world: World) -> None:
     async def main() -> None:
         way = world.origin.route("n1")
         way.faults.slow_s = 0.15
@@ -303,7 +303,7 @@ def test_a_late_write_with_a_condition_does_not_undo_a_later_one(world: World) -
     world.run(main())
 
 
-def test_what_was_signed_too_long_ago_is_refused(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_request_with_an_expired_signature_is_refused(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     proxy = world.origin._proxies["n1"]
     monkeypatch.setattr(proxy, "_lifetime_s", -1.0)
     with pytest.raises(ClientError, match="RequestTimeTooSkewed"):

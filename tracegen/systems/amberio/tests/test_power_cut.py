@@ -44,7 +44,7 @@ def checked(run_paths: RunPaths, mutants: list[str]) -> tuple[RunReport, Verdict
     return asyncio.run(main())
 
 
-def test_the_unmutated_server_loses_nothing_with_its_power(tmp_path: Path) -> None:
+def test_the_unmutated_server_loses_nothing_in_a_power_cut(tmp_path: Path) -> None:
     run_paths = RunPaths(tmp_path / "run")
     report, verdict = checked(run_paths, [])
     assert (report.inadequate, report.problems) == ([], [])

@@ -58,7 +58,7 @@ def test_a_paused_node_is_seen_paused_and_its_links_stall(tmp_path: Path) -> Non
     asyncio.run(main())
 
 
-def test_a_death_that_nobody_asked_for_is_reported(tmp_path: Path) -> None:
+def test_an_unexpected_exit_of_a_node_is_reported(tmp_path: Path) -> None:
     async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
             os.kill(cluster.processes["n2"].pid, signal.SIGKILL)
@@ -79,7 +79,7 @@ def test_a_node_that_cannot_start_says_why(tmp_path: Path, monkeypatch: pytest.M
     asyncio.run(main())
 
 
-def test_a_gentle_end_leaves_no_problem_and_no_disks(tmp_path: Path) -> None:
+def test_a_clean_stop_reports_no_problem_and_removes_the_disks(tmp_path: Path) -> None:
     async def main() -> None:
         async with stub_cluster(tmp_path) as cluster:
             cluster.pause("n1")  # a paused node must be resumed before it can stop

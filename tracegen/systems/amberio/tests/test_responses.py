@@ -19,7 +19,7 @@ PAGE = """<R xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><IsTruncated>{more}
 
 
 def piece(first: int, last: int) -> Response:
-    """A partial answer with these bytes of BODY, both inclusive."""
+    """Return a 206 response with the bytes of BODY from `first` to `last` inclusive."""
     headers = {b"content-range": f"bytes {first}-{last}/{len(BODY)}".encode(), b"x-amberio-generation": b"1"}
     return Response(206, headers, BODY[first : last + 1])
 

@@ -19,7 +19,7 @@ SECOND_US = 1_000_000
 
 
 def put(node: str, takes_s: float | None, status: int = 201, tried: tuple[str, ...] = ()) -> ObjectOperation:
-    """A put that begins at second 2."""
+    """Return a put that begins at second 2 and lasts `takes_s`. None means that it gets no response."""
     return ObjectOperation(
         client="c",
         op=1,

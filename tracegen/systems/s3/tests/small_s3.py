@@ -1,6 +1,6 @@
-"""A small S3 bucket with one switch for each promise, which breaks it. It tests the certificate.
+"""A small S3 bucket that can break any one promise on request, for testing the conformance test.
 
-It shares no code with what it tests. small_s3_server.py serves it over HTTP.
+The bucket shares no code with the conformance test. small_s3_server.py serves it over HTTP.
 """
 
 import base64
@@ -33,7 +33,7 @@ class Response:
 
 @dataclass
 class Version:
-    """Without a body, it is a delete marker."""
+    """A version of an object, or a delete marker if `body` is None."""
 
     body: bytes | None
     headers: dict[str, str] = field(default_factory=dict)
@@ -58,7 +58,7 @@ def error(status: int, code: str) -> Response:
 
 
 class Bucket:
-    """`flaw` is the promise that it breaks, or empty."""
+    """An S3 bucket in memory. `flaw` names the promise that it breaks, or is "" for a correct bucket."""
 
     def __init__(self, flaw: str = "") -> None:
         self.flaw = flaw
@@ -83,7 +83,7 @@ class Bucket:
         return self._put(message) if message.method == "PUT" else self._get(message)
 
     def refusal(self, message: Message) -> Response | None:
-        """The reply to a write whose condition is false."""
+        """Return the error response for a write whose condition is false, or None if the write may proceed."""
         found, wanted = self._current(message.key), message.headers.get("if-match")
         if wanted and found.body is None:
             return None if self.flaw == "linearizable-conditions" else error(404, "NoSuchKey")
@@ -96,9 +96,10 @@ class Bucket:
         return self.versions[key][-1] if self.versions.get(key) else Version(None)
 
     def _visible(self, key: str, how: str) -> Version:
-        """What a "read" or a "list" finds. With some flaws, the first or second one after a write is stale.
+        """Return the version of a key that a "read" or a "list" sees.
 
-        Those hit only one probe's key, so that which other promises they break does not depend on the interleaving.
+        With some flaws, the first or second access after a write is stale. These flaws affect only one probe's key, so
+        that the other promises which they break do not depend on the interleaving.
         """
         current, previous = self._current(key), self._previous.get(key, Version(None))
         self._reads[key, how] += 1
@@ -138,7 +139,7 @@ class Bucket:
         return self._current(unquote(source).split("/", 2)[2]) if source else None
 
     def _body(self, message: Message, flaw: str) -> bytes:
-        """What was sent, or else the source of the copy."""
+        """Return a request's body, or the source's body for a copy. If `flaw` is active, a large copy loses a byte."""
         if source := self._source(message):
             body = source.body or b""
             return body[:-1] if self.flaw == flaw and len(body) > 1000 else body

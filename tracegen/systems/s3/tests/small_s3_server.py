@@ -24,12 +24,18 @@ RACES: Final = {
     "one-completion": ("/completions-", "if-none-match"),
     "slow-bodies": ("/slow-", "if-none-match"),
 }
-"""With these flaws, a condition is checked on arrival. So that no test needs luck, racers then wait for a rival."""
+"""The flaws that check a condition only on arrival, each with the key fragment and the header that it affects.
+
+An affected request then waits for a competing one, so that no test depends on timing.
+"""
 
 
 class Server:
-    """`trouble` may answer a request, by its number, in place of the bucket. Or it may close the connection: "before"
-    the effect, "after" it, with the effect coming "late", or only when the client does ("hang").
+    """An HTTP server for one bucket, with a hook that injects faults.
+
+    `trouble` is called with each request's number and message. It returns None for normal handling, a response to send
+    instead, or a way to close the connection: "before" the effect, "after" it, with the effect coming "late", or only
+    when the client does ("hang").
     """
 
     def __init__(self, flaw: str = "", journal: Path | None = None) -> None:
@@ -114,7 +120,7 @@ def _parse(head: bytes) -> Message:
 
 @contextmanager
 def serving(flaw: str = "") -> Iterator[Server]:
-    """A server in a thread of this process."""
+    """Run a server in a thread for the duration of the block, and yield it."""
     server, listener = Server(flaw), socket.create_server(("127.0.0.1", 0))
     server.url = f"http://127.0.0.1:{listener.getsockname()[1]}"
     over: Future[None] = Future()

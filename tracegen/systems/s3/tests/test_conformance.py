@@ -44,7 +44,7 @@ CONSEQUENCES: Final = {
     "linearizable-conditions": {"one-successor"},
     "delete-markers": {"read-after-delete", "linearizable-reads"},
 }
-"""Other promises that a flaw really breaks, too."""
+"""The other promises that each flaw also breaks."""
 QUICK: Final = ("read-after-write", "one-creator", "paged-lists", "version-order")
 BEYOND_THE_REPLAY: Final = ("exact-ranges", "justified-refusals", "checksums", "kept-metadata", "durable-writes")
 OUTAGES: Final[tuple[Response | str, ...]] = (
@@ -136,7 +136,7 @@ def test_two_addresses_that_do_not_share_their_writes_are_found_out() -> None:
 
 
 def witnessed_history(flaw: str) -> list[S3Exchange]:
-    """Certify a flawed store, and return the calls of the folder that shows the flaw."""
+    """Assert that the conformance test finds a store's flaw, and return the calls in the folder of its witness."""
     with serving(flaw) as server:
         verdict = check_store(server)
     assert set(verdict.refused_by) - (CONSEQUENCES.get(flaw, set()) - {flaw}) == {flaw}
@@ -147,11 +147,11 @@ def witnessed_history(flaw: str) -> list[S3Exchange]:
 
 
 @pytest.mark.parametrize("flaw", QUICK)
-def test_a_store_with_a_flaw_is_refused_for_just_that(flaw: str) -> None:
+def test_a_flawed_store_is_refused_for_the_promise_that_it_breaks(flaw: str) -> None:
     assert witnessed_history(flaw)
 
 
-def test_the_switch_of_every_promise_is_caught_and_tlc_agrees() -> None:
+def test_a_violation_of_each_promise_is_caught_and_tlc_agrees() -> None:
     """One test, so that Java starts once. Durability has a test of its own."""
     histories = {flaw: witnessed_history(flaw) for flaw in PROMISES if flaw != "durable-writes"}
     verdicts = replay([call for calls in histories.values() for call in calls], tlc.locate(), 600)
@@ -180,7 +180,7 @@ def test_lost_late_and_throttled_requests_break_no_promise_and_leave_nothing_beh
     assert server.bucket.is_empty
 
 
-def test_a_proxy_that_sends_its_own_errors_break_no_promise() -> None:
+def test_error_pages_from_a_proxy_break_no_promise() -> None:
     pages = [Response(404, b"<html>no backend</html>"), error(404, "NoSuchBucket"), error(403, "ExpiredToken")]
     with serving() as server:
         server.trouble = lambda number, _: pages[number % 3] if number % 7 == 0 and number < 180 else None
@@ -188,7 +188,7 @@ def test_a_proxy_that_sends_its_own_errors_break_no_promise() -> None:
 
 
 @pytest.mark.parametrize(("outage_s", "why"), [(0, "has failed every request"), (600, "requests failed")])
-def test_an_outage_is_no_verdict(outage_s: int, why: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_outage_gives_no_verdict(outage_s: int, why: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(session, "OUTAGE_S", outage_s)
     monkeypatch.setattr(cleaning, "TIMEOUT_S", 0.1)
     with serving() as server:

@@ -96,7 +96,7 @@ def read_to_end(body: CheckedBody) -> bytes:
 
 
 def refused_twice(body: CheckedBody, error: type[Exception]) -> bool:
-    """Is the body refused, and refused again by the next read?"""
+    """Assert that reading the body raises `error` twice, and return whether it then exposes no digest."""
 
     async def read() -> bool:
         with pytest.raises(error):
@@ -111,7 +111,7 @@ def refused_twice(body: CheckedBody, error: type[Exception]) -> bool:
 
 @pytest.fixture(params=[1, 64, 1024 * 1024], autouse=True)
 def hashed_at_once(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Hash on a thread at every byte, sometimes, or never."""
+    """Set the size thresholds so that bodies are hashed on a thread always, sometimes or never."""
     monkeypatch.setattr(bodies, "HASHED_INLINE_BYTES", request.param)
     monkeypatch.setattr(bodies, "ON_LOOP_BYTES_MAX", request.param // 2)
 
@@ -187,14 +187,14 @@ def test_a_trailer_that_is_wrong_or_missing_is_refused(whole: bytes, announced: 
 
 @without_deadline()
 @given(wholes, cuts)
-def test_a_body_that_is_cut_short_never_ends_well(whole: bytes, places: list[int]) -> None:
+def test_a_truncated_body_fails_on_every_further_read(whole: bytes, places: list[int]) -> None:
     body = CheckedBody(Arriving(cut(whole, places), len(whole) + 1, BodyCutShort("gone")), UNSIGNED, {}, Declared())
     assert refused_twice(body, BodyCutShort)
 
 
 @without_deadline()
 @given(wholes, st.integers(0, 300))
-def test_what_is_too_large_is_refused_before_it_is_read(whole: bytes, bytes_max: int) -> None:
+def test_an_oversized_body_is_refused_before_it_is_read(whole: bytes, bytes_max: int) -> None:
     arriving = Arriving([whole] if whole else [], len(whole))
     body = CheckedBody(arriving, UNSIGNED, {}, Declared())
     if len(whole) <= bytes_max:

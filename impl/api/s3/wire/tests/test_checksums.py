@@ -99,7 +99,9 @@ def test_crcs_of_parts_give_the_crc_of_the_object(algorithm: Algorithm, parts: l
 
 
 @given(ALGORITHMS, st.lists(BODIES, min_size=1, max_size=5))
-def test_a_composite_checksum_is_that_of_the_checksums_of_the_parts(algorithm: Algorithm, parts: list[bytes]) -> None:
+def test_a_composite_checksum_is_the_checksum_of_the_concatenated_part_checksums(
+    algorithm: Algorithm, parts: list[bytes]
+) -> None:
     raws = [base64.b64decode(checksum_of(algorithm, part).value) for part in parts]
     expected = f"{checksum_of(algorithm, b''.join(raws)).value}-{len(parts)}"
     assert composite([checksum_of(algorithm, part) for part in parts]) == Checksum(
@@ -108,13 +110,13 @@ def test_a_composite_checksum_is_that_of_the_checksums_of_the_parts(algorithm: A
     assert read_value(algorithm, expected, of_upload=True).value == expected
 
 
-def test_the_etag_of_an_upload_is_that_of_s3() -> None:
+def test_a_multipart_etag_is_computed_as_in_s3() -> None:
     parts = [hashlib.md5(b"a" * 5).digest(), hashlib.md5(b"b").digest()]
     assert multipart_etag(parts) == hashlib.md5(parts[0] + parts[1]).hexdigest() + "-2"
 
 
 @given(ALGORITHMS, BODIES, BODIES)
-def test_only_the_declared_body_passes(algorithm: Algorithm, body: bytes, sent: bytes) -> None:
+def test_a_body_must_match_the_digests_in_its_headers(algorithm: Algorithm, body: bytes, sent: bytes) -> None:
     headers = {
         "content-md5": b64(hashlib.md5(body).digest()),
         algorithm.header: checksum_of(algorithm, body).value,
@@ -132,7 +134,7 @@ def test_only_the_declared_body_passes(algorithm: Algorithm, body: bytes, sent: 
 
 
 @given(ALGORITHMS, BODIES, BODIES)
-def test_only_the_body_of_the_trailer_passes(algorithm: Algorithm, body: bytes, sent: bytes) -> None:
+def test_a_body_must_match_the_checksum_in_its_trailer(algorithm: Algorithm, body: bytes, sent: bytes) -> None:
     declared = declared_by({"x-amz-trailer": algorithm.header, "x-amz-sdk-checksum-algorithm": algorithm.lower()})
     assert declared == Declared(trailer=algorithm)
     trailing = trailing_checksum(algorithm, {algorithm.header: checksum_of(algorithm, body).value})
@@ -168,7 +170,7 @@ CRC32 = {"x-amz-checksum-crc32": "y/Q5Jg=="}
         {"x-amz-trailer": "x-amz-checksum-crc32,x-amz-checksum-sha1"},
     ],
 )
-def test_what_cannot_be_a_declaration_is_refused(headers: Mapping[str, str]) -> None:
+def test_invalid_checksum_headers_are_refused(headers: Mapping[str, str]) -> None:
     with pytest.raises(InvalidRequest):
         declared_by(headers)
 
@@ -178,12 +180,12 @@ def test_headers_about_checksums_are_not_checksums() -> None:
 
 
 @pytest.mark.parametrize("value", ["", "x", "1B2M2Y8AsgTpgAmY7PhCfg", "y/Q5Jg==", "é"])
-def test_a_content_md5_that_is_none_is_refused(value: str) -> None:
+def test_a_malformed_content_md5_is_refused(value: str) -> None:
     with pytest.raises(InvalidDigest):
         declared_by({"content-md5": value})
 
 
-def test_a_trailer_that_was_announced_and_did_not_come_is_missed() -> None:
+def test_a_trailer_without_the_announced_checksum_is_refused() -> None:
     with pytest.raises(InvalidRequest):
         trailing_checksum(Algorithm.CRC32, {"x-amz-checksum-crc32c": "y/Q5Jg=="})
 
@@ -198,7 +200,9 @@ def test_a_trailer_that_was_announced_and_did_not_come_is_missed() -> None:
         ("SHA256", None, ChecksumType.COMPOSITE),
     ],
 )
-def test_which_checksum_an_upload_has(algorithm: str, type_name: str | None, expected: ChecksumType) -> None:
+def test_the_checksum_type_of_an_upload_is_the_requested_one_or_the_default_of_its_algorithm(
+    algorithm: str, type_name: str | None, expected: ChecksumType
+) -> None:
     headers = {"x-amz-checksum-algorithm": algorithm} | ({"x-amz-checksum-type": type_name} if type_name else {})
     assert of_new_upload(headers) == (Algorithm(algorithm.upper()), expected)
 

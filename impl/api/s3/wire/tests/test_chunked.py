@@ -47,7 +47,7 @@ Trailer = dict[str, str]
 
 
 def encode(chunks: Sequence[bytes], trailer: Trailer, payload: Payload, seed: str = SEED, minio: bool = False) -> bytes:
-    """A body as clients send it. `minio`: the trailer has the line ends of MinIO's clients."""
+    """Return an aws-chunked body. If `minio` is true, the trailer has the line endings of MinIO's clients."""
     previous, pieces = seed, []
     for chunk in (*chunks, b""):
         line = f"{len(chunk):x}"
@@ -141,7 +141,7 @@ def test_no_bit_of_a_signed_stream_may_be_altered(minio: bool) -> None:
 
 
 def is_spelling(body: bytes, position: int, byte: int) -> bool:
-    """Does the byte only change the case of a letter in a chunk size or in the name of a trailing header?"""
+    """Return whether the new byte only changes the case of a letter in a chunk size or a trailer's name."""
     if bytes([body[position]]).lower() != bytes([byte]).lower():
         return False
     line = body[: position + 1].rpartition(b"\n")[2]
@@ -175,7 +175,7 @@ def test_a_body_must_have_its_declared_length(
         decode(ChunkDecoder(payload, size_bytes), encode(chunks, {}, payload), cuts)
 
 
-def test_a_chunk_that_is_too_much_is_refused_before_it_comes() -> None:
+def test_a_chunk_beyond_the_declared_length_is_refused_before_its_data_arrives() -> None:
     decoder = ChunkDecoder(UNSIGNED, 5)
     assert decoder.feed(b"3\r\nabc\r\n") == [b"abc"]
     with pytest.raises(IncompleteBody, match="more than the 5 bytes"):
@@ -236,7 +236,7 @@ SEED_OF_TRAILER = "106e2a8a18243abcf37539882f36619c00e2dfc72633413f02d3b74544bfe
 
 
 def published(kind: str, seed: str, **more: str) -> Sent:
-    """The request from the examples in the S3 API Reference, with the published signature."""
+    """Return the request from the examples in the S3 API Reference, with the published signature `seed`."""
     named = {
         "content-encoding": "aws-chunked",
         "host": "s3.amazonaws.com",
@@ -270,7 +270,7 @@ def test_the_seed_is_the_signature_of_the_request() -> None:
 
 @settings(deadline=None)
 @given(st.binary(max_size=200), st.integers(1, 300), st.lists(st.integers(0, 500), max_size=5))
-def test_what_botocore_sends_in_chunks_decodes_with_its_checksum(raw: bytes, chunk_bytes: int, cuts: list[int]) -> None:
+def test_a_chunked_body_from_botocore_decodes_with_its_checksum(raw: bytes, chunk_bytes: int, cuts: list[int]) -> None:
     name = "x-amz-checksum-crc32"
     body = AwsChunkedWrapper(io.BytesIO(raw), Crc32Checksum, name, chunk_size=chunk_bytes).read()
     checksum = base64.b64encode(zlib.crc32(raw).to_bytes(4, "big")).decode()
@@ -307,7 +307,9 @@ def test_a_signed_chunk_beyond_the_bound_is_refused_before_it_comes() -> None:
         (UNSIGNED, b"0\r\n" + b"x" * (TRAILER_BYTES_MAX + 1), MalformedTrailerError),
     ],
 )
-def test_what_is_not_understood_yet_is_bounded(payload: Payload, piece: bytes, error: type[S3Error]) -> None:
+def test_the_decoder_buffers_a_bounded_amount_of_unparsed_input(
+    payload: Payload, piece: bytes, error: type[S3Error]
+) -> None:
     for pieces in ([piece], [piece[at : at + 1] for at in range(len(piece))]):
         decoder = ChunkDecoder(payload, 0)
         with pytest.raises(error):
@@ -324,7 +326,7 @@ def test_a_size_is_hex_digits_and_nothing_else(line: bytes) -> None:
 
 
 @pytest.mark.parametrize("announced", [[], ["x-amz-a", "x-amz-b"], ["x-amz-b"]])
-def test_the_trailing_headers_are_those_that_were_announced(announced: list[str]) -> None:
+def test_trailing_headers_must_match_x_amz_trailer(announced: list[str]) -> None:
     with pytest.raises(MalformedTrailerError, match="x-amz-trailer announces"):
         decode(ChunkDecoder(UNSIGNED, 0, frozenset(announced)), encode([], {"x-amz-a": "1"}, UNSIGNED))
 

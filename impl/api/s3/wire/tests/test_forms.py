@@ -95,7 +95,7 @@ def test_the_name_of_the_file_is_put_into_the_key(file_name: str, key: str, want
     assert (found.key, file) == (wanted, b"x")
 
 
-def test_what_comes_after_the_file_is_ignored() -> None:
+def test_fields_after_the_file_are_ignored() -> None:
     found, file = read(body({"key": "k"}, b"file", "", {"acl": "public-read", "key": "other", "x": "y" * 100_000}))
     assert (found.fields, file) == ({"key": "k"}, b"file")
 
@@ -143,7 +143,7 @@ def test_another_content_type_is_refused(content_type: bytes) -> None:
 
 
 @pytest.mark.parametrize("boundary", ["", "; boundary=", f"; boundary={'x' * 71}", '; boundary="a\rb"', "; boundary=é"])
-def test_a_boundary_that_is_none_is_refused(boundary: str) -> None:
+def test_a_missing_or_invalid_boundary_is_refused(boundary: str) -> None:
     with pytest.raises(MalformedPOSTRequest, match="boundary"):
         FormReader(f"multipart/form-data{boundary}".encode())
 

@@ -43,7 +43,7 @@ def signed(
     key: tuple[str, str] = (KEY, SECRET),
     region: str = REGION,
 ) -> Fields:
-    """The fields of a form, with the policy and signature that botocore adds."""
+    """Return the fields of a form, with the policy and signature that botocore adds."""
     request = AWSRequest("POST", "http://node.example/bucket")
     request.context["s3-presign-post-fields"] = dict(fields)
     policy = {"expiration": expiration, "conditions": list(conditions)}
@@ -55,7 +55,7 @@ def signed(
 
 
 def signed_document(document: object) -> Fields:
-    """Fields with an arbitrary policy document and a valid signature."""
+    """Return form fields with an arbitrary policy document and a valid signature."""
     fields = signed({"key": "k"}, [])
     fields["policy"] = document if isinstance(document, str) else encoded(document)
     signer = S3SigV4PostAuth(BotocoreCredentials(KEY, SECRET), "s3", REGION)
@@ -83,7 +83,7 @@ def exact(fields: Mapping[str, str]) -> list[Any]:
 
 @settings(deadline=None)
 @given(st.dictionaries(names, values, max_size=4), st.sampled_from(["eq", "Eq", "dict", "starts-with"]))
-def test_a_form_that_botocore_signed_is_believed(fields: Fields, how: str) -> None:
+def test_a_form_that_botocore_signed_is_authenticated(fields: Fields, how: str) -> None:
     fields = {"key": "user/x", "Content-Type": "image/png", **fields}
     conditions = exact(fields)
     if how != "dict":
@@ -135,7 +135,9 @@ def test_a_policy_is_good_until_it_expires() -> None:
         ({"x-amz-meta-a": "abc", "key": "other"}, "abc", False),
     ],
 )
-def test_conditions_are_met_or_not(condition: object, value: str, met: bool) -> None:
+def test_a_form_is_accepted_only_if_its_fields_satisfy_the_policy_conditions(
+    condition: object, value: str, met: bool
+) -> None:
     fields = signed({"key": "k", "x-amz-meta-a": value}, [*exact({"key": "k"}), condition])
     if met:
         assert verified(fields).identity == ALICE
@@ -221,7 +223,7 @@ def test_a_policy_that_is_no_json_is_refused(raw: str) -> None:
         verified(signed_document(raw))
 
 
-def test_who_signed_the_form_is_decided_as_for_other_requests() -> None:
+def test_a_form_with_bad_credentials_gets_the_same_errors_as_other_requests() -> None:
     conditions = exact({"key": "k"})
     with pytest.raises(InvalidAccessKeyId):
         verified(signed({"key": "k"}, conditions, key=("nobody", SECRET)))
@@ -243,7 +245,7 @@ def test_a_form_without_policy_is_anonymous_and_half_a_signature_is_refused() ->
 
 
 def signed_v2(fields: Mapping[str, str], key: tuple[str, str] = (KEY, SECRET)) -> Fields:
-    """The same with Signature Version 2, which boto3 uses by default."""
+    """Return the fields of a form that is signed with Signature Version 2, which boto3 uses by default."""
     request = AWSRequest("POST", "http://node.example/bucket")
     request.context["s3-presign-post-fields"] = dict(fields)
     request.context["s3-presign-post-policy"] = {"expiration": LATER, "conditions": exact(fields)}
@@ -265,7 +267,7 @@ def test_a_form_of_version_2_may_do_what_its_policy_allows_and_no_more(fields: F
         verified(right | {"policy": encoded(RIGHT)})
 
 
-def test_who_signed_a_form_of_version_2_is_decided_as_for_other_requests() -> None:
+def test_a_sigv2_form_with_bad_credentials_gets_the_same_errors_as_other_requests() -> None:
     with pytest.raises(InvalidAccessKeyId):
         verified(signed_v2({"key": "k"}, ("nobody", SECRET)))
     with pytest.raises(SignatureDoesNotMatch):

@@ -108,7 +108,7 @@ def test_names_that_s3_refuses(name: str) -> None:
         ("", "/abc/x", S3Resource("abc", "x")),
     ],
 )
-def test_where_a_request_goes(host: str, path: str, expected: S3Resource) -> None:
+def test_host_and_path_determine_the_bucket_and_key(host: str, path: str, expected: S3Resource) -> None:
     assert names.target(host, path, SUFFIXES) == expected
 
 

@@ -1,4 +1,4 @@
-"""A summary has all that lists show of an object's attributes, and no more."""
+"""An object's summary contains exactly the attributes that listings show."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -19,7 +19,7 @@ pairs = st.one_of(
 
 
 @given(st.lists(pairs, max_size=4).map(tuple))
-def test_lists_show_the_same_of_a_summary_as_of_its_head(attributes: Attributes) -> None:
+def test_a_summary_and_its_head_give_the_same_list_entry(attributes: Attributes) -> None:
     summary = summary_of("key", replace(head(1, None), attributes=attributes))
     assert as_listed(attributes_in(summary.labels)) == as_listed(attributes)
     assert "private" not in summary.labels and "AAAA" not in summary.labels

@@ -19,7 +19,7 @@ from impl.api.s3.wire.requests import Owner
 from impl.services.rules.bucket import CorsRule, Tag
 
 NUMBERS = st.integers(0, 253402300799999)
-"""Up to the last millisecond of the year 9999."""
+"""Integers that are also valid timestamps, up to the last millisecond of the year 9999."""
 RESULTS = {
     "ListBuckets": responses.ListAllMyBucketsResult,
     "ListObjectVersions": responses.ListVersionsResult,
@@ -34,7 +34,7 @@ RESULTS = {
     "GetBucketPolicyStatus": responses.PolicyStatus,
 }
 ENCODED = {"Key", "Prefix", "Delimiter", "KeyMarker", "NextKeyMarker"}
-"""What `encoding-type=url` applies to."""
+"""The XML elements that `encoding-type=url` applies to."""
 
 
 def values(schema: Any) -> st.SearchStrategy[Any]:
@@ -59,7 +59,11 @@ def values(schema: Any) -> st.SearchStrategy[Any]:
 
 
 def as_boto(struct: Any, shape: Any, is_encoded: bool) -> dict[str, Any]:
-    """What botocore should make of a struct. Raises KeyError for an element that the model lacks."""
+    """Return the dict that botocore should parse from a response struct.
+
+    Raises:
+        KeyError: The struct has an element that AWS's model lacks.
+    """
     members = {member.serialization.get("name", name): (name, member) for name, member in shape.members.items()}
     found: dict[str, Any] = {"Buckets": []} if "Buckets" in members else {}
     for field in msgspec.structs.fields(struct):

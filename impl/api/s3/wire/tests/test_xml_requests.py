@@ -79,7 +79,7 @@ def test_parts_to_complete_are_read(
     ),
     st.booleans(),
 )
-def test_what_to_delete_is_read(targets: list[DeleteTarget], quiet: bool) -> None:
+def test_the_targets_of_delete_objects_are_parsed(targets: list[DeleteTarget], quiet: bool) -> None:
     objects = []
     for target in targets:
         moment = None if target.modified_at_s is None else datetime.fromtimestamp(target.modified_at_s, UTC)
@@ -141,7 +141,7 @@ def test_versioning_is_read(status: str) -> None:
     assert READERS[2](body).status == status
 
 
-def test_where_to_create_a_bucket_is_read() -> None:
+def test_the_configuration_of_create_bucket_is_parsed() -> None:
     configuration = {"LocationConstraint": "eu-west-1", "Tags": [{"Key": "a", "Value": "b"}]}
     body = serialised("CreateBucket", Bucket="b", CreateBucketConfiguration=configuration)
     assert READERS[5](body) == CreateBucketConfiguration("eu-west-1", (Tag("a", "b"),))
@@ -167,7 +167,7 @@ def test_an_acl_survives_xml_and_storage(grants: list[Grant]) -> None:
     assert decode_acl(encode_acl(acl)) == acl
 
 
-def test_the_grants_of_public_read_are_that_acl_in_any_order() -> None:
+def test_grants_equivalent_to_public_read_are_recognised_in_any_order() -> None:
     headers = {"x-amz-grant-read": f'uri="{GROUPS[0]}"', "x-amz-grant-full-control": f'id="{ME}"'}
     assert acls.requested(headers, b"", MINE) == PUBLIC_READ
 
@@ -265,7 +265,7 @@ def tag(key: str, value: str = "v") -> str:
         (6, "<AccessControlPolicy", MalformedACLError),
     ],
 )
-def test_what_does_not_make_sense_is_refused(read: int, text: str, error: type[S3Error]) -> None:
+def test_an_invalid_request_document_is_refused(read: int, text: str, error: type[S3Error]) -> None:
     with pytest.raises(error):
         READERS[read](text.encode())
 
@@ -285,7 +285,7 @@ def test_attributes_that_no_document_of_s3_has_are_refused(count: int) -> None:
 
 
 @pytest.mark.parametrize("read", READERS)
-def test_what_is_too_large_is_refused_before_it_is_built(read: Callable[[bytes], Any]) -> None:
+def test_an_oversized_document_is_refused_before_it_is_parsed(read: Callable[[bytes], Any]) -> None:
     with pytest.raises(MaxMessageLengthExceeded):
         read(b"<a>" + b" " * requests.BYTES_MAX + b"</a>")
 

@@ -1,4 +1,4 @@
-"""What Debian's clients cannot be made to send: newer extensions, data digests of iSCSI, and attacks."""
+"""Block protocol messages that Debian's clients cannot send: newer extensions, iSCSI data digests, and attacks."""
 
 import asyncio
 import contextlib
@@ -58,7 +58,7 @@ def option(number: int, payload: bytes = b"") -> bytes:
 
 
 @pytest.mark.parametrize(("flags", "padding"), [(1, 124), (3, 0)])
-def test_export_name_is_not_left_without_its_reply(flags: int, padding: int) -> None:
+def test_the_nbd_option_export_name_gets_its_reply(flags: int, padding: int) -> None:
     async def check() -> None:
         async with client_of(lambda rig: NbdServer(rig.gateway, is_anonymous=True).serve) as client:
             client.send(flags.to_bytes(4) + option(1, b"v") + struct.pack("!IHHQQI", 0x25609513, 0, 3, 7, 0, 0))
@@ -103,7 +103,7 @@ def test_extended_headers_carry_long_ranges_and_a_resize_needs_permission() -> N
 
 
 async def log_in(client: Client, flags: int, keys: str) -> tuple[int, bool]:
-    """The status of a login in one step, and whether the target goes on to the next stage."""
+    """Send one iSCSI login request, and return its status and whether the target moves to the next stage."""
     text = f"InitiatorName=iqn.test TargetName={PREFIX}v {keys} ".replace(" ", "\0").encode()
     client.send(struct.pack(">BB2xI40x", 0x43, flags, len(text)) + text + bytes(-len(text) % 4))
     answered, length, status = await client.take(">xB2xI28xH10x")
@@ -145,7 +145,7 @@ def test_iscsi_data_is_sent_with_its_digest_and_not_written_with_a_wrong_one() -
 
 
 async def scsi(disk: VolumeDevice, port: str, cdb: bytes, content: bytes = b"") -> int:
-    """The status of a command."""
+    """Execute a SCSI command, and return its status, which is 0 for success."""
     nexus = Nexus(port, Unit(), disk, disk.size_bytes, lambda: None, lambda: None)
     try:
         await execute(Task(nexus, 0, cdb.ljust(16, b"\0"), content))
@@ -223,7 +223,7 @@ def test_an_outsider_cannot_pile_up_responses_of_nvme_discovery() -> None:
     asyncio.run(check())
 
 
-def test_silent_outsiders_displace_only_each_other() -> None:
+def test_idle_connections_before_login_displace_only_each_other() -> None:
     async def check() -> None:
         async with client_of(lambda rig: NbdServer(rig.gateway, is_anonymous=True).serve) as client:
             client.send((3).to_bytes(4) + option(1, b"v"))
@@ -242,7 +242,7 @@ def test_silent_outsiders_displace_only_each_other() -> None:
     asyncio.run(check())
 
 
-def test_the_data_of_a_read_counts_until_the_host_has_taken_it() -> None:
+def test_read_data_counts_against_the_memory_budget_until_the_host_receives_it() -> None:
     async def check() -> None:
         async with client_of(lambda rig: NbdServer(rig.gateway, is_anonymous=True).serve) as client:
             size_bytes = client.budget.share

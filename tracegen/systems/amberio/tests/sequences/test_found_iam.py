@@ -12,7 +12,7 @@ ALL = {"Effect": "Allow", "Action": "*", "Resource": "*"}
 
 
 @pytest.mark.parametrize(("name", "parameter"), [("MFADevices", "UserName"), ("InstanceProfilesForRole", "RoleName")])
-def test_a_list_that_is_always_empty_needs_its_user_or_role(name: str, parameter: str) -> None:
+def test_listing_mfa_devices_or_instance_profiles_needs_an_existing_user_or_role(name: str, parameter: str) -> None:
     replay(Setup(1), Step(1, "alice", f"iam:List{name}").but(**{parameter: "a"}))
 
 

@@ -202,7 +202,7 @@ class Site:
         return [each["Key"] for each in (await self.s3("ListObjectsV2")).get("Contents", ())]
 
     async def versions(self) -> list[tuple[str, str, bytes | None]]:
-        """The key, id and body of each; None for a delete marker."""
+        """Return the key, id and body of each version in the bucket. A delete marker's body is None."""
         listed, found = await self.s3("ListObjectVersions"), []
         for each in listed.get("Versions", ()):
             response = await self.s3("GetObject", Key=each["Key"], VersionId=each["VersionId"])
@@ -244,7 +244,7 @@ def follow(script: Callable[[Site], Awaitable[None]], *features: str) -> None:
 
 
 def stuck_at(start: str) -> Any:
-    """Within this context, keys that begin like this are transferred only if their origin is abandoned."""
+    """Return a context in which transfers of keys with the prefix `start` fail, unless their origin is abandoned."""
     transfer = Transferrer._transfer
 
     async def unless_stuck(transferrer: Transferrer, path: str) -> None:

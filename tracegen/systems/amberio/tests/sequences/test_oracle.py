@@ -28,7 +28,7 @@ def oracle() -> Oracle:
 
 
 def put(number: int, *, error: str = "", unknown: int = 0, condition: str | None = None) -> Observation:
-    """Writes as many bytes as its number says."""
+    """Return an observed PutObject. `number` is both its step number and the size of its body."""
     body = bytes(number)
     step = Step(number, "alice", "s3:PutObject", Bucket="photos", Key="a", Body=body, IfNoneMatch=condition)
     checksum = {"ChecksumCRC64NVME": digest("CRC64NVME", body), "ChecksumType": "FULL_OBJECT"}
@@ -65,7 +65,7 @@ def test_two_concurrent_creations_cannot_both_succeed(oracle: Oracle) -> None:
         oracle.observe([put(2, condition="*"), put(3, condition="*")])
 
 
-def test_a_retry_may_meet_its_own_effect_only_after_an_unknown_outcome(oracle: Oracle) -> None:
+def test_a_retry_may_see_its_own_effect_only_after_an_unknown_outcome(oracle: Oracle) -> None:
     delete = Observation(Step(2, "alice", "s3:DeleteBucket", Bucket="photos"), Reply(error="404 NoSuchBucket"))
     with pytest.raises(Mismatch):
         oracle.observe([delete])

@@ -64,7 +64,7 @@ def test_behaviours_that_leave_out_a_step_do_not_pass() -> None:
         "null-version-kept",
     ],
 )
-def test_broken_code_parts_from_the_spec(behaviours: Sequence[Behaviour], mutant: str) -> None:
+def test_a_mutant_diverges_from_the_behaviours_of_the_spec(behaviours: Sequence[Behaviour], mutant: str) -> None:
     assert call_with([mutant], mismatches, "register", behaviours) != []
 
 

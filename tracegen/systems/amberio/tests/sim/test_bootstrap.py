@@ -1,4 +1,4 @@
-"""Simulated nodes that are not configured as new find out over their network that their disks are, as real ones do."""
+"""Tests that simulated nodes learn from their peers that their disks are new, as real nodes do."""
 
 from pathlib import Path
 

@@ -22,7 +22,10 @@ FILE, TEMPORARY = 1, 2
 
 
 def left_of(*operations: DiskOperation) -> set[bytes | None]:
-    """The possible contents of the file `f`, which had OLD before, after a crash at the end; None if it is missing."""
+    """Return the possible contents of the file `f` after the operations and a crash.
+
+    The file holds OLD at first. None in the result means that it is missing.
+    """
     before = (Create(FILE, ROOT, "f"), Write(FILE, 0, OLD), Acknowledgement(0))
     at_end = [crash for crash in crashes((*before, *operations, Acknowledgement(1))) if crash.responses == 1]
     return {dict(crash.image.contents()).get("f") for crash in at_end}
@@ -43,7 +46,7 @@ def test_a_rename_may_be_lost_until_its_directory_is_synced() -> None:
     assert left_of(*replaced(Sync(TEMPORARY), RENAME)) == {OLD, NEW}
 
 
-def test_a_rename_may_be_there_before_the_bytes_are() -> None:
+def test_a_rename_may_become_durable_before_the_files_contents() -> None:
     left = left_of(*replaced(RENAME, Sync(ROOT)))
     assert {b"", NEW, bytes(len(NEW)), NEW[:512], bytes(512) + NEW[512:]} <= left and OLD not in left
 
@@ -91,7 +94,7 @@ IN_THE_GATE = ("migration", "log-tier")  # the first of these also runs the engi
     "name",
     [pytest.param(name, marks=pytest.mark.gate if name in IN_THE_GATE else pytest.mark.deep) for name in SCENARIOS],
 )
-def test_all_that_was_acknowledged_is_there_after_any_crash(name: str, tmp_path: Path) -> None:
+def test_acknowledged_writes_survive_any_crash(name: str, tmp_path: Path) -> None:
     need_fuse()
     result = run_case(Case(1, "crash", name), tmp_path)
     assert result.found == ()

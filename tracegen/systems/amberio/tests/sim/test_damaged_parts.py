@@ -15,7 +15,7 @@ FAILED_DISK = "failed-disk-and-lost-disk"
 
 
 @pytest.mark.parametrize("name", [BAD_SECTORS, FAILED_DISK])
-def test_the_unmutated_server_outlives_it(name: str, tmp_path: Path) -> None:
+def test_the_unmutated_server_survives_bad_sectors_and_a_failed_disk(name: str, tmp_path: Path) -> None:
     outcome = run_case(Case(1, scenario=name), tmp_path)
     assert outcome.found == () and outcome.is_adequate
 
@@ -28,7 +28,7 @@ def test_the_unmutated_server_outlives_it(name: str, tmp_path: Path) -> None:
         ("collect-on-failed-disk", FAILED_DISK),
     ],
 )
-def test_a_node_that_gives_up_such_parts_is_found(mutant: str, name: str, tmp_path: Path) -> None:
+def test_mutants_that_lose_parts_on_damaged_disks_are_caught(mutant: str, name: str, tmp_path: Path) -> None:
     for seed in SEEDS:
         outcome = run_case(Case(seed, scenario=name), tmp_path, (mutant,))
         assert not outcome.is_crash, outcome.found

@@ -20,7 +20,7 @@ DEEP: Final = (("faults", 3, 20), ("faults", 21, 35), ("glitches", 4_000_001, 4_
 
 
 def digest(root: Path) -> str:
-    """A digest of everything that a run's clients and nodes recorded."""
+    """Return the SHA-256 of a run's traces and history."""
     files = sorted([*(root / "traces").iterdir(), root / "history.ndjson"])
     text = hashlib.sha256()
     for file in files:
@@ -29,7 +29,7 @@ def digest(root: Path) -> str:
 
 
 def digests(target: str, first: int, last: int, directory: Path) -> list[str]:
-    """The digests of some seeds."""
+    """Simulate the seeds from `first` to `last` inclusive, and return the digest of each run."""
     found, generator = [], TARGETS[target].generator
     assert generator is not None
     for seed in range(first, last + 1):
@@ -40,7 +40,7 @@ def digests(target: str, first: int, last: int, directory: Path) -> list[str]:
 
 
 def digests_of_another(target: str, first: int, last: int, directory: Path, hash_seed: str) -> list[str]:
-    """The same digests, from a separate interpreter."""
+    """Return the result of `digests` from a separate interpreter with the given PYTHONHASHSEED."""
     code = f"from tracegen.systems.amberio.tests.sim import {Path(__file__).stem} as t; from pathlib import Path; "
     code += f"print(*t.digests({target!r}, {first}, {last}, Path({str(directory)!r})))"
     environment = {**os.environ, "PYTHONHASHSEED": hash_seed}

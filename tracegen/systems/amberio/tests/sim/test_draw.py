@@ -23,19 +23,19 @@ MANY = range(1000)
 
 
 @given(SEEDS)
-def test_whatever_is_drawn_is_a_scenario_that_a_file_could_hold(seed: int) -> None:
+def test_every_drawn_scenario_is_a_valid_scenario_file(seed: int) -> None:
     drawn = draw(seed)
     read = scenarios.parse(tomllib.loads(to_toml(drawn)), Path("drawn.toml"))
     assert dataclasses.replace(read, path=drawn.path) == drawn
 
 
 @given(SEEDS)
-def test_a_seed_draws_the_same_again(seed: int) -> None:
+def test_the_same_seed_draws_the_same_scenario(seed: int) -> None:
     assert draw(seed) == draw(seed)
 
 
 @given(SEEDS)
-def test_every_fault_is_over_before_the_load_is(seed: int) -> None:
+def test_every_fault_ends_before_the_load_ends(seed: int) -> None:
     drawn = draw(seed)
     assert all(fault.at_s > 0 and fault.ends_s < drawn.duration_s for fault in drawn.faults)
     assert all(fault.nodes for fault in plan(drawn, seed))
@@ -75,8 +75,8 @@ def test_parts_are_damaged_only_where_there_are_two_copies_of_them(nemesis: str)
 
 
 @given(SEEDS)
-def test_an_origin_changes_nothing_else_and_its_faults_are_ones_that_a_file_could_hold(seed: int) -> None:
-    """Except for the longer runs that some origins have."""
+def test_drawing_an_origin_adds_only_the_origin_and_valid_origin_faults(seed: int) -> None:
+    """Some scenarios with an origin also run longer. That is switched off here."""
     was, was_long = base.ORIGIN_SHARE, base.LONG_SHARE
     try:
         base.LONG_SHARE = 0.0  # type: ignore[misc]  # as below
@@ -95,7 +95,7 @@ def test_an_origin_changes_nothing_else_and_its_faults_are_ones_that_a_file_coul
     assert all(0 < fault.at_s < fault.ends_s < drawn.duration_s for fault in drawn.faults)
 
 
-def test_a_thousand_seeds_draw_everything_there_is() -> None:
+def test_a_thousand_seeds_cover_the_faults_operations_and_cluster_shapes() -> None:
     drawn = [draw(seed) for seed in MANY]
     every = {*OF_NODES, *OF_LINKS, *ORIGIN_NEMESES, "bad_sectors", "disk_lost", "disk_restored", "corrupt_rows"}
     assert {fault.nemesis for one in drawn for fault in one.faults} == every

@@ -19,7 +19,7 @@ LOAD = LoadShape(
 
 
 def of_every_kind(seed: int, root: Path) -> RunPaths:
-    """A run in which nodes are killed, paused and restarted all the time."""
+    """Simulate a run with a kill, a power cut, a pause and a restart, and return its paths."""
     faults = tuple(
         FaultSpec(nemesis, at_s=0.3 + 0.5 * turn, for_s=0.4, target=f"n{turn % 3 + 1}")
         for turn, nemesis in enumerate(("kill", "power_cut", "pause", "restart"))

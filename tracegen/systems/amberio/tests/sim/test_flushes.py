@@ -22,7 +22,7 @@ from tracegen.systems.amberio.tests.sim.test_moves import Operated, run
 KIB = 1024
 LAYOUT = VolumeLayout(slots=24)
 FLUSHES = 8
-"""Too few for a checkpoint."""
+"""The number of flushes to measure, which is too small to trigger a checkpoint."""
 QUIET_S = 0.2
 
 

@@ -1,4 +1,4 @@
-"""Glitches hit rare places as often as common ones, and only the task that they are aimed at."""
+"""Tests that transient faults hit rare wait points as often as common ones, and affect only their target task."""
 
 import asyncio
 import random

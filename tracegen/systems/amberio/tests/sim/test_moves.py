@@ -46,7 +46,7 @@ class Operated(SimCluster):
         return inside.running
 
     async def change(self, *nodes: NodeChange) -> None:
-        """Returns once the slots have moved."""
+        """Request a membership change, and wait until the slots have moved."""
         await self.ask_for(*nodes)
         await self.until(lambda now: now.is_stable)
 
@@ -150,7 +150,7 @@ def test_a_move_restores_the_copy_that_a_staying_replica_has_lost(tmp_path: Path
     run(ClusterShape(nodes=4, spares=1, slots=1), tmp_path, script)
 
 
-def test_a_count_that_repairs_does_not_reuse_one_that_does_not(tmp_path: Path) -> None:
+def test_a_repairing_count_of_copies_does_not_reuse_a_read_only_count(tmp_path: Path) -> None:
     async def script(cluster: Operated) -> None:
         async def count_twice() -> None:
             for repairs in (False, True):
@@ -200,7 +200,7 @@ def test_a_node_that_never_starts_does_not_hold_up_the_repair_of_a_dead_one(tmp_
     run(ClusterShape(nodes=5, spares=1, slots=4), tmp_path, script, AdvancedSettings(receiver_wait_s=1))
 
 
-def test_a_change_that_cannot_be_meant_is_refused(tmp_path: Path) -> None:
+def test_an_invalid_membership_change_is_refused(tmp_path: Path) -> None:
     async def script(cluster: Operated) -> None:
         for address in ("a..b:80", "0.0.0.0:80", "[]:80", ":::1", "x:80\n", "x:0", "x:65536", "x"):
             with pytest.raises(InvalidArgument, match="cannot be dialled"):
@@ -232,7 +232,7 @@ def test_an_outage_of_the_whole_network_does_not_count_towards_the_death_of_a_no
 
 
 @pytest.mark.parametrize("may_have_finished", [False, True])
-def test_the_only_receiver_comes_back_without_its_disk_if_the_source_has_all(
+def test_a_sole_move_target_recovers_from_disk_loss_unless_the_move_may_have_finished(
     may_have_finished: bool, tmp_path: Path
 ) -> None:
     """The membership's own slot is moving, so without the receiver's vote not even the move can be abandoned."""

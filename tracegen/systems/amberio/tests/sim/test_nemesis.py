@@ -66,7 +66,7 @@ def test_each_fault_takes_effect_and_the_cluster_outlives_it(nemesis: str, tmp_p
 
 
 def test_a_disk_that_is_slow_only_in_syncs_delays_writes_and_no_reads(tmp_path: Path) -> None:
-    """All disks are, for most of the run, and no write can be faster than a sync."""
+    """All disks sync slowly for most of the run, and no write can be faster than a sync."""
     slow = FaultSpec("slow_disk", at_s=0.3, for_s=2.5, target="all", delay_ms=100, delay_jitter_ms=0, slows="syncs")
     report = simulated(tmp_path / "run", slow)
     assert report.inadequate == [] and report.problems == []
@@ -100,7 +100,7 @@ def test_a_node_that_is_no_replica_reports_a_lost_disk_too(node: str, tmp_path: 
     assert check_traces(tmp_path / "run").anomalies == []
 
 
-def test_no_copy_is_put_back_that_is_younger_than_the_server_can_tell(tmp_path: Path) -> None:
+def test_a_disk_is_not_rolled_back_to_a_copy_too_recent_to_detect(tmp_path: Path) -> None:
     """docs/operate/backup.md states the minimum age."""
     fresh = FaultSpec("disk_restored", at_s=1.0, for_s=0.1, target="n2")
     report = simulated(tmp_path / "run", fresh)
@@ -114,7 +114,7 @@ def test_a_node_may_be_hit_in_the_middle_of_a_write(nemesis: str, tmp_path: Path
     assert report.inadequate == [] and report.problems == []
 
 
-def test_a_node_hit_again_while_all_start_keeps_no_other_away(tmp_path: Path) -> None:
+def test_a_second_fault_on_one_node_does_not_block_the_restart_of_the_others(tmp_path: Path) -> None:
     dark = FaultSpec("power_cut", at_s=0.2, for_s=0.1, target="n1+n2+n3")
     again = FaultSpec("disk_lost", at_s=0.31, for_s=0.1, target="n1")
     report = simulate(scenario_of(dark, again, duration_s=0.8), 1, RunPaths(tmp_path / "run"))
@@ -145,7 +145,7 @@ def test_real_processes_refuse_what_needs_the_simulator(nemesis: str) -> None:
 
 
 @pytest.mark.parametrize("nemesis", CONTAINER_NEMESES)
-def test_a_simulation_refuses_what_takes_a_kernel(nemesis: str) -> None:
+def test_the_simulator_refuses_faults_that_need_containers(nemesis: str) -> None:
     scenario = scenario_of(FaultSpec(nemesis, at_s=0.4, for_s=1.0))
     with pytest.raises(HarnessError, match=f"one.toml uses {nemesis}, .* use --backend docker"):
         check_backend("sim", scenario)
@@ -191,7 +191,7 @@ def test_each_fault_of_the_origin_takes_effect_and_the_origin_holds_what_it_shou
     assert {"at_s", "key", "generation", "etag"} <= held[0].keys()
 
 
-def test_an_outage_of_the_origin_costs_no_write_back_a_failure(tmp_path: Path) -> None:
+def test_an_origin_outage_fails_no_write_in_write_back_mode(tmp_path: Path) -> None:
     fault = FaultSpec("origin_down", at_s=0.3, for_s=1.5, target="all")
     load = replace(SLOWER, mix={"put": 10, "get": 10})
     report = simulate(replace(origin_scenario("write_back", fault), workload=load), 1, RunPaths(tmp_path / "run"))

@@ -68,7 +68,7 @@ async def read(origin_bucket: RemoteBucket, key: str) -> bytes:
 
 
 def outcomes(seed: int) -> list[str]:
-    """What some clients observed, and when, of an origin with all its faults."""
+    """Run three random clients against a faulty origin, and return a log of their results with times."""
     world = World(seed)
     world.bucket.faults = BucketFaults(slow_s=0.3, throttle=0.1, fail=0.1, lose=0.1)
     seen: list[str] = []
@@ -108,7 +108,7 @@ def test_the_same_seed_gives_the_same_outcomes_at_the_same_times_and_another_doe
 # -- nodes start and stop
 
 
-def test_what_a_node_sent_happens_though_it_is_killed_and_outlives_it() -> None:
+def test_a_request_in_flight_takes_effect_after_its_sender_is_killed() -> None:
     world = World()
 
     async def script() -> None:
@@ -244,7 +244,7 @@ def test_some_failing_parts_are_sent_again() -> None:
     world.run(script())
 
 
-def test_a_server_failure_did_what_it_was_asked_half_of_the_time() -> None:
+def test_about_half_of_the_requests_that_get_a_server_error_take_effect() -> None:
     world = World()
     world.bucket.faults = BucketFaults(fail=1.0)
 
@@ -258,7 +258,7 @@ def test_a_server_failure_did_what_it_was_asked_half_of_the_time() -> None:
     world.run(script())
 
 
-def test_keys_that_are_not_valid_are_the_operators() -> None:
+def test_invalid_credentials_are_refused_without_a_retry() -> None:
     world = World()
     world.bucket.faults = BucketFaults(refuse=True)
 

@@ -22,7 +22,7 @@ def tried(seed: int, keep: Path, *mutants: str) -> RunResult:
     return run_case(Case(seed, scenario=SCENARIO), keep, mutants)
 
 
-def test_what_no_head_names_is_collected_and_nothing_else(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_unreferenced_parts_are_collected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     removed: dict[str, int] = {}
 
     class Counted(SimCluster):
@@ -38,7 +38,7 @@ def test_what_no_head_names_is_collected_and_nothing_else(tmp_path: Path, monkey
 
 
 @pytest.mark.parametrize("mutant", ["collect-older-versions", "collect-uploading", "collect-without-grace"])
-def test_a_node_that_collects_too_much_is_found(mutant: str, tmp_path: Path) -> None:
+def test_mutants_that_collect_live_parts_are_caught(mutant: str, tmp_path: Path) -> None:
     for seed in SEEDS:
         outcome = tried(seed, tmp_path, mutant)
         assert not outcome.is_crash, outcome.found

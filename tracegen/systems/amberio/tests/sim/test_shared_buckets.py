@@ -69,7 +69,7 @@ def test_tlc_refuses_a_forged_trace(run: RunPaths, true: str, forged: str, actio
     ],
 )
 def test_tlc_refuses_the_trace_of_a_mutant(mutant: str, action: str, tmp_path: Path) -> None:
-    """In the first run, whether or not a client has noticed."""
+    """TLC must refuse the first seed's run, whether or not a client has noticed the bug."""
     scenario = scenarios.find(catalogue.find(mutant).targets["cache"])
     simulate(scenario, 1, RunPaths(tmp_path), mutants=[mutant])
     assert action in refused_actions(tmp_path)

@@ -26,7 +26,7 @@ def test_every_advanced_setting_has_values_below_its_default() -> None:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_what_a_seed_draws_is_a_valid_configuration(seed: int) -> None:
+def test_drawn_advanced_settings_are_valid(seed: int) -> None:
     drawn, errors = draw_advanced(seed, is_small=True, has_few_keys=True), Errors("drawn")
     assert read(AdvancedSettings, Source(asdict(drawn), errors)) == drawn != ADVANCED_DEFAULTS
     errors.raise_any()

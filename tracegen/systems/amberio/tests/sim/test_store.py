@@ -22,7 +22,7 @@ def test_a_run_is_the_same_each_time(tmp_path: Path) -> None:
 
 
 @pytest.mark.deep
-def test_many_runs_with_every_kind_of_fault_show_nothing(tmp_path: Path) -> None:
+def test_the_unmutated_store_passes_many_runs_with_every_kind_of_fault(tmp_path: Path) -> None:
     outcomes = [run_case(Case(seed, "store"), tmp_path) for seed in range(1, 61)]
     counts = sum((Counter(each.counts) for each in outcomes), Counter[str]())
     assert ([each.found for each in outcomes if each.found], [fault for fault in FAULTS if not counts[fault]]) == (

@@ -16,7 +16,10 @@ def opened(disk: SimDisk) -> apsw.VFSFile:
 
 
 def seen_and_left(seed: int) -> tuple[bytes, bytes]:
-    """Data whose sync failed, before and after a power cut. A later write that was synced is there each time."""
+    """Write data whose sync fails, and return the bytes read in its place before and after a power cut.
+
+    A later write, whose sync succeeds, must be readable both times.
+    """
     disk = SimDisk(f"syncs-{seed}", random.Random(seed))
     try:
         file = opened(disk)
@@ -37,7 +40,7 @@ def seen_and_left(seed: int) -> tuple[bytes, bytes]:
         disk.close()
 
 
-def test_what_a_failed_sync_lost_may_be_seen_until_the_power_fails() -> None:
+def test_data_lost_by_a_failed_sync_may_stay_readable_until_a_power_cut() -> None:
     outcomes = {seen_and_left(seed) for seed in range(60)}
     assert {(LOST, LOST), (LOST, bytes(8)), (bytes(8), bytes(8))} <= outcomes
     assert (bytes(8), LOST) not in outcomes

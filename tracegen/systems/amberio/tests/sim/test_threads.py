@@ -14,7 +14,7 @@ seconds = st.floats(0, 1)
 def test_a_thread_works_in_order_and_its_results_arrive_in_order_but_perhaps_later(
     takes: list[tuple[float, float]],
 ) -> None:
-    """`takes`: how long each piece of work takes, and how late its result is."""
+    """Each pair in `takes` is the duration of one piece of work and the delay of its result, in seconds."""
     loop = SimLoop()
     work_s, late_s = (iter(each) for each in zip(*takes, strict=True))
     loop.latency, loop.lateness = lambda _: next(work_s), lambda _: next(late_s)

@@ -20,7 +20,7 @@ OLD = ClusterShape(version=OLDEST, slots=4)
 
 
 def versions(cluster: Operated) -> set[tuple[int, int]]:
-    """What the running nodes have prepared, and entered."""
+    """Return the distinct pairs of prepared and current cluster version among the running nodes."""
     running = (cluster.running(node).context.version for node in cluster.nodes if cluster.sim_node(node).inside())
     return {(version.prepared, version.current) for version in running}
 
