@@ -1,4 +1,4 @@
-"""python -m checker."""
+"""The entry point for `python -m checker`."""
 
 from checker.cli.main import main
 

@@ -33,21 +33,30 @@ if TYPE_CHECKING:
 Returned = TypeVar("Returned")
 
 CONNECT_S: Final = 10.0
-"""How long a scheduler has to answer."""
+"""The time limit for connecting to a Dask scheduler."""
 ALONE_S: Final = 30.0
-"""How long a cluster may have no workers. The nanny of a worker that died restarts it within a few seconds."""
+"""The longest time to wait while a cluster has no workers. Dask restarts a dead worker within a few seconds."""
 POLL_EVERY_S: Final = 2.0
 NOT_INSTALLED: Final = ("No module named 'checker", "deserialization of the task graph")
-"""The errors of a worker, and of a scheduler, that does not have this module."""
+"""Fragments of the errors that a Dask worker and a Dask scheduler report if the checker is not installed there."""
 NAMED_MAX: Final = 3
-"""How many calls a message names."""
+"""The maximum number of unfinished calls that an error message lists."""
 LARGE_GRAPH: Final = {"distributed.admin.large-graph-warning-threshold": "1 GB"}
-"""Our calls carry all that they need, so that any worker can repeat them; Dask would warn about their size."""
+"""The Dask setting that suppresses warnings about large tasks.
+
+Our calls are large on purpose: each carries all of its input, so that any worker can repeat it.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class RemoteCall(Generic[Returned]):
-    """A module-level function and picklable arguments. `names` describes it in messages: "seeds 11 to 20"."""
+    """A function call to run on a Dask worker. The call must be safe to repeat.
+
+    Attributes:
+        names: A description of the call for error messages, such as "seeds 11 to 20".
+        function: A module-level function.
+        arguments: The positional arguments, which must be picklable.
+    """
 
     names: str
     function: Callable[..., Returned]
@@ -56,10 +65,16 @@ class RemoteCall(Generic[Returned]):
 
 @contextmanager
 def connect(address: str, packages: Sequence[str] = ("checker",)) -> Iterator["DaskCluster"]:
-    """Connect to the scheduler at this address, such as tcp://10.0.0.5:8786, and wait for at least one worker.
+    """Connect to a Dask scheduler, wait for at least one worker, and yield the cluster.
 
-    Calls run only on workers where these packages are the same as here. Raises CannotCheck if Dask is not installed, if
-    the address does not answer, or if no worker appears.
+    Leaving the context cancels all unfinished calls.
+
+    Args:
+        address: The scheduler's address, such as tcp://10.0.0.5:8786.
+        packages: The Python packages whose code must be the same on a worker as here. A call fails on any other worker.
+
+    Raises:
+        CannotCheck: Dask is not installed, no scheduler answers at the address, or no worker appears in time.
     """
     try:
         import dask
@@ -84,7 +99,10 @@ def connect(address: str, packages: Sequence[str] = ("checker",)) -> Iterator["D
 
 
 async def _see_scheduler(address: str) -> None:
-    """Raise CannotCheck unless a scheduler answers there; a Client would wait forever for a silent peer."""
+    """Raise CannotCheck unless a Dask scheduler answers at `address`.
+
+    The check is needed because Dask's `Client` would wait forever for a peer that does not respond.
+    """
     from distributed.core import rpc
 
     try:
@@ -103,7 +121,10 @@ async def _see_scheduler(address: str) -> None:
 
 
 class DaskCluster:
-    """A cluster that `connect` has connected to. Thread-safe."""
+    """A thread-safe connection to a Dask cluster, for running function calls on its workers.
+
+    Use `connect` to get one.
+    """
 
     def __init__(self, address: str, client: "Client", packages: Sequence[str]) -> None:
         self.address = address
@@ -113,21 +134,31 @@ class DaskCluster:
 
     @property
     def threads(self) -> int:
-        """How many calls can run at a time, now. Raises CannotCheck if the scheduler is gone."""
+        """The number of calls that the current workers can run at once. Raises CannotCheck if the scheduler is gone."""
         try:
             return sum(self._client.nthreads().values())
         except (OSError, TimeoutError, CancelledError) as error:
             raise self._lost() from error
 
     def call(self, call: RemoteCall[Returned]) -> Returned:
-        """Run the call, and return or raise what it does. Raises CannotCheck if it could not be run."""
+        """Run a call on a worker, wait for it, and return its result. An exception in the call is raised here.
+
+        Raises:
+            CannotCheck: The scheduler is gone, no worker is left, workers died repeatedly, or a worker has different
+                code.
+        """
         (returned,) = self.each([call])
         return returned
 
     def each(self, calls: Iterable[RemoteCall[Returned]]) -> Iterator[Returned]:
-        """Yield the results of the calls as they finish, with at most as many in flight as the cluster has threads.
+        """Run calls on the workers, and yield their results in the order of completion.
 
-        More would gain nothing, and would share the blame with a call that kills its worker. Raises as `call` does.
+        No more calls are in flight than the cluster has threads. More would not be faster, and Dask would blame the
+        queued calls too if one call killed their worker. An exception in a call is raised here, and cancels the
+        unfinished calls.
+
+        Raises:
+            CannotCheck: The cluster could not run a call.
         """
         to_do = iter(calls)
         out: dict[Future[Returned], RemoteCall[Returned]] = {}
@@ -144,7 +175,10 @@ class DaskCluster:
                 future.cancel()
 
     def stop(self) -> None:
-        """Cancel all calls: anything waiting for one gets CannotCheck. Work that a worker has begun runs on, unused."""
+        """Cancel all unfinished calls, so that the threads which wait for them get CannotCheck.
+
+        A call that a worker has already begun runs to its end, and its result is discarded.
+        """
         self._executor.shutdown(wait=False)
 
     def _send(self, call: RemoteCall[Returned]) -> Future[Returned]:
@@ -153,7 +187,10 @@ class DaskCluster:
         return self._executor.submit(_make, self._packages, code_digest(self._packages), sent)
 
     def _first(self, out: "dict[Future[Returned], RemoteCall[Returned]]") -> Collection[Future[Returned]]:
-        """Wait until at least one is done, and return those that are."""
+        """Wait until at least one of the futures in `out` is done, and return all that are done.
+
+        Raises CannotCheck if the scheduler is gone, or if the cluster has had no worker for ALONE_S seconds.
+        """
         seen_s = time.monotonic()
         while True:
             done, _ = wait(out, timeout=POLL_EVERY_S, return_when=FIRST_COMPLETED)
@@ -190,9 +227,9 @@ class DaskCluster:
 
 @cache
 def code_digest(packages: tuple[str, ...]) -> str:
-    """A digest of the installed packages, without their tests, and of the Python version.
+    """Return a SHA-256 digest of the Python version and of the source code of `packages`, excluding their tests.
 
-    Raises CannotCheck if one of them is not installed.
+    Raises CannotCheck if one of the packages is not installed.
     """
     digest = hashlib.sha256(repr(sys.version_info[:2]).encode())
     for package in packages:
@@ -208,7 +245,10 @@ def code_digest(packages: tuple[str, ...]) -> str:
 
 
 def _make(packages: tuple[str, ...], digest: str, sent: bytes) -> Any:
-    """On a worker: check that it runs the same code, and run the call."""
+    """Run a pickled and compressed call on a worker, and return its result.
+
+    Raises CannotCheck if the `code_digest` of the worker's packages differs from the client's `digest`.
+    """
     from distributed import get_worker
 
     try:

@@ -4,11 +4,14 @@ import traceback
 
 
 class CannotCheck(Exception):
-    """No verdict is possible. The message is for a person: what was wrong, the value seen, what to do."""
+    """An error that prevents a verdict, such as malformed input or a missing tool. Commands exit with code 2.
+
+    The message is shown to the user, and says what was wrong, the value that was seen, and what to do.
+    """
 
 
 def unexpected(error: BaseException) -> str:
-    """What to tell the user about an error that the checker has no message for."""
+    """Return the message for an unexpected exception: its type, text and source line, and a request to report it."""
     frame = traceback.extract_tb(error.__traceback__)[-1]
     return (
         f"{type(error).__name__}: {error} ({frame.filename}:{frame.lineno})\n"

@@ -28,13 +28,21 @@ _View = TypeVar("_View")
 class Operation(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True, gc=False, tag="operation"
 ):
-    """One request of a client. The model defines `function`, `argument` and `result`; the last two are JSON values.
+    """A client's request and its outcome, as recorded in a history.
 
-    "ok" took effect between `invoke_us` and `return_us`. "failed" certainly had no effect, and never will. "unknown"
-    may take effect at any time after `invoke_us`, or never; its `return_us`, if any, is when the client gave up.
-    `id` is unique in the history. `node` and `error` are only shown; an operation that failed without an error was
-    declined, as a healthy system does if a condition does not hold. `source_line` is where it begins in a file of
-    another format.
+    Attributes:
+        id: An identifier that is unique in the history.
+        function: The kind of request, such as "read". The consistency model defines the functions.
+        argument: The function's argument, as a JSON value that the model defines.
+        result: The function's result, as a JSON value that the model defines.
+        outcome: "ok" if the operation took effect between `invoke_us` and `return_us`. "failed" if it certainly had no
+            effect, and never will. "unknown" if it may take effect at any time after `invoke_us`, or never.
+        invoke_us: The time of the request, on a monotonic clock that all clients share.
+        return_us: The time of the response. If the outcome is unknown, the time at which the client gave up, or None.
+        node: The node that received the request. It is only shown in reports.
+        error: An error message, which is only shown in reports. A failed operation without a message was declined, as a
+            healthy system does if a condition does not hold.
+        source_line: The line at which the operation begins, if it was read from a file of another format.
     """
 
     id: int | str
@@ -52,11 +60,15 @@ class Operation(
 
     @property
     def latest_us(self) -> float:
-        """The last moment at which it can take effect: infinity if the outcome is unknown."""
+        """The latest time at which the operation can take effect: its return, or infinity if its outcome is unknown."""
         return math.inf if self.return_us is None or self.outcome == "unknown" else self.return_us
 
     def decode(self, view: type[_View], *parts: Any) -> _View:
-        """A typed view with the fields of these JSON objects, any of which may be None. Raises CannotCheck."""
+        """Merge the JSON objects `parts`, such as the argument and the result, and convert them to the type `view`.
+
+        Later parts override earlier ones, and None is skipped. Raises CannotCheck, with this operation's id, if the
+        fields do not fit the type.
+        """
         fields: dict[str, object] = {}
         try:
             for part in filter(None, parts):
@@ -75,10 +87,14 @@ class Operation(
 
 
 class Fault(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True, tag="fault"):
-    """An injected fault, for the timeline. No model sees it. `end_us` is None if it was never healed.
+    """The record of an injected fault, for the timeline in reports. Consistency models never see faults.
 
-    `kind` groups faults whose names differ. `detail` is what its probe saw, and `overlapping` the number of operations
-    during it, if they were counted.
+    Attributes:
+        kind: A category that groups faults with different names.
+        end_us: The time at which the fault was healed, on the history's clock, or None if it never was.
+        links: The affected network links, as (source node, destination node).
+        detail: The observation of the probe that tested whether the fault took effect.
+        overlapping: The number of operations during the fault, or None if they were not counted.
     """
 
     name: str
@@ -91,7 +107,7 @@ class Fault(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbi
     took_effect: bool = True
     overlapping: int | None = None
     held_s: float = 0.0
-    """How long it lasted until its healing began, if the runner could extend it; otherwise 0."""
+    """The time from injection until healing began, for a fault that the runner could extend. Otherwise 0."""
 
     def __str__(self) -> str:
         targets = self.nodes or map("→".join, self.links)
@@ -99,14 +115,14 @@ class Fault(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbi
 
 
 class History(msgspec.Struct, frozen=True):
-    """All operations and faults of a run, in any order."""
+    """The clients' operations and the injected faults of one run, each in any order."""
 
     operations: Sequence[Operation]
     faults: Sequence[Fault] = ()
 
 
 def brief(value: object, characters_max: int = VALUE_CHARACTERS_MAX) -> str:
-    """A value as JSON, without its middle if it is long."""
+    """Return a value as JSON text. If the text is longer than `characters_max`, an ellipsis replaces its middle."""
     text = json.dumps(value, ensure_ascii=False, default=repr)
     if len(text) <= characters_max:
         return text
@@ -115,7 +131,7 @@ def brief(value: object, characters_max: int = VALUE_CHARACTERS_MAX) -> str:
 
 
 def describe_outcomes(operations: Iterable[Operation]) -> str:
-    """Count the operations by outcome, in words."""
+    """Return one line of text that counts the operations that were ok, declined, failed with an error, or unknown."""
     counts = Counter("declined" if each.outcome == "failed" and not each.error else each.outcome for each in operations)
     return (
         f"{counts['ok']:,} ok, {counts['declined']:,} declined (unmet condition, not found), "
@@ -124,24 +140,30 @@ def describe_outcomes(operations: Iterable[Operation]) -> str:
 
 
 def encode_line(record: Operation | Fault) -> bytes:
-    """One line of a history file, with its newline.
+    """Encode an operation or a fault as one JSON line of a history file, including the newline.
 
-    A recorder that may crash writes each operation twice: as "unknown" before it is sent, and again with its outcome.
+    A recorder that may crash should write each operation twice with the same id: as "unknown" without `return_us`
+    before it is sent, and again with its outcome. `read_history` keeps the line with the outcome.
     """
     return msgspec.json.encode(record) + b"\n"
 
 
 def write_history(history: History, file: Path) -> None:
-    """Write a whole history, in place of what the file held."""
+    """Write all operations and faults of a history to a file as JSON lines, replacing the file's contents."""
     with file.open("wb") as out:
         out.writelines(map(encode_line, history.operations))
         out.writelines(map(encode_line, history.faults))
 
 
 def read_history(run_or_file: Path, deadline_s: float = math.inf) -> History:
-    """Read a history file, or the one in a run directory. Raises CannotCheck with the line that is wrong.
+    """Read a history from a file, or from history.ndjson if the path is a run directory.
 
-    A last line that a crash has cut short is ignored. Reading for longer than `deadline_s` raises CannotCheck, too.
+    A last line that a crash has cut short is ignored. If an operation was written both before and after it completed,
+    the line with the outcome is used.
+
+    Raises:
+        CannotCheck: The file is unreadable, a line is malformed, two operations share an id, or reading takes longer
+            than `deadline_s` seconds. The message names the offending line.
     """
     file = run_or_file / HISTORY_FILE if run_or_file.is_dir() else run_or_file
     operations: dict[int | str, Operation] = {}
@@ -189,7 +211,7 @@ def _decode(line: bytes) -> Operation | Fault | None:
 
 
 def _completed(one: Operation, other: Operation) -> Operation:
-    """Of the two lines of an operation, the one that has its outcome."""
+    """Return whichever of an operation's two records has the outcome. Raises ValueError if they are not such a pair."""
     is_same = (one.client, one.function, one.key) == (other.client, other.function, other.key)
     for pending, completed in ((one, other), (other, one)):
         if is_same and pending.outcome == "unknown" and pending.return_us is None:

@@ -1,7 +1,8 @@
-"""The progress of `checker` and `tracegen`, on standard error: one changing line on a terminal, else occasional lines.
+"""Shows the progress of `checker` and `tracegen` on standard error.
 
-Every command runs inside a Progress, so none is silent for long; the command opens further ones to name its steps. One
-thread shows the innermost, also while a step blocks. `notify` only stores a text, so it cannot disturb a simulation.
+A terminal gets one line that changes, and any other output gets occasional lines. Every command runs inside a
+`Progress`, so that no command is silent for long, and opens nested ones to name its steps. A background thread shows
+the innermost `Progress`, even while a step blocks. `notify` only stores a text, so it cannot disturb a simulation.
 """
 
 import itertools
@@ -16,15 +17,18 @@ from checker.terminal import STATUS_LINE
 
 TICK_S: Final = 0.25
 LOG_EVERY_S: Final = 2.0
-"""The time before the first line in a log, and the least between two."""
+"""The delay before the first progress line, and the minimum interval between lines, if the output is no terminal."""
 REPEAT_EVERY_S: Final = 5.0
-"""The time after which a log repeats a step that has not ended."""
+"""The interval at which the progress line of an unfinished step is repeated, if the output is not a terminal."""
 Notify = Callable[[str], None]
-"""Called repeatedly with a description of the current step."""
+"""A progress callback, which is called repeatedly with a description of the current step."""
 
 
 class Progress:
-    """A context in which `label: step` is shown, with the time that a long step has taken. `label` may be changed."""
+    """A context manager that shows `label: step` on standard error, with the elapsed time if a step takes long.
+
+    If contexts are nested, the innermost is shown. The attribute `label` may be changed at any time.
+    """
 
     def __init__(self, label: str = "", step: str = "working") -> None:
         self.label = label
@@ -33,7 +37,7 @@ class Progress:
         self._heartbeat: threading.Thread | None = None
 
     def notify(self, step: str) -> None:
-        """Name the current step. Any thread may call this, at any rate."""
+        """Set the description of the current step in the progress display. Any thread may call this, at any rate."""
         if step != self._step[0]:
             self._step = step, time.monotonic()
 

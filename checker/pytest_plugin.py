@@ -1,6 +1,7 @@
-"""The pytest plug-in that an installation brings: fixtures whose records are checked when their test has run.
+"""A pytest plug-in whose fixtures record a history or traces, and check them at the end of the test.
 
-Every pytest process loads it, so it imports the checker only for a test that uses it.
+The plug-in is installed with Amberio, and every pytest process loads it. It therefore imports the rest of the checker
+only for a test that uses one of the fixtures.
 """
 
 from collections.abc import Callable, Generator
@@ -19,7 +20,19 @@ _CHECKS: Final = pytest.StashKey[list[Callable[[], object]]]()
 
 @pytest.fixture
 def record_history(request: pytest.FixtureRequest) -> Callable[..., "HistoryRecorder"]:
-    """`record_history(model, unknown=(), deadline_s=60)` is a recorder. The test fails unless the model accepts it."""
+    """Provide a function that creates a `HistoryRecorder` whose history is checked at the end of the test.
+
+    The function is `record_history(model, unknown=(), deadline_s=60)`. `model` is a consistency model or its name.
+    `unknown` has the exception types that the recorder suppresses, such as timeouts. `deadline_s` limits the duration
+    of the check. The test fails unless the model accepts the history.
+
+        def test_store(record_history):
+            recorder = record_history("register", unknown=(TimeoutError,))
+            with recorder.call("write", 1, key="x"):
+                store.put("x", 1)
+            with recorder.call("read", key="x") as call:
+                call.result = store.get("x")
+    """
     from checker.history import find_model
     from checker.testing import HistoryRecorder, assert_history
 
@@ -35,7 +48,12 @@ def record_history(request: pytest.FixtureRequest) -> Callable[..., "HistoryReco
 
 @pytest.fixture
 def record_trace(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Callable[..., Path]:
-    """`record_trace(manifest)` is an empty directory for the nodes' traces. The test fails unless TLC accepts them."""
+    """Provide a function that creates a directory for traces, which are checked at the end of the test.
+
+    `record_trace(manifest)` takes the path of a manifest, and returns an empty directory. The test makes its nodes
+    write their traces there, for example with `amberio_trace.Trace`, and must stop them before it ends. The test fails
+    unless TLC accepts the traces against the manifest's spec.
+    """
     from checker.testing import assert_trace
 
     def begin(manifest: str | PathLike[str]) -> Path:
@@ -49,7 +67,11 @@ def record_trace(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPa
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
-    """Check within the test: after it, a refusal would count as an error of the fixture."""
+    """Check the histories and traces that a test has recorded, as soon as its body has passed.
+
+    The checks run as part of the test. During teardown, pytest would report a refusal as an error of the fixture
+    instead of as a failure of the test.
+    """
     checks = item.stash.setdefault(_CHECKS, [])
     try:
         yield

@@ -5,15 +5,21 @@ from pathlib import Path
 
 
 def package_directory(package: str) -> Path:
-    """The directory of an installed package. TLC and Docker need real files, so zipped packages are not supported."""
+    """Return the directory of an installed Python package.
+
+    Zipped packages are not supported, because TLC and Docker need real files.
+    """
     return Path(str(resources.files(package))).resolve()
 
 
 def specs() -> Path:
-    """The directory of Amberio's own specs, which is `spec/` in the repository."""
+    """Return the directory in which Amberio's own TLA+ specs are installed. In the repository, it is `spec/`."""
     return package_directory("amberio_spec")
 
 
 def spec_file(name: str | Path) -> Path:
-    """The installed file that has this path in the repository. Raises ValueError unless it begins with `spec/`."""
+    """Return the installed location of a spec's file, given its path in the repository. The file need not exist.
+
+    Raises ValueError unless `name` begins with `spec/`.
+    """
     return specs() / Path(name).relative_to("spec")

@@ -16,19 +16,29 @@ EARLIER: Final = "earlier"
 
 
 class RunFile(msgspec.Struct, frozen=True):
-    """The part of run.json that the checker reads; a run made by hand may have none.
+    """The fields that the checker reads from run.json, the harness's summary of a run. The file is optional.
 
-    `operations` counts the clients' operations by outcome, and `stopped` lists the nodes that ended cleanly when the
-    run was over. `unchecked` is what its final checks left out. `manifest` is the path of its manifest. With
-    `traces_only`, it need not have the history that the manifest would check. The fields from `scenario` on are only
-    shown in reports. A model that needs more reads the file as a subclass.
+    The fields from `scenario` on describe the run for reports. A consistency model that needs further fields reads the
+    file through a subclass.
+
+    Attributes:
+        manifest: The path of the manifest that checks the run.
+        traces_only: Whether the run may lack the client history that the manifest would check.
+        adequate: Whether the run did all that its scenario demands. If not, `inadequate` has the reasons.
+        problems: The errors that the harness found during the run. Any of them refuses the run.
+        unchecked: Notes on what the run's final checks left out.
+        operations: The number of client operations by outcome.
+        stopped: The nodes that shut down cleanly at the end of the run.
     """
 
     id: str = ""
     manifest: str = ""
     traces_only: bool = False
     history_checked_by: str = ""
-    """What has checked the responses during the run, in place of the manifest's model. It reports in `problems`."""
+    """The name of whatever checked the clients' responses during the run, or "" if nothing did.
+
+    If a name is set, the manifest's consistency model is skipped, and the findings are in `problems`.
+    """
     adequate: bool = True
     inadequate: list[str] = []
     problems: list[str] = []
@@ -48,7 +58,7 @@ class RunFile(msgspec.Struct, frozen=True):
 
     @classmethod
     def read(cls, run_dir: Path) -> Self:
-        """The run.json of a run, or the defaults if it has none. Raises CannotCheck if it is malformed."""
+        """Read a run's run.json, or return the defaults if there is none. Raises CannotCheck if it is malformed."""
         path = run_dir / "run.json"
         if not path.is_file():
             return cls()
@@ -59,16 +69,23 @@ class RunFile(msgspec.Struct, frozen=True):
 
 
 def manifest_of(run_dir: Path, given: Path | None = None, more_dirs: Sequence[Path] = ()) -> Path:
-    """Return the manifest that checks a run, some of whose traces may be in `more_dirs`. Raises CannotCheck.
+    """Return the path of the manifest with which to check a run.
 
-    The first choice is the manifest that the user has given, and the second is the one that the run names. Next comes
+    The first choice is the manifest that the user has given, and the second is the one that run.json names. Next comes
     an installed manifest that recognises the traces, and last the default in ./spec.
 
-    Amberio's own are named as in its repository, `spec/...`, wherever they are installed. If ./spec has a file of the
-    same name, a run means Amberio's, and the user means that file.
+    Amberio's own manifests are named as in its repository, `spec/...`, wherever they are installed. If ./spec has a
+    file of the same name, a name in run.json means Amberio's manifest, whereas `given` means the local file.
 
-    A manifest runs code: Python models, jars, and classes next to its modules. So a run only chooses among the user's
-    own, in ./spec, and those installed with the checker. The working directory does not count if it is in the run.
+    A manifest can run code: Python models, jars, and classes next to its modules. A run may therefore only choose among
+    the installed manifests and those in ./spec. The latter do not count if ./spec is inside the run.
+
+    Args:
+        given: The manifest that the user has named, if any.
+        more_dirs: Further folders with traces of the same run.
+
+    Raises:
+        CannotCheck: No manifest can be chosen, the run names an untrusted one, or the run's files are malformed.
     """
     if given is not None:
         is_installed = not given.exists() and given.is_relative_to("spec") and spec_file(given).is_file()
@@ -99,7 +116,7 @@ def earlier_parts(run_dir: Path) -> list[Path]:
 
 
 def unstopped(run: RunFile, traces: Traces) -> Iterator[str]:
-    """Nodes that ended cleanly, but whose last trace does not show it."""
+    """Yield a message for each node that shut down cleanly, but whose last trace is missing or has no stop event."""
     last = {file.node: file for file in traces.files}  # files are sorted by incarnation, so the last one wins
     for node in run.stopped:
         if node not in last:

@@ -21,7 +21,11 @@ class Detail(str):
 
 
 class Defect(msgspec.Struct, frozen=True):
-    """A known defect of TLC, by its issue in tlaplus/tlaplus. Without `neutralised_by`, it can falsify a verdict."""
+    """A known bug in TLC that can make a verdict wrong.
+
+    `issue` is its number in the GitHub repository tlaplus/tlaplus. `neutralised_by` names the checker's workaround, or
+    is "" if no workaround is in effect.
+    """
 
     issue: int
     effect: str
@@ -36,7 +40,7 @@ class Release(msgspec.Struct, frozen=True):
     defects: tuple[Defect, ...] = ()
 
     def lines(self) -> Iterator[str]:
-        """The version, and a warning for each defect that is not neutralised."""
+        """Yield lines for a report: TLC's version, and then a warning for each known bug that has no workaround."""
         harmless = ", ".join(f"#{each.issue} ({each.neutralised_by})" for each in self.defects if each.neutralised_by)
         yield f"TLC {self.version}" + (f"; known defects neutralised: {harmless}" if harmless else "")
         for each in self.defects:
@@ -51,11 +55,17 @@ class Release(msgspec.Struct, frozen=True):
 
 
 class Unconstrained(msgspec.Struct, frozen=True):
-    """What a replay does not vouch for. A field is `Kind.field`, or `*.field` if that holds for all kinds that have it.
+    """The logged fields and the spec's variables that could be wrong although a trace was accepted.
 
-    `unread_fields` are logged, but no formula or rule on causes reads them. `ineffective_fields` may be read, but the
-    trace was still accepted with each of a few other values. `untested_fields` could not be tried in that way.
-    `variables` are not compared with a logged field, so at most the guards of actions test them.
+    A field is written as `Kind.field`, or as `*.field` if the finding applies to all kinds of events that have it.
+
+    Attributes:
+        unread_fields: The fields that are logged, but that no formula or rule on causes reads.
+        ineffective_fields: The fields that may be read, but with which the trace was still accepted for a few other
+            values.
+        untested_fields: The fields that could not be tried with other values.
+        variables: The variables that are not compared with a logged field, so that at most the guards of actions test
+            them.
     """
 
     unread_fields: tuple[str, ...] = ()
@@ -65,9 +75,13 @@ class Unconstrained(msgspec.Struct, frozen=True):
 
 
 class SpecScope(msgspec.Struct, frozen=True):
-    """What TLC was given to check of one spec or model, and for each thing that it was not, the reason.
+    """A summary of which parts of one spec or model TLC was asked to check, and which it was not.
 
-    With `covers_specification`, that includes Init, Next and every other conjunct of the specification except fairness.
+    Attributes:
+        checked: The names of the checked formulas, such as invariants.
+        not_checked: The reason for each omission, by the name of what was omitted.
+        covers_specification: Whether Init, Next and every other conjunct of the specification except fairness were
+            checked.
     """
 
     name: str
@@ -90,7 +104,7 @@ class SpecScope(msgspec.Struct, frozen=True):
                 yield f'in the spec "{self.name}", TLC did not check {name} ({reason})'
 
     def lines(self) -> Iterator[str]:
-        """One line for each list that is not empty."""
+        """Return lines for a report that list what was checked, not checked and unconstrained, omitting empty lists."""
         by_reason: dict[str, list[str]] = {}
         for name, reason in self.not_checked.items():
             by_reason.setdefault(reason, []).append(name)
@@ -106,13 +120,16 @@ class SpecScope(msgspec.Struct, frozen=True):
 
 
 class Scope(msgspec.Struct, frozen=True):
-    """`tlc` has several releases only if the workers of a cluster differ."""
+    """The limits of a verdict: the release of TLC that gave it, and what was and was not checked of each spec.
+
+    `tlc` has several releases only if the workers of a Dask cluster have different ones.
+    """
 
     tlc: list[Release] = []
     specs: list[SpecScope] = []
 
     def lines(self) -> list[str]:
-        """The scope as text."""
+        """Return lines for a report that name the release of TLC, and what was and was not checked of each spec."""
         parts: list[Release | SpecScope] = [*self.tlc, *self.specs]
         return [line for part in parts for line in part.lines()]
 

@@ -1,4 +1,4 @@
-"""What a process keeps between runs if it verifies many short ones: a resident TLC, manifests and trace modules."""
+"""Keeps TLC's JVM, manifests and trace modules between checks, for a process that verifies many short runs."""
 
 from pathlib import Path
 
@@ -9,9 +9,10 @@ from checker.trace.manifest import Manifest
 
 
 class Session:
-    """Pass one to `verify` for each run. It uses the default TLC, and the specs must not change while it is in use.
+    """A cache of TLC's JVM and of parsed manifests and specs, which speeds up the verification of many short runs.
 
-    Raises CannotCheck if there is no TLC or no Java.
+    Pass the same session to each call of `verify`, as `Options.session`. The session uses the default TLC. The specs
+    must not change while the session is in use. The constructor raises CannotCheck if TLC or Java is missing.
     """
 
     def __init__(self) -> None:

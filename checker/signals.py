@@ -5,9 +5,10 @@ import threading
 
 
 def stop_signals() -> list[signal.Signals]:
-    """The signals after which a command cleans up and ends: those of Ctrl-C, `kill` and a closed terminal.
+    """Return the signals on which a command should clean up and exit: SIGINT, SIGTERM and SIGHUP.
 
-    Those that are ignored, as by nohup, are left out. Only the main thread gets any.
+    A signal that is being ignored, as under nohup, is left out. The list is empty outside the main thread, because no
+    other thread can handle signals.
     """
     if threading.current_thread() is not threading.main_thread():
         return []

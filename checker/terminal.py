@@ -18,19 +18,23 @@ from rich.text import Text
 
 
 def printable(text: str) -> str:
-    """The text with escapes such as `\\x1b` for anything unprintable except newlines."""
+    r"""Return the text with each unprintable character, except newline, replaced by an escape such as `\x1b`."""
     if text.isprintable():
         return text
     return "".join(char if char.isprintable() or char == "\n" else ascii(char)[1:-1] for char in text)
 
 
 def one_line(text: str) -> str:
-    """The printable text, with spaces for newlines."""
+    """Return the text with newlines replaced by spaces, and other unprintable characters by escapes."""
     return printable(text).replace("\n", " ")
 
 
 class StatusLine:
-    """Where progress is written. It bypasses `sys.stderr`, whose lock a forked child could inherit while it is held."""
+    """The line on standard error that shows a command's progress. Thread-safe.
+
+    Writes go directly to the file descriptor, because a forked child could inherit the lock of `sys.stderr` while it is
+    held.
+    """
 
     _STDERR: Final = 2
     _ERASE: Final = "\r\x1b[K"
@@ -40,11 +44,11 @@ class StatusLine:
         os.register_at_fork(after_in_child=self._reset)
 
     def is_terminal(self) -> bool:
-        """Can a line be replaced?"""
+        """Return whether standard error is a terminal on which a line can be overwritten."""
         return os.isatty(self._STDERR) and os.environ.get("TERM") != "dumb"
 
     def show(self, text: str) -> None:
-        """Replace the line on a terminal."""
+        """Overwrite the progress line on the terminal with `text`, truncated to the terminal's width."""
         with self._lock, suppress(OSError):
             columns = os.get_terminal_size(self._STDERR).columns or 80
             line = one_line(text)[: columns - 1]
@@ -52,12 +56,12 @@ class StatusLine:
             self._is_shown = True
 
     def log(self, text: str) -> None:
-        """Write a line that stays."""
+        """Write a permanent line to standard error, which later progress does not overwrite."""
         with self._lock:
             self._write(f"{printable(text)}\n")
 
     def erase(self) -> None:
-        """Remove what `show` wrote."""
+        """Clear the progress line from the terminal, if one is shown."""
         with self._lock:
             if self._is_shown:
                 self._write(self._ERASE)
@@ -65,7 +69,7 @@ class StatusLine:
 
     @contextmanager
     def hidden(self) -> Iterator[None]:
-        """A context in which other output can be printed."""
+        """Hide the progress line during a `with` block, so that other output can be printed."""
         with self._lock:
             self.erase()
             yield
@@ -83,7 +87,7 @@ STATUS_LINE: Final = StatusLine()
 
 
 class Terminal(Console):
-    """Rich's console. Every string that it prints, even in a table, passes through `render_str`."""
+    """A Rich console that escapes control characters, even in tables, and hides the progress line while it prints."""
 
     def __init__(self, *, stderr: bool, markup: bool = True) -> None:
         super().__init__(stderr=stderr, highlight=False, markup=markup, soft_wrap=True)
@@ -97,7 +101,7 @@ class Terminal(Console):
 
 
 def echo(text: str, *, err: bool = False) -> None:
-    """Write text to standard output, or to standard error."""
+    """Print a line, with control characters escaped, to standard output or, if `err` is true, to standard error."""
     with STATUS_LINE.hidden():
         typer.echo(printable(text), err=err)
 

@@ -1,6 +1,14 @@
-"""Records and checks from Python, as in a test suite. docs/verify/pytest.md describes it.
+"""Records client histories, and checks histories and traces, from a Python test suite.
 
-The assertions raise AssertionError with the explanation that the commands print, also if there is no verdict.
+    recorder = HistoryRecorder(unknown=(TimeoutError,))
+    with recorder.call("write", 1, key="x"):
+        store.put("x", 1)
+    with recorder.call("read", key="x") as call:
+        call.result = store.get("x")
+    assert_history(recorder.history, "register")
+
+The assertions raise AssertionError with the explanation that the commands print. They fail both if the check finds an
+anomaly and if it cannot be completed. docs/verify/pytest.md describes this module and its pytest fixtures.
 """
 
 import dataclasses
@@ -26,21 +34,42 @@ __all__ = ["Call", "HistoryRecorder", "assert_history", "assert_trace"]
 
 @dataclasses.dataclass
 class Call:
-    """An operation in progress. Set its `result`, or say that it had no effect."""
+    """The handle for an operation in progress, which `HistoryRecorder.call` yields to its `with` block.
+
+    Within the block, assign the system's response to `result`, or call `fail` if the operation certainly had no effect.
+
+    Attributes:
+        result: The JSON value that the operation returned. It is recorded only if the outcome is "ok".
+        outcome: "ok" at first, "failed" after `fail`, or "unknown" if the block raises an exception while it is "ok".
+        error: An error message, which is only shown in reports.
+    """
 
     result: Any = None
     outcome: Outcome = "ok"
     error: str = ""
 
     def fail(self, error: str = "") -> None:
-        """The operation certainly had no effect, and never will."""
+        """Mark the operation as failed, which means that it certainly had no effect and never will.
+
+        Do not call this method after a timeout or a lost connection, because the operation may still take effect. Let
+        the exception leave the `with` block instead, which records the outcome as unknown. This method raises nothing
+        and does not end the block.
+
+        Args:
+            error: The message for reports. Leave it empty if the system merely declined, as for an unmet condition.
+        """
         self.outcome, self.error = "failed", error
 
 
 class HistoryRecorder:
-    """The history of clients in this process, which may be threads or tasks.
+    """A recorder of the operations of clients in this process, for checking against a consistency model.
 
-    An exception leaves an operation's outcome unknown. One of the types `unknown` ends there; any other goes on.
+    Wrap each request in `with recorder.call(...)`, and pass `recorder.history` to `assert_history` at the end. Threads
+    and asyncio tasks may share one recorder.
+
+    Args:
+        unknown: The exception types that are expected, such as `(TimeoutError,)`. Any exception in an operation leaves
+            its outcome unknown. An exception of one of these types is then suppressed, and any other is raised again.
     """
 
     def __init__(self, unknown: tuple[type[Exception], ...] = ()) -> None:
@@ -54,15 +83,34 @@ class HistoryRecorder:
 
     @property
     def history(self) -> History:
-        """All so far; what is in progress is unknown."""
+        """A snapshot of the operations and faults that have been recorded so far.
+
+        An operation in progress has the outcome "unknown". A fault appears only once it has ended.
+        """
         with self._lock:
             return History(list(self._operations.values()), list(self._faults))
 
     @contextmanager
     def call(self, function: str, argument: object = None, *, key: str = "", client: str = "") -> Iterator[Call]:
-        """Record what the block does as one operation. `client` is the thread's name unless it is given.
+        """Record the `with` block as one client operation, which begins on entry and returns on exit.
 
-        Argument and result are copied as JSON values; raises TypeError if they are none.
+            with recorder.call("read", key="x") as call:
+                call.result = store.get("x")
+
+        The outcome is "failed" if the block calls `call.fail()`. Otherwise it is "ok" if the block ends normally, and
+        "unknown" if the block raises an exception. The exception is suppressed if it has one of the recorder's
+        `unknown` types, and is otherwise raised again. The argument and the result are copied, so later changes to them
+        do not affect the history.
+
+        Args:
+            function: The kind of operation, as the consistency model names it, such as "read" or "write".
+            argument: The operation's argument, as a JSON value that the model defines.
+            key: The name of the register or other object that the operation acts on.
+            client: The client's name. The default is the current thread's name, so concurrent asyncio tasks should each
+                give their own.
+
+        Raises:
+            TypeError: The argument or the result is not a JSON value. Bytes and NaN are rejected too.
         """
         client, call = client or threading.current_thread().name, Call()
         with self._lock:
@@ -91,7 +139,14 @@ class HistoryRecorder:
 
     @contextmanager
     def fault(self, name: str, *nodes: str) -> Iterator[None]:
-        """Show the time of the block as a fault. It excuses no anomaly."""
+        """Record the duration of the `with` block as a fault, to be shown on the history's timeline.
+
+        The caller injects and heals the fault. The record does not affect the check, so it excuses no anomaly.
+
+        Args:
+            name: A label for the fault, such as "partition".
+            *nodes: The names of the affected nodes.
+        """
         with self._lock:
             start_us = self._now_us()
         try:
@@ -101,20 +156,47 @@ class HistoryRecorder:
                 self._faults.append(Fault(name=name, nodes=nodes, start_us=start_us, end_us=self._now_us()))
 
     def _now_us(self) -> int:
-        """It always advances, as equal times would count as concurrent."""
+        """Return the microseconds since the recorder was created. The caller must hold the lock.
+
+        Each result is larger than the last, because operations with equal times would count as concurrent.
+        """
         self._last_us = max(self._last_us + 1, (time.monotonic_ns() - self._began_ns) // 1000)
         return self._last_us
 
 
 def assert_history(history: History, model: Model | str, deadline_s: float = 60.0) -> Verdict:
-    """The verdict, if a model or the model of this name accepts the history. Raises CannotCheck for an unknown name."""
+    """Assert that a history of client operations satisfies a consistency model, and return the accepting verdict.
+
+    Args:
+        history: The operations to check, such as `HistoryRecorder.history`.
+        model: A model, or the name of one, such as "register". docs/verify/histories.md lists the models.
+        deadline_s: The time limit for the check, in seconds from now.
+
+    Raises:
+        AssertionError: The history has an anomaly, or could not be checked, for example within the time limit. The
+            message has the explanation.
+        CannotCheck: There is no model with the given name.
+    """
     __tracebackhide__ = True
     check = check_history(find_model(model) if isinstance(model, str) else model, history, deadline_s)
     return _accepted(Verdict(checks=[check]), history)
 
 
 def assert_trace(run: Path, manifest: Path | None = None, options: Options | None = None) -> Verdict:
-    """The verdict, if TLC accepts a directory with `traces`, or a log. `manifest` is the run's unless it is given."""
+    """Assert that the events of a run conform to a TLA+ spec, and return the accepting verdict.
+
+    The function makes the same checks as `checker verify`, and waits until TLC has finished.
+
+    Args:
+        run: A directory that has the nodes' trace files in `traces/`, or a log that the manifest describes.
+        manifest: The manifest that maps events to the spec's actions. The default is `options.manifest`, or else the
+            manifest that `checker verify` would choose for the run.
+        options: Further settings, such as a time limit for TLC. None selects the defaults.
+
+    Raises:
+        AssertionError: The run was refused, or could not be checked, for example because a trace is malformed or Java
+            is missing. The message has the explanation.
+    """
     __tracebackhide__ = True
     options = options or Options()
     return _accepted(verify(run, dataclasses.replace(options, manifest=manifest or options.manifest)), None)
@@ -128,7 +210,10 @@ def _accepted(verdict: Verdict, history: History | None) -> Verdict:
 
 
 def _copied(value: object) -> Any:
-    """Bytes and NaN are refused: as base64 or null, they would mean something else to a model."""
+    """Return a deep copy of a value as plain JSON data. Raises TypeError if JSON cannot represent the value.
+
+    Bytes and NaN are rejected, because as base64 or null they would mean something else to a consistency model.
+    """
     try:
         return json.loads(json.dumps(msgspec.to_builtins(value, builtin_types=(bytes, bytearray)), allow_nan=False))
     except ValueError as error:

@@ -1,4 +1,4 @@
-"""The files of a run that may come from anyone. An origin can hold links, pipes and devices under any name."""
+"""Handles the files of an untrusted run directory, which may have links, pipes and devices under any name."""
 
 from pathlib import Path
 from typing import Final
@@ -11,7 +11,10 @@ _RECORDS: Final = ("*.json", "*.ndjson", "*.edn", "traces/*.ndjson")
 
 
 def require_regular_files(run: Path) -> None:
-    """Raise CannotCheck if a record of the run is a pipe, a device or the like: reading it might never end."""
+    """Raise CannotCheck if a JSON, history or trace file in a run directory is not a regular file.
+
+    Reading a pipe or a device might never end.
+    """
     for pattern in _RECORDS:
         for path in run.glob(pattern):
             if not path.is_file():
@@ -19,14 +22,20 @@ def require_regular_files(run: Path) -> None:
 
 
 def replace_file(path: Path, content: bytes) -> None:
-    """Write a new file in place of whatever has its name, and never through a link. Raises OSError."""
+    """Delete the file or link at `path`, if any, and create a new file there, so that no link is ever followed.
+
+    The replacement is not atomic. Raises OSError if it fails.
+    """
     path.unlink(missing_ok=True)
     with path.open("xb") as file:
         file.write(content)
 
 
 def is_truncated(last_line: bytes, error: Exception) -> bool:
-    """Whether a line that msgspec could not decode may be the beginning of a JSON object, as a kill leaves it."""
+    """Return whether an undecodable last line may be a JSON object that was cut short when its writer was killed.
+
+    `error` is the exception that msgspec raised for the line.
+    """
     if isinstance(error, msgspec.ValidationError):
         return False
     return "truncated" in str(error) or not last_line.rstrip().endswith(b"}")

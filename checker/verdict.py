@@ -26,18 +26,27 @@ UNCHECKED: Final = 2
 EXIT_CODES: Final[dict[Status, int]] = {"accepted": ACCEPTED, "refused": REFUSED, "unchecked": UNCHECKED}
 
 TRACE: Final = "trace"
-"""The nodes' traces are behaviours of the spec."""
+"""The name of the check that the nodes' traces are behaviours of the spec."""
 HISTORY: Final = "history"
-"""The clients' history satisfies its model."""
+"""The name of the check that the clients' history satisfies its consistency model."""
 RUN: Final = "run"
-"""The run was adequate, reported no problem outside the protocol, and its records agree with each other."""
+"""The name of the check of the run itself, apart from its traces and its history.
+
+The run must have done what its scenario demands, have reported no problem outside the protocol, and have records that
+agree with each other.
+"""
 
 
 class Conjunct(msgspec.Struct, frozen=True):
-    """One condition of the action that refused an event: its text in the spec, whether it holds, and both sides.
+    """A condition of the spec's action for a refused event, and the result of evaluating it.
 
-    `holds` is None if TLC could not evaluate it; `left` and `right` are empty if it is not a comparison. If they are
-    compound values, `differences` says where they differ.
+    Attributes:
+        text: The condition's TLA+ text.
+        holds: Whether the condition is true, or None if TLC could not evaluate it.
+        left: The value of the left side of a comparison, or "" for another condition.
+        right: The value of the right side of a comparison, or "" for another condition.
+        of: The operator that contains the condition, with its arguments.
+        differences: Lines that say where the sides differ, if they are compound values.
     """
 
     text: str
@@ -49,7 +58,7 @@ class Conjunct(msgspec.Struct, frozen=True):
 
 
 class ShownEvent(msgspec.Struct, frozen=True):
-    """An event of a trace, with its fields as text."""
+    """An event of a trace as a report shows it, with the ids of its causes and its fields formatted as text."""
 
     id: str
     node: str
@@ -60,11 +69,18 @@ class ShownEvent(msgspec.Struct, frozen=True):
 
 
 class RefusedEvent(msgspec.Struct, frozen=True, kw_only=True):
-    """The first event of a key's trace that is not allowed. `position` counts from 1, and is 0 if it is not known.
+    """The first event of a key's trace that the spec or the manifest does not allow, with the explanation.
 
-    The first few are explained in full: `state` is the state before the event, `enabled` what its node could have done
-    instead, and `context` the events around it, in the order of the replay. The others have their conjuncts up to the
-    first false one.
+    Only the first few refusals of a run are explained in full. The others have their conjuncts up to the first false
+    one.
+
+    Attributes:
+        position: The event's position in the key's trace, from 1, or 0 if the position is not known.
+        conjuncts: The conditions of the event's action, each with whether it holds.
+        causes: The ids of earlier events that led to this one, newest first.
+        state: The value of each variable before the event.
+        enabled: Lines that describe what the event's node could have done instead.
+        context: The surrounding events, in the order of the replay.
     """
 
     id: str
@@ -89,11 +105,16 @@ class LogLine(msgspec.Struct, frozen=True):
 
 
 class Anomaly(msgspec.Struct, frozen=True):
-    """Something that must not happen: its name ("stale-read", "G1c"), and why in a sentence or a few lines.
+    """A violation that a check has found in a history, a trace or a run. Any anomaly makes its check refuse the run.
 
-    `witness` are the few operations that show it; docs/verify/histories.md says in what sense. An anomaly of a trace
-    has an `event` instead. `script` has shell lines that repeat the witness. `logs` has, by node, what was logged
-    around that time.
+    Attributes:
+        name: The kind of violation, such as "stale-read" or "G1c".
+        explanation: The reason why it is a violation, in a sentence or a few lines.
+        witness: The few client operations that show the violation (see docs/verify/histories.md).
+        key: The affected key, if there is one.
+        event: The refused event, which an anomaly of a trace has instead of a witness.
+        script: Shell commands that repeat the operations of the witness.
+        logs: The lines that each node logged around that time, by the node's name.
     """
 
     name: str
@@ -106,13 +127,21 @@ class Anomaly(msgspec.Struct, frozen=True):
 
 
 class Check(msgspec.Struct, frozen=True):
-    """The result of checking one `promise`. `reasons` say what prevented the check; `status` is derived.
+    """The result of checking one guarantee on a run, such as that its history is linearizable.
 
-    `observations` counts the events or operations that put the promise to the test. `anomaly_counts` counts anomalies
-    by name; it need be given only if `anomalies` has just some of them. A check that is not required is only reported.
+    The constructor computes `status`, and ignores a given value. The status is "refused" if there is an anomaly,
+    otherwise "unchecked" if there are `reasons`, and otherwise "accepted".
 
-    The check of a history names its `model`, and counts the operations by outcome. `keys` has the status of each key,
-    which is the partial result of an unchecked history; a model that checks all keys together has the one key "".
+    Attributes:
+        reasons: The reasons why the check could not be completed.
+        promise: The guarantee, in words.
+        observations: The number of events or operations that put the guarantee to the test.
+        anomaly_counts: The number of anomalies by name. It need be given only if `anomalies` is incomplete.
+        is_required: Whether the check affects the verdict. Otherwise the check is only reported.
+        model: The name of the consistency model, for the check of a history.
+        outcomes: The number of the history's operations by outcome.
+        keys: The status of each key, which is the partial result of an unchecked history. A model that checks all keys
+            together has the single key "".
     """
 
     name: str
@@ -137,7 +166,7 @@ class Check(msgspec.Struct, frozen=True):
         force_setattr(self, "status", "refused" if counts else "unchecked" if self.reasons else "accepted")
 
     def merged(self, other: "Check") -> "Check":
-        """This check, with what another one of the same name has found."""
+        """Return a copy of this check with the anomalies, reasons, notes and observations of `other` added to it."""
         return replace(
             self,
             anomalies=self.anomalies + other.anomalies,
@@ -150,12 +179,21 @@ class Check(msgspec.Struct, frozen=True):
 
 
 class ReplayDetails(msgspec.Struct, kw_only=True):
-    """How TLC replayed the traces of a run's keys against `spec`, which is "" if a run had no replay.
+    """Statistics on how TLC replayed the traces of a run.
 
-    `distinct_states` is what TLC found, `expected_states` what it must find if every event was replayed exactly once;
-    with `has_branched` there are more, and the manifest allows that. `canary` says whether the canaries were refused;
-    it is None if a violation stopped TLC first. `collision` is TLC's estimate that two states had one fingerprint.
-    `skipped_events` are those of a piece of a run that were not checked, as their keys' past is not known.
+    Attributes:
+        spec: The name of the spec, or "" if the run had no replay.
+        traces: The number of keys whose traces were replayed.
+        distinct_states: The number of states that TLC found.
+        expected_states: The number of states that TLC must find if every event was replayed exactly once.
+        has_branched: Whether TLC found more states than expected, and the manifest allows that.
+        canary: Whether TLC refused the deliberately corrupted traces, as it must. None if a violation stopped TLC
+            first.
+        collision: TLC's estimate of the probability that two states had the same fingerprint.
+        coverage: The number of accepted events, by action and then by branch.
+        never_taken: The actions and branches that no accepted event took.
+        skipped_events: The number of unchecked events in a piece of a run, whose keys are too busy or have an unknown
+            past.
     """
 
     spec: str = ""
@@ -171,7 +209,10 @@ class ReplayDetails(msgspec.Struct, kw_only=True):
 
 
 class Setup(msgspec.Struct, frozen=True):
-    """How `tracegen` made a run. Secrets are masked. `command` is "" if it was not made from the command line."""
+    """The command, options, seed and software versions with which `tracegen` made a run. Secrets are masked.
+
+    `command` is "" if the run was not made from the command line.
+    """
 
     command: str
     options: dict[str, str]
@@ -180,7 +221,18 @@ class Setup(msgspec.Struct, frozen=True):
 
 
 class Verdict(msgspec.Struct, frozen=True, kw_only=True):
-    """The checks of one run; `status` is derived. `about` has facts for reports, and `stages` are in seconds."""
+    """The result of all checks of one run, as written to verdict.json.
+
+    The constructor computes `status` from the required checks, and ignores a given value. The status is "refused" if
+    any of them is refused, "accepted" if there is at least one and all are accepted, and otherwise "unchecked".
+
+    Attributes:
+        run: The run's name.
+        about: Facts about the run for reports, by label.
+        scope: The release of TLC, and the parts of each spec that were and were not checked.
+        stages: The duration of each stage of the verification in seconds, by the stage's name.
+        schema: The version of this format.
+    """
 
     status: Status = "unchecked"
     run: str = ""
@@ -202,11 +254,14 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
         force_setattr(self, "status", status)
 
     def check(self, name: str) -> Check:
-        """The check of this name; an unchecked one if the run had none."""
+        """Return the check with this name, or a placeholder with the status "unchecked" if the verdict has none."""
         return next((check for check in self.checks if check.name == name), Check(name, reasons=["it was not made"]))
 
     def extended(self, *checks: Check, notes: Iterable[str] = (), about: Mapping[str, str] | None = None) -> "Verdict":
-        """This verdict with more checks, notes and facts. Checks of the same name are merged."""
+        """Return a copy of this verdict with more checks, notes and facts, and with its status computed again.
+
+        Checks that have the same name are merged.
+        """
         by_name: dict[str, Check] = {}
         for check in (*self.checks, *checks):
             by_name[check.name] = by_name[check.name].merged(check) if check.name in by_name else check
@@ -215,21 +270,22 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def exit_code(self) -> int:
+        """The exit code of a command with this verdict: 0 if accepted, 1 if refused, and 2 if unchecked."""
         return EXIT_CODES[self.status]
 
     @property
     def required(self) -> list[Check]:
-        """The checks that decide the status."""
+        """The checks that decide the verdict's status, without those that are only reported."""
         return [check for check in self.checks if check.is_required]
 
     @property
     def anomalies(self) -> list[Anomaly]:
-        """Why the run is refused."""
+        """The violations that the required checks have found. The list is empty unless the run is refused."""
         return [anomaly for check in self.required for anomaly in check.anomalies]
 
     @property
     def reasons(self) -> list[str]:
-        """What prevented required checks."""
+        """The reasons why required checks could not be completed, without duplicates."""
         return list(dict.fromkeys(reason for check in self.required for reason in check.reasons))
 
     @property
@@ -241,37 +297,42 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def refused_by(self) -> tuple[str, ...]:
-        """The names of the checks that refuse the run."""
+        """The names of the required checks that have found an anomaly."""
         return tuple(check.name for check in self.required if check.status == "refused")
 
     @property
     def refused_events(self) -> list[RefusedEvent]:
-        """One for each key whose trace is refused."""
+        """The first disallowed event of each key whose trace was refused."""
         return [anomaly.event for anomaly in self.anomalies if anomaly.event]
 
     @property
     def first_refused(self) -> int:
-        """The lowest position at which a key's trace is refused; 0 if none is."""
+        """The lowest position, from 1, of a refused event in any key's trace, or 0 if no such position is known."""
         return min((event.position for event in self.refused_events if event.position), default=0)
 
     @property
     def events(self) -> int:
-        """The number of events that were checked."""
+        """The number of trace events that were checked against the spec."""
         return self.check(TRACE).observations
 
     @property
     def model(self) -> str:
-        """The name of the model that checked the history, if any did."""
+        """The name of the consistency model that checked the clients' history, or "" if none did."""
         return next((check.model for check in self.checks if check.model), "")
 
 
 def run_check(problems: Iterable[str], reasons: Iterable[str] = ()) -> Check:
-    """The check RUN. `problems` refuse the run whatever else it shows; `reasons` say why it is inadequate."""
+    """Return the `Check` named "run", which reports on the execution of a run, apart from its traces and history.
+
+    Args:
+        problems: The errors that occurred during the run. Each becomes an anomaly, and refuses the run.
+        reasons: The reasons why the run proves too little. If there are no problems, they make the check "unchecked".
+    """
     return Check(RUN, [Anomaly("problem", problem) for problem in problems], list(reasons))
 
 
 def read_verdict(file: Path) -> Verdict:
-    """Read a verdict.json. Raises CannotCheck."""
+    """Read a verdict from a verdict.json file. Raises CannotCheck if the file is unreadable or malformed."""
     try:
         return msgspec.json.decode(file.read_bytes(), type=Verdict)
     except (OSError, msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:

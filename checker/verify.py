@@ -42,17 +42,26 @@ REAL_TIME: Final = Detail(
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """How to check a run; None means the default. `order_seed` picks a random linear extension of the causal order.
+    """The settings with which `verify` checks a run.
 
-    `cluster` is the address of a Dask scheduler whose workers run TLC, instead of this machine. `libraries` are
-    searched for modules before those of the manifest. With `since_ms`, only keys with an event from then on are
-    replayed. With `resume` or `checkpoint`, the run is a piece of a longer one: it continues the checkpoint in the
-    first file, and leaves its own in the second, unless it could not be checked. `more_dirs` are the trace folders of
-    further nodes.
+    If `resume` or `checkpoint` is given, the run is checked as a piece of a longer run. `is_brief` and `session` save
+    time if there are many runs, and never change the status of a verdict.
 
-    Two options save time if there are many runs, and change no status. If `is_brief` is true, a refusal names only its
-    first false condition, and the verdict has no scope. A `session` supplies TLC and the manifests, in place of
-    `tlc_jar`, `cluster` and `libraries`.
+    Attributes:
+        manifest: The manifest that maps events to the spec, or None to choose one from the run.
+        tlc_jar: The tla2tools.jar to use, or None for the default.
+        jvms: The number of TLCs that run at once. The default is one for each core or cluster thread, or 1 with a
+            session.
+        timeout_s: The time limit for each run of TLC, or None for no limit.
+        order_seed: A seed that selects a random order of events among those that respect causality.
+        cluster: The address of a Dask scheduler whose workers run TLC instead of this machine.
+        libraries: Folders and jars to search for modules before the manifest's own libraries.
+        since_ms: A time in milliseconds since 1970. Only keys with an event from then on are replayed.
+        resume: The checkpoint file from which to continue.
+        checkpoint: The file to which the new checkpoint is written, unless the piece could not be checked.
+        more_dirs: The trace folders of further nodes.
+        is_brief: Whether a refusal names only its first false condition, and the verdict omits the scope of the specs.
+        session: A cache that supplies TLC and the manifests, in place of `tlc_jar`, `cluster` and `libraries`.
     """
 
     manifest: Path | None = None
@@ -71,10 +80,14 @@ class Options:
 
 
 def verify(run_dir: Path, options: Options, notify: Callable[[str], None] = lambda stage: None) -> Verdict:
-    """Return the verdict on a run. Never raises: the message of an error goes into the verdict's `reasons`.
+    """Check a run's traces against their TLA+ spec and its history against its model, and return the verdict.
 
-    The verdict includes the checks of the run's earlier parts. `notify` is called with the name of each stage as it
-    begins.
+    Errors are not raised. Their messages go into the verdict's `reasons`, and the run is then not accepted. The verdict
+    includes the checks of the run's earlier parts, which are in `earlier/`.
+
+    Args:
+        run_dir: A run directory, a folder of trace files, or a log that the manifest describes.
+        notify: A function that is called with the name of each stage as the stage begins.
     """
     verdict = _verify_part(run_dir, options, notify)
     for part in () if options.resume or options.checkpoint else earlier_parts(run_dir):
@@ -99,7 +112,10 @@ def _verify_part(run_dir: Path, options: Options, notify: Callable[[str], None])
 
 
 def check_traced_history(run: TracedRun, model_name: str) -> list[Check]:
-    """The checks that a model makes of a run. Never raises."""
+    """Check the client history of a run that also has traces against the named model, and return the model's checks.
+
+    Errors are not raised. If the model is unknown or fails, the result is a single "unchecked" check with the reason.
+    """
     try:
         checks = find_model(model_name).check_run(run)
         if not isinstance(checks, list) or not checks or not all(isinstance(each, Check) for each in checks):
@@ -112,7 +128,7 @@ def check_traced_history(run: TracedRun, model_name: str) -> list[Check]:
 
 
 class _Verification:
-    """Collects the parts of a verdict, so that what was found before an error is kept."""
+    """The verification of one run in progress. Results are collected as they come, so that an error loses none."""
 
     def __init__(self, run_dir: Path, options: Options, notify: Callable[[str], None]) -> None:
         self.checks: list[Check] = []
@@ -157,7 +173,7 @@ class _Verification:
         self._replay_others(manifest, traces, tool, jvms)
 
     def verdict(self) -> Verdict:
-        """The verdict on what has been checked."""
+        """Return the verdict from the checks that have been made so far."""
         stages = {**self._stages, "total": round(time.monotonic() - self._began_s, 3)}
         name = self._run_file.id or self._run_dir.resolve().name
         verdict = Verdict(
@@ -294,7 +310,7 @@ class _Verification:
 
 @contextmanager
 def _replayer(options: Options) -> Iterator[tuple[tlc.Replayer, int]]:
-    """What runs TLC, and how many at a time."""
+    """Yield the local or remote runner of TLC that the options select, and the number of TLCs to run at once."""
     if options.session:
         yield options.session.tool, options.jvms or 1
         return
@@ -319,7 +335,10 @@ def _has_only_traces(directory: Path) -> bool:
 
 
 def _has_step(manifest: Manifest, traces: Traces) -> bool:
-    """Staying in the initial state is a behaviour of every spec."""
+    """Return whether any event of the run is mapped to a step of the spec.
+
+    A run without a step proves nothing, because staying in the initial state is a behaviour of every spec.
+    """
     steps = {name for name, kind in manifest.kinds.items() if kind.transition.steps}
     return any(traces.kind_of(index) in steps for index in range(len(traces)))
 
@@ -353,7 +372,7 @@ def _add_scope(scope: Scope, replay: Replay, replayed: Replayed) -> None:
 
 
 def _refusals(replay: Replay, replayed: Replayed, in_full: int, notes: list[str]) -> list[Anomaly]:
-    """One refusal for each key that TLC or a rule on causes refused; if both did, at the earlier event."""
+    """Return an anomaly for each key that TLC or a rule on causes refused. If both did, the earlier event is used."""
     names = replay.traces.keys
     keys = sorted(replayed.refused.keys() | replay.broken_rules.keys(), key=names.__getitem__)
     if not keys:

@@ -1,4 +1,4 @@
-"""Reads `areas.toml`, which divides the tests into areas and gives each area a budget of time in the gate."""
+"""The contents of `areas.toml`, which divides the tests into areas and gives each a time budget in the CI gate."""
 
 from functools import cache
 from pathlib import Path
@@ -8,14 +8,14 @@ import msgspec
 
 
 class Area(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The folders of an area's tests, relative to the repository, and the minutes that they may add to the gate."""
+    """A group of tests: its folders, relative to the repository, and the minutes that it may add to the CI gate."""
 
     budget_minutes: float
     paths: tuple[str, ...]
 
 
 class Budgets(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The content of `areas.toml`."""
+    """The CI gate's time budgets from `areas.toml`: in total, for linting, and for each area of tests by name."""
 
     total_minutes: float
     lint_minutes: float

@@ -1,4 +1,4 @@
-"""Chooses the corpus: the fixed set of simulated runs that the gate repeats at every merge (`make corpus`).
+"""The script behind `make corpus`, which chooses the simulated runs that the gate repeats at every merge.
 
 Each candidate runs once, while its processor time and its coverage are measured. The coverage of a run consists of the
 server's statements, the states of the spec, and the faults that took effect. The corpus first gets the cheapest runs
@@ -52,8 +52,11 @@ CANDIDATES: Final = {
     "store": 10,
     "bit-rot": 1,
 }
-"""The number of seeds that are tried for each target. The written scenarios are candidates, too. Targets with fixed
-scripts, such as `incidents`, have their own tests in the gate."""
+"""The number of seeds that are tried for the corpus, for each target of the simulator.
+
+The written scenarios are candidates, too. Targets with fixed scripts, such as `incidents`, have their own tests in the
+gate.
+"""
 SETUPS: Final = range(1, 3001)
 """The seeds among which the candidates of the reference model are selected, by the features that they switch on."""
 FOCUSED_SEEDS: Final = (1, 2)
@@ -64,11 +67,17 @@ HEADER: Final = """\
 """
 
 Requirement = tuple[str, str]
-"""A target, and a feature or operator action that one of its runs must exercise. With "", any run is enough."""
+"""A simulator target, and a feature or operator action that one of the target's runs must exercise.
+
+If the second member is "", any run of the target is enough.
+"""
 
 
 class Measurement(msgspec.Struct, frozen=True):
-    """The result of one candidate: its cost, the requirements that it meets, and its first finding or ""."""
+    """The result of one candidate run for the corpus: its CPU time, the requirements that it meets, and its coverage.
+
+    `failure` is the run's first finding, or "" if the run passed.
+    """
 
     cpu_s: float
     meets: frozenset[Requirement]
@@ -77,14 +86,17 @@ class Measurement(msgspec.Struct, frozen=True):
 
 
 def read_corpus(file: Path = CORPUS) -> list[Case]:
-    """Return the runs of a corpus. A written scenario runs with the seed in its own file."""
+    """Return the simulated runs that a corpus file lists. A written scenario uses the seed in its own file."""
     listed = msgspec.toml.decode(file.read_bytes())
     seeds = [Case(seed, *key.split("/")) for key, own in listed["seeds"].items() for seed in own]
     return seeds + [case for name in listed["scenarios"] for case in cases_of("cluster", [name])]
 
 
 def write_corpus(cases: Iterable[Case], file: Path = CORPUS) -> None:
-    """Write the file that `read_corpus` reads. Sequences list their features, so that a new one leaves them alone."""
+    """Write a list of simulated runs to a corpus file, in the format that `read_corpus` reads.
+
+    Runs of the reference model are written with their features, so that adding a new feature does not change them.
+    """
     scenarios, seeds = [], defaultdict(list)
     for case in cases:
         if case.target == "cluster":
@@ -99,7 +111,11 @@ def write_corpus(cases: Iterable[Case], file: Path = CORPUS) -> None:
 
 
 def requirements() -> set[Requirement]:
-    """Return what a corpus must run: every target, and every feature and operator action on one node and a cluster."""
+    """Return the (target, feature or operator action) pairs that the gate's simulated runs must exercise.
+
+    Every target must run. The reference model must exercise each possible feature and action, both on one node and on a
+    cluster.
+    """
     required = {(target, "") for target in CANDIDATES}
     for target in MODEL_TARGETS:
         nodes = setup_of(Case(1, target)).nodes
@@ -110,14 +126,14 @@ def requirements() -> set[Requirement]:
 
 
 def met_by(case: Case, result: RunResult) -> frozenset[Requirement]:
-    """Return the requirements that a finished run has met."""
+    """Return (target, name) for each feature and operator action that a finished run exercised, and (target, "")."""
     return frozenset((case.target, name) for name in ("", *result.exercised))
 
 
 def choose(measured: Mapping[str, Measurement], cpu_s: float) -> list[str]:
-    """Return the names of the best candidates that together take at most `cpu_s` seconds.
+    """Return the names of the candidate runs that add the most coverage per CPU-second, within `cpu_s` in total.
 
-    The result meets every requirement that any candidate meets, even if that takes longer.
+    The result meets every requirement that any candidate meets, even if that exceeds the budget.
     """
     missing = {requirement for each in measured.values() for requirement in each.meets}
     chosen: list[str] = []
@@ -169,7 +185,10 @@ def main(
 
 
 def _complete(jobs: int) -> list[str]:
-    """Run the corpus's sequences, and add focused ones for the requirements that they miss. Return the problems."""
+    """Add runs to the corpus file for the requirements that it misses, and return a message for each problem.
+
+    The corpus's runs of the reference model are repeated first, to find out which requirements they meet.
+    """
     corpus = read_corpus()
     sequences = [case for case in corpus if case.target in MODEL_TARGETS]
     with ProcessPoolExecutor(jobs, get_context("spawn")) as pool:
@@ -201,7 +220,7 @@ def _candidates() -> list[Case]:
 
 
 def _focused_candidates(missing: Iterable[Requirement]) -> list[Case]:
-    """For each feature or action that no run has exercised, return runs that have only the features that it needs."""
+    """Return candidate runs for the missing requirements, each with only the features that its requirement needs."""
     needed = {(target, DRAWS[name].feature if name in DRAWS else name) for target, name in missing if name}
     return [Case(seed, target, f"every_action,{name}") for target, name in sorted(needed) for seed in FOCUSED_SEEDS]
 
@@ -244,7 +263,10 @@ def _measure(case: Case) -> Measurement:
 
 @cache
 def _counted_lines(file: str) -> frozenset[int]:
-    """Other lines run on import, and would count only for the first candidate of each process."""
+    """Return the numbers of a file's lines that count as coverage, which are those inside functions.
+
+    Other lines run on import, so they would count only for the first candidate in each process.
+    """
     return frozenset(lines_in_functions(Path(file)))
 
 

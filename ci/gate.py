@@ -1,4 +1,4 @@
-"""Runs the merge gate (`make gate`), and prints the time that each area took next to its budget.
+"""The script behind `make gate`, which runs the checks for a merge and prints each area's time and budget.
 
 The gate has three stages: lint, `make test`, and the tests that are marked for the gate. A stage runs only if the
 stages before it have passed. Exceeding a budget does not fail the gate, because time depends on the machine.

@@ -35,7 +35,10 @@ EXAMPLES_DIVISOR: Final = 5
 EXAMPLES_MIN: Final = 5
 CASES_IN_ONE_SHARD_MAX: Final = 20
 LONGEST_MODULES: Final = "integration/simulation/"
-"""These start first. A module runs in one process, so a long one that started late would leave the others idle."""
+"""The folder of the slowest test modules, which are started first.
+
+A module runs in one process, so a long module that started late would leave the other processes idle.
+"""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -64,7 +67,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.fixture(scope="session")
 def is_small(pytestconfig: pytest.Config) -> bool:
-    """True in the suites `test` and `gate`, where a test should do the least that still shows what it states."""
+    """Return whether the suite is `test` or `gate`, in which tests should run at their smallest useful size."""
     return _is_small(pytestconfig)
 
 
@@ -110,7 +113,10 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
 
 
 class Journal:
-    """Makes a run resumable: a test with a recorded result is not run again, and a recorded failure fails the run."""
+    """A pytest plug-in that records results in a file, so that an interrupted run can resume.
+
+    A test with a recorded result is not run again, and a recorded failure fails the resumed run.
+    """
 
     def __init__(self, path: Path, *, is_worker: bool) -> None:
         self._path = path
@@ -154,7 +160,10 @@ def _first_suite(item: pytest.Item) -> str:
 
 
 def _unit(item: pytest.Function, cases: int) -> str:
-    """A module stays in one shard, because its tests share clusters. A test with many cases is spread over all."""
+    """Return the name whose hash selects a test's shard: its module, or its own id if it has many `cases`.
+
+    A module stays in one shard because its tests share clusters. A test with many cases is spread over all shards.
+    """
     return item.nodeid if cases > CASES_IN_ONE_SHARD_MAX else item.nodeid.partition("::")[0]
 
 
@@ -179,7 +188,7 @@ def _shard(config: pytest.Config) -> tuple[int, int]:
 
 
 def _sources(config: pytest.Config) -> str:
-    """A digest of all files that Git does not ignore, so that no result outlives a change."""
+    """Return a digest of all files that Git does not ignore, so that any change invalidates the recorded results."""
     names = _git(config, "ls-files", "-z", "--cached", "--others", "--exclude-standard")
     if not names:
         raise pytest.UsageError("--journal needs a Git checkout, to tell whether the sources have changed")

@@ -1,4 +1,4 @@
-"""Fixtures for all areas: clusters that the test modules of one process share, and a small disk."""
+"""Fixtures for all integration tests: clusters that the modules in one process share, and a small disk."""
 
 import subprocess
 from collections.abc import Callable, Iterator
@@ -19,9 +19,10 @@ def fork_nodes(is_small: bool) -> None:
 
 @pytest.fixture(scope="session")
 def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[..., Nodes]]:
-    """Returns the cluster with this many nodes and these options, which starts on first use.
+    """Provide a function `shared(count, *options)` that returns a cluster which the whole test session shares.
 
-    Its tests must use buckets of their own, and must not stop or reconfigure a node.
+    One cluster is started, on first use, for each combination of node count and command-line options. Tests must use
+    buckets of their own, and must not stop or reconfigure a node.
     """
     with ExitStack() as started:
 
@@ -36,7 +37,7 @@ def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callabl
 
 @pytest.fixture
 def small_disk(tmp_path: Path) -> Iterator[Path]:
-    """A file system of 12 MiB."""
+    """Mount a 12 MiB file system and yield its directory, or skip the test if mounting is not permitted."""
     directory = tmp_path / "small"
     directory.mkdir()
     mounted = subprocess.run(["mount", "-t", "tmpfs", "-o", "size=12m", "none", str(directory)], capture_output=True)

@@ -22,11 +22,14 @@ from checker.verdict import RUN, Anomaly, Check
 
 RequestKind = Literal["read", "write", "zero", "trim", "flush"]
 ZEROS, GARBAGE, TORN = 0, -1, -2
-"""What a sector may hold instead of one write. TORN: pieces of several writes to it, or of one and of zeros."""
+"""The codes for a sector that does not hold one write's number.
+
+TORN means pieces of several writes to the sector, or of one write and of zeros.
+"""
 
 
 class Guarantee(StrEnum):
-    """Promises that only some devices make."""
+    """An optional promise that only some block devices make. `PROMISES` states the meaning of each."""
 
     ATOMIC_BLOCKS = "atomic-blocks"
     PREFIX = "prefix"
@@ -48,15 +51,22 @@ PROMISES: Final[dict[str, str]] = {
     Guarantee.WRITE_THROUGH: "every write that was answered survives",
 }
 _TESTED_BY: Final[dict[str, str]] = {"flush": "flush", "fua": "fua", Guarantee.TRIM_ZEROES: "trim"}
-"""The requests without which a promise is not put to the test; for the other promises, reads."""
+"""The kind of request that must complete for each promise to count as tested. Other promises need reads."""
 _ARGUMENTS: Final = ("session", "block", "count", "fua", "is_instant")
 
 
 class BlockRequest(msgspec.Struct, kw_only=True, omit_defaults=True):
-    """The typed view of an operation. A `session` is a client's connections from one break to the next.
+    """A request to a block device, with its result.
 
-    `return_us` is None if the request failed or got no response. `seen` has, for each block that was read, the numbers
-    of the writes in its sectors. `is_instant`: it read a snapshot, or a device that nobody was writing to.
+    Attributes:
+        number: The request's unique id. A write stores this number in its sectors.
+        session: The number of the session, which is a client's connections from one break to the next.
+        block: The index of the first block, of 4 KiB each.
+        count: The number of blocks.
+        fua: Whether the request had the Force Unit Access flag.
+        is_instant: Whether a read saw a single instant: a snapshot, or a device that nobody was writing to.
+        return_us: The time of the response, or None if the request failed or got no response.
+        seen: For each block that was read, the numbers of the writes in its sectors, or ZEROS, GARBAGE or TORN.
     """
 
     number: int = 0
@@ -76,14 +86,21 @@ class BlockRequest(msgspec.Struct, kw_only=True, omit_defaults=True):
 
     @staticmethod
     def of(operation: Operation) -> "BlockRequest":
-        """The inverse of `as_operation`. Raises CannotCheck."""
+        """Decode a generic operation from a history. This is the inverse of `as_operation`.
+
+        Raises:
+            CannotCheck: The operation is not a well-formed block request.
+        """
         return_us = operation.return_us if operation.outcome == "ok" else None
         fields = {"number": operation.id, "kind": operation.function, "seen": operation.result or []}
         times = {"invoke_us": operation.invoke_us, "return_us": return_us}
         return operation.decode(BlockRequest, operation.argument, fields, times)
 
     def as_operation(self) -> Operation:
-        """The line of the history. A request that got an error may still have changed blocks."""
+        """Convert to the generic `Operation` that histories store.
+
+        A request that got an error has an unknown outcome, because it may still have changed blocks.
+        """
         return Operation(
             id=self.number,
             client=f"session {self.session}",
@@ -103,11 +120,15 @@ class BlockRequest(msgspec.Struct, kw_only=True, omit_defaults=True):
 
 _START: Final = BlockRequest(session=-1, kind="zero", invoke_us=-1, return_us=-1)
 Evidence = tuple[str, tuple[BlockRequest, ...]]
-"""A promise, and the requests by which it rules a value out."""
+"""The name of a broken promise, and the requests which show that a read must not have seen its value."""
 
 
 class BlockDevice(Model):
-    """An anomaly is a broken promise. The name lists the guarantees, as in `blocks:prefix,stable-reads`."""
+    """The model of a block device, which checks the basic promises and the given optional guarantees.
+
+    Each anomaly is named after the broken promise. The model's name lists the guarantees, as in
+    `blocks:prefix,stable-reads`.
+    """
 
     promise = "A block device keeps what was flushed or written with FUA, and reads see earlier writes."
     per_key = False
@@ -124,7 +145,11 @@ class BlockDevice(Model):
 
 
 def promise_checks(history: Sequence[BlockRequest], guarantees: Collection[Guarantee]) -> list[Check]:
-    """One check for each promise, and RUN, which is unchecked if most requests failed."""
+    """Check a block device's history, and return one result for each promise and a last one for the run.
+
+    A promise that was not claimed or not exercised is unchecked, but not required. The run's result is unchecked if
+    most requests failed.
+    """
     anomalies = find_anomalies(history, guarantees)
     completed = Counter[str]("fua" if each.fua else each.kind for each in history if each.return_us is not None)
     checks = []
@@ -143,7 +168,7 @@ def promise_checks(history: Sequence[BlockRequest], guarantees: Collection[Guara
 
 
 def find_anomalies(history: Sequence[BlockRequest], guarantees: Collection[Guarantee]) -> list[Anomaly]:
-    """The first breach of each promise in each block. Blocks that were never written must be zeros."""
+    """Return the first violation of each promise in each block. Blocks that were never written must be zeros."""
     whole = _History(history, guarantees)
     by_block = defaultdict[int, list[BlockRequest]](list)
     for request in sorted(history, key=lambda each: each.invoke_us):
@@ -159,7 +184,7 @@ def find_anomalies(history: Sequence[BlockRequest], guarantees: Collection[Guara
 
 
 class _History:
-    """What the check of one block needs to know of the others."""
+    """The facts that span blocks, which the check of each block needs: flushes, and the writes that reads saw."""
 
     def __init__(self, history: Sequence[BlockRequest], guarantees: Collection[Guarantee]) -> None:
         self.guarantees = guarantees
@@ -169,7 +194,7 @@ class _History:
                 self._flushes[request.session].append(request)
         writes = {each.number: each for each in history if each.kind == "write"}
         self.latest_seen: dict[tuple[int, int], BlockRequest] = {}
-        """By read and session: the session's last write that the read saw, in any block."""
+        """The latest write of a session that a read saw in any block, by (read's number, session)."""
         for read in history:
             if read.is_instant and Guarantee.PREFIX in guarantees:
                 seen = (writes[number] for numbers in read.seen for number in numbers if number in writes)
@@ -177,7 +202,7 @@ class _History:
                     self.latest_seen[read.number, write.session] = write
 
     def flush_between(self, change: BlockRequest, read: BlockRequest) -> BlockRequest | None:
-        """A flush that covers the change, and ended before the read began."""
+        """Return a flush in the change's session that ran wholly between the change and the read, or None."""
         flushes = self._flushes[change.session]
         first = bisect_right(flushes, change.ended, key=lambda flush: flush.invoke_us)
         return next((flush for flush in flushes[first:] if flush.ended < read.invoke_us), None)
@@ -199,7 +224,10 @@ class _Block:
                 self._ended[write.number] = min(self._ended[write.number], read.ended)
 
     def breaches(self) -> Iterator[Evidence]:
-        """Each with the write that was seen first, and the read last."""
+        """Yield (promise, witness) for each violation in this block.
+
+        The witness begins with the write that was seen, if there is one, and ends with the read.
+        """
         for read in self._requests:
             seen = self._seen.get(read.number, ())
             if len(seen) > 1 and Guarantee.ATOMIC_BLOCKS in self._whole.guarantees:
@@ -214,13 +242,17 @@ class _Block:
                     yield evidence[0], (source, *evidence[1], read)
 
     def _may_be_torn(self, read: BlockRequest) -> bool:
-        """Linux copies into and out of a cached page at the same time, so a read may see half of a concurrent write."""
+        """Return whether the read may see a torn sector because it overlaps a change in its own session.
+
+        Linux copies into and out of a cached page at the same time, so a read may see half of a concurrent write. The
+        guarantee `atomic-blocks` forbids this.
+        """
         changes = (each for each in self._requests if each.kind != "read" and each.session == read.session)
         is_concurrent = any(each.invoke_us < read.ended and read.invoke_us < each.ended for each in changes)
         return is_concurrent and Guarantee.ATOMIC_BLOCKS not in self._whole.guarantees
 
     def _source(self, value: int, read: BlockRequest) -> BlockRequest | None:
-        """The change that explains a value best: the one that may have taken effect last."""
+        """Return the latest change that can have produced the value that a read saw, or None if there is none."""
         sources = [each for each in self._erasures if value == ZEROS or (self._is_vague(each) and each.return_us)]
         sources += [self._writes[value]] if value in self._writes else []
         begun = (each for each in sources if each.invoke_us <= read.ended)
@@ -240,7 +272,7 @@ class _Block:
         return None
 
     def _by_change(self, change: BlockRequest, read: BlockRequest) -> Evidence | None:
-        """Why the read must reflect this change."""
+        """Return the promise and the requests that oblige the read to reflect this change, or None."""
         if change.ended < read.invoke_us:
             if change.session == read.session:
                 return Guarantee.TRIM_ZEROES if change.kind == "trim" else "reads-see-writes", (change,)
@@ -254,7 +286,10 @@ class _Block:
         return (Guarantee.PREFIX, (change, survivor)) if survivor and change.ended < survivor.invoke_us else None
 
     def _by_read(self, earlier: BlockRequest, value: int, ended: float, read: BlockRequest) -> Evidence | None:
-        """Why a value that was written by `ended` cannot follow what an earlier read saw."""
+        """Return evidence that `read` must not see `value` because an earlier read saw it replaced, or None.
+
+        `ended` is the time by which the value had been written, in microseconds.
+        """
         if earlier.ended >= read.invoke_us or {value, TORN} & {*self._seen[earlier.number]}:
             return None
         if earlier.session == read.session:
@@ -269,5 +304,5 @@ class _Block:
         return self._writes.get(seen[0]) if len(seen) == 1 else None
 
     def _is_vague(self, change: BlockRequest) -> bool:
-        """Does it leave the block's content undefined?"""
+        """Return whether the change leaves the block's content undefined, as a trim does without `trim-zeroes`."""
         return change.kind == "trim" and Guarantee.TRIM_ZEROES not in self._whole.guarantees

@@ -61,12 +61,21 @@ BUILT_IN: Final = {model.name: model for model in _MODELS} | {
 
 
 def model_names() -> list[str]:
-    """The built-in models, then the installed ones."""
+    """Return the names of the built-in models, followed by those that installed packages offer."""
     return [*BUILT_IN, *sorted(entry_points(group=ENTRY_POINTS).names - set(BUILT_IN))]
 
 
 def find_model(name: str) -> Model:
-    """The model of this name, or the `MODEL` of the file if the name ends in ".py". Raises CannotCheck."""
+    """Return the consistency model with this name.
+
+    Args:
+        name: A built-in model such as "register" or "blocks:prefix,stable-reads", an entry point in the group
+            `amberio.models`, or the path of a ".py" file. The file is executed, and must set `MODEL` to an instance of
+            `Model`.
+
+    Raises:
+        CannotCheck: There is no such model, loading it fails, or it is not an instance of `Model`.
+    """
     if (ours := re.sub("^list-append", "append", name)) in BUILT_IN:  # Elle's name
         return BUILT_IN[ours]
     family, _, guarantees = name.partition(":")
@@ -89,7 +98,10 @@ def find_model(name: str) -> Model:
 
 
 def describe(model_name: str, operation: Operation) -> str:
-    """An operation in the words of its model, if that is built in and can decode it. No other model is loaded."""
+    """Return a one-line description of an operation, as the named model words it.
+
+    Return `str(operation)` if the model is not built in or cannot decode the operation. No user's model is loaded.
+    """
     try:
         return BUILT_IN[model_name.partition(":")[0]].describe(operation)
     except (KeyError, CannotCheck):

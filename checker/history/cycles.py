@@ -1,4 +1,4 @@
-"""Cycles of dependencies between transactions, and their names.
+"""Finds and classifies cycles of dependencies between transactions.
 
 G0, G1c, G-single and G2 are Adya's (Weak Consistency, MIT, 1999); G-nonadjacent and the suffix -realtime are Elle's
 (Kingsbury and Alvaro, PVLDB 14, 2020). Snapshot isolation allows exactly the cycles that have two rw edges in a row
@@ -21,7 +21,7 @@ _COSTS: Final[dict[Kind, int]] = {"onward": 0, "ww": 10, "wr": 11, "realtime": 1
 
 
 class Isolation(IntEnum):
-    """Each level forbids all that the lower ones do."""
+    """A transaction isolation level. Each level forbids everything that the lower levels forbid."""
 
     READ_COMMITTED = 1
     SNAPSHOT_ISOLATION = 2
@@ -30,14 +30,15 @@ class Isolation(IntEnum):
 
     @property
     def label(self) -> str:
-        """As in the name of a model."""
+        """The level as it is spelled in a model's name, such as "snapshot-isolation"."""
         return self.name.lower().replace("_", "-")
 
 
 class Dependency(NamedTuple):
-    """`source` must come before `target`, because of `value` in the list or register `key`.
+    """An edge of the dependency graph: the transaction with the index `source` must precede `target`.
 
-    Where many transactions precede many others, edges meet at a junction, and "onward" edges continue from there.
+    The reason is `value` in the list or register `key`. Where many transactions precede many others, their edges meet
+    at an artificial vertex, a *junction*, from which edges of the kind "onward" continue.
     """
 
     source: int
@@ -51,7 +52,11 @@ _Arc = tuple[Hashable, Hashable, Dependency]
 
 
 def forbidden_cycles(edges: Sequence[Dependency], level: Isolation) -> Iterator[list[Dependency]]:
-    """For each strongly connected component, short cycles of the worst kind that it has, without junctions."""
+    """Yield cycles of dependencies that the isolation level forbids, each as a list of edges between transactions.
+
+    For each strongly connected component, only short cycles of its most severe kind are yielded. Junctions are removed
+    from them.
+    """
     views: list[Callable[[Sequence[Dependency]], Iterable[_Arc]]] = [
         partial(_only, {"ww"}),
         partial(_only, {"ww", "wr"}),
@@ -70,7 +75,15 @@ def forbidden_cycles(edges: Sequence[Dependency], level: Isolation) -> Iterator[
 def real_time(
     transactions: Sequence[Operation], committed: Collection[int], first_junction: int
 ) -> Iterator[Dependency]:
-    """The order of real time. A chain of junctions stands for its passing, so that the edges are linear in number."""
+    """Yield edges that order each committed transaction before all those that began after it returned.
+
+    The edges pass through a chain of artificial vertices (junctions), so that their number is linear.
+
+    Args:
+        transactions: All transactions, sorted by `invoke_us`.
+        committed: The indexes of those that committed.
+        first_junction: The lowest vertex number that is free for junctions.
+    """
     returns = sorted(((transactions[number].latest_us, number) for number in committed), reverse=True)
     junctions = count(first_junction)
     now = next(junctions)
@@ -85,7 +98,7 @@ def real_time(
 
 
 def cycle_name(cycle: Sequence[Dependency]) -> str:
-    """The anomaly that a cycle is."""
+    """Return the name of the anomaly that a cycle shows, such as "G1c" or "G-single-realtime"."""
     kinds = [edge.kind for edge in cycle]
     if "rw" not in kinds:
         name = "G1c" if "wr" in kinds else "G0"
@@ -97,7 +110,10 @@ def cycle_name(cycle: Sequence[Dependency]) -> str:
 
 
 def _reachable_from_cycles(edges: Sequence[Dependency]) -> list[Dependency]:
-    """What a topological sort leaves over. That is usually nothing, and saves building a large graph in networkx."""
+    """Return the edges that are on a cycle or reachable from one, which a topological sort leaves over.
+
+    Usually there are none, which saves building a large graph in networkx.
+    """
     targets = defaultdict[int, list[int]](list)
     for edge in edges:
         targets[edge.source].append(edge.target)
@@ -116,7 +132,11 @@ def _only(kinds: set[Kind], edges: Sequence[Dependency]) -> list[_Arc]:
 
 
 def _without_adjacent_rw(edges: Sequence[Dependency]) -> Iterator[_Arc]:
-    """A graph with each transaction twice: as reached by rw, from where no rw leads on, and as reached otherwise."""
+    """Yield the arcs of a graph that has only the cycles without two consecutive rw edges.
+
+    Each transaction has two vertices. One is entered by rw edges and has no outgoing rw edge; the other is entered by
+    all other edges.
+    """
     for edge in edges:
         if edge.kind in ("ww", "wr", "rw"):
             yield (edge.source, False), (edge.target, edge.kind == "rw"), edge
@@ -125,7 +145,7 @@ def _without_adjacent_rw(edges: Sequence[Dependency]) -> Iterator[_Arc]:
 
 
 def _components(arcs: Iterable[_Arc]) -> list[list[_Arc]]:
-    """The arcs inside each strongly connected component that has any."""
+    """Return the arcs inside each strongly connected component that has any."""
     if not (arcs := list(arcs)):
         return []
     import networkx as nx  # lazy import: it takes longer than most checks
@@ -141,7 +161,10 @@ def _components(arcs: Iterable[_Arc]) -> list[list[_Arc]]:
 
 
 def _short_cycle(component: Sequence[_Arc]) -> list[Dependency]:
-    """Take any cycle, and then the cheapest one through any of its first edges."""
+    """Return a short cycle of a strongly connected component, though not necessarily the shortest.
+
+    The search takes any cycle, and then the cheapest cycle through one of its first `STARTS_MAX` edges.
+    """
     import networkx as nx
 
     graph: nx.DiGraph[Hashable] = nx.DiGraph()

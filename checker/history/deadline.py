@@ -26,9 +26,13 @@ SHARE_MIN_S: Final = 0.02
 
 
 def within(deadline_s: float, tasks: Sequence[Callable[[], Iterable[T]]]) -> Iterator[T]:
-    """The items of all tasks. Each task must produce the same items whenever it is called, and never None.
+    """Run tasks one after another in a forked process for up to `deadline_s` seconds, and yield their items.
 
-    Raises CannotCheck, after all other items, if time runs out or if the process of a task dies.
+    A task that exceeds its share of the time is killed and restarted later, and the items that it had delivered are
+    skipped. Each task must therefore produce the same items on every call. Items must be picklable, and never None.
+
+    Raises:
+        CannotCheck: Time ran out, or a task's process died. All available items are yielded first.
     """
     deadline_s = min(max(deadline_s, 0), DEADLINE_MAX_S)
     end = time.monotonic() + deadline_s
@@ -59,7 +63,11 @@ def within(deadline_s: float, tasks: Sequence[Callable[[], Iterable[T]]]) -> Ite
 
 
 def each_within(limit_s: float, tasks: Sequence[Callable[[], T]]) -> Iterator[T | None]:
-    """The result of each task; None if it takes longer than the limit, or raises. Quick tasks share one process."""
+    """Run tasks one after another in a forked process, and yield the result of each, in order.
+
+    The result is None for a task that raises or takes longer than `limit_s`. The remaining tasks then get a new
+    process.
+    """
     waiting = deque(tasks)
     while waiting:
         try:
@@ -76,7 +84,7 @@ def each_within(limit_s: float, tasks: Sequence[Callable[[], T]]) -> Iterator[T 
 
 
 def _received(receiver: Connection, until: float) -> Iterator[Any]:
-    """The items of one task. Raises TimeoutError if it has not ended by then."""
+    """Yield the items that one task sends. Raise TimeoutError if it has not ended by the monotonic time `until`."""
     while (left_s := until - time.monotonic()) > 0 and receiver.poll(left_s):
         if (item := receiver.recv()) is None:
             return
@@ -86,7 +94,10 @@ def _received(receiver: Connection, until: float) -> Iterator[Any]:
 
 @contextmanager
 def _forked(tasks: Iterable[Callable[[], Iterable[object]]], deadline_s: float) -> Iterator[Connection]:
-    """A process that sends the items of each task, followed by None."""
+    """Run tasks in a forked process, and provide the pipe on which it sends each task's items, followed by None.
+
+    The process and its process group are killed when the context ends.
+    """
     receiver, sender = Pipe(duplex=False)
     pid = os.fork()
     if pid == 0:

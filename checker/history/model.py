@@ -1,4 +1,4 @@
-"""What a consistency model provides, and `check_history`, which does the rest: validation, keys and the deadline."""
+"""The interface of a consistency model, and `check_history`, which runs a model on each key within a deadline."""
 
 import copy
 import traceback
@@ -29,9 +29,10 @@ Value = int | str
 
 
 class Signature(NamedTuple):
-    """The types of a function's argument and of its result when it is "ok", as msgspec understands them.
+    """The types that a model expects for a function's argument, and for its result if the outcome is "ok".
 
-    They are checked, not converted: the model gets the values as they were recorded.
+    Any type that msgspec understands may be used, as in `Signature(result=int | None)`. Values are checked, not
+    converted: the model gets them as they were recorded.
     """
 
     argument: Any = Any
@@ -39,7 +40,7 @@ class Signature(NamedTuple):
 
 
 class TracedRun(NamedTuple):
-    """A run that has traces as well as a history."""
+    """A run's directory, with its loaded traces and the manifest that maps their events to a specification."""
 
     directory: Path
     manifest: "Manifest"
@@ -47,11 +48,19 @@ class TracedRun(NamedTuple):
 
 
 class Model(ABC):
-    """A promise to clients, and how to find out whether a history breaks it.
+    """The base class of consistency models, which decide whether a history breaks a promise to clients.
 
-    `promise` is one sentence for the report. `functions` is the vocabulary; if it is empty, anything passes.
-    If `per_key` is true, keys are independent objects, and `check` is called for each. With `uses_traces`,
-    `checker history` calls `check_run` for a run that has traces, as `checker verify` always does.
+    A subclass implements `check`, and usually sets `promise` and `functions`. Run it with `check_history`. For
+    linearizability, subclass `SequentialModel` instead.
+
+    Attributes:
+        name: The model's name in verdicts. If it is "", the class's name is used.
+        promise: One sentence for the report that states what the model checks.
+        functions: The signature of each allowed function, by name. An operation that does not fit leaves its key
+            unchecked. If the mapping is empty, any function and any value are allowed.
+        per_key: Whether keys are independent objects. If true, `check` is called for each key; otherwise once for all.
+        uses_traces: Whether `checker history` calls `check_run` for a run that has traces. `checker verify` always
+            does.
     """
 
     name: str = ""
@@ -60,19 +69,36 @@ class Model(ABC):
     per_key: ClassVar[bool] = True
     uses_traces: ClassVar[bool] = False
     needs_witness: bool = True
-    """False in the copy that is used if only the verdict is shown. A small witness may take most of the time."""
+    """Whether anomalies need a small witness, which may take most of a check's time to find.
+
+    If only the verdict is shown, `check_history` sets this to False in a copy of the model.
+    """
 
     @abstractmethod
     def check(self, operations: Sequence[Operation]) -> Iterable[Anomaly]:
-        """The anomalies among operations of all three outcomes, which are sorted by `invoke_us`.
+        """Yield the anomalies among the operations of one key, or of all keys if `per_key` is false.
 
-        Yield each as soon as it is found: at the deadline the check is killed, and what it has yielded is kept. It
-        may run in a forked process, so changes to `self` are lost, and it may be started again for the same key, so it
-        must be deterministic. Raise CannotCheck to leave the key unchecked.
+        Yield each anomaly as soon as it is found: at the deadline the check is killed, and what it has yielded is kept.
+        The method may run in a forked process, so changes to `self` may be lost. It may be restarted for the same key,
+        so it must be deterministic.
+
+        Args:
+            operations: Operations of all outcomes ("ok", "failed" and "unknown"), sorted by `invoke_us` and validated
+                against `functions`.
+
+        Raises:
+            CannotCheck: The model cannot decide. The key is left unchecked, with the message as the reason.
         """
 
     def check_run(self, run: TracedRun) -> list[Check]:
-        """Check a run's history. Override it to compare the history with the traces. Raises CannotCheck."""
+        """Check a run that has traces, and return the result of each check that was made.
+
+        By default only the history is checked, without a deadline. Override this to compare the history with the
+        traces.
+
+        Raises:
+            CannotCheck: The run's files cannot be read.
+        """
         return [check_history(self, read_history(run.directory))]
 
     def left_unchecked(self, run: TracedRun) -> list[str]:
@@ -80,20 +106,23 @@ class Model(ABC):
         return []
 
     def describe(self, operation: Operation) -> str:
-        """An operation in one line, for reports."""
+        """Return a one-line description of an operation, for reports."""
         return str(operation)
 
     def is_evidence(self, operation: Operation) -> bool:
-        """Whether an "ok" operation saw the effect of another. A history without any such is never accepted."""
+        """Return whether a successful operation saw the effect of another operation.
+
+        A history without any such operation is never accepted. By default, any result but None, [] and {} counts.
+        """
         return operation.result not in (None, [], {})
 
     def observations(self, operations: Sequence[Operation]) -> int:
-        """How many of a key's "ok" operations are evidence."""
+        """Return how many of a key's successful operations saw another's effect, according to `is_evidence`."""
         return sum(map(self.is_evidence, operations))
 
 
 class _Repeated(NamedTuple):
-    """An anomaly that is only counted."""
+    """An anomaly that is only counted, because the verdict already has enough examples with its name."""
 
     name: str
     key: str
@@ -114,10 +143,17 @@ _Progress = Anomaly | _Repeated | _Finished | _GivenUp
 def check_history(
     model: Model, history: History, deadline_s: float | None = None, *, stops_at_anomaly: bool = False
 ) -> Check:
-    """Check a history within a deadline, which its keys share; without a deadline, in this process, to the end.
+    """Check a history against a model, and return a result whose status is accepted, refused or unchecked.
 
-    A malformed operation, an error in the model and the deadline are reasons in the result, not exceptions. With
-    `stops_at_anomaly`, the keys that are left after the first anomaly stay unchecked, and it may lack a witness.
+    A malformed operation, an exception in the model and a missed deadline are reported in the result's `reasons`, and
+    not raised. Anomalies found until then are kept. A history in which no operation saw another's effect is never
+    accepted.
+
+    Args:
+        deadline_s: The number of seconds that all keys share. The model then runs in a forked process. With None, it
+            runs to its end in this process.
+        stops_at_anomaly: Whether to stop at the first anomaly, which may then lack a witness. The remaining keys stay
+            unchecked.
     """
     if stops_at_anomaly:
         model = copy.copy(model)
@@ -143,7 +179,10 @@ def check_history(
 
 
 def _steps(model: Model, key: str, operations: list[Operation], counts: Counter[str]) -> Iterator[_Progress]:
-    """Check one key. `counts` has the anomalies of all keys so far, by name."""
+    """Check one key, and yield its anomalies followed by `_Finished` or `_GivenUp`.
+
+    `counts` has the number of anomalies of each name in all keys so far, and is updated.
+    """
     operations.sort(key=attrgetter("invoke_us"))
     place = f"key {key}: " if key else ""
     try:

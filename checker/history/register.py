@@ -1,4 +1,4 @@
-"""Is there one order that explains what clients did to a register? For systems that report nothing but values.
+"""Decides without a search whether a register is linearizable, for systems that report nothing but values.
 
 Every write must write a different value. Then each read identifies the write that it saw, which makes the question easy
 (Gibbons and Korach, Testing Shared Memories, SIAM J. Comput. 26, 1997). Group the operations by value. One value must
@@ -16,9 +16,10 @@ import msgspec
 
 
 class Access(msgspec.Struct, frozen=True, gc=False):
-    """One operation: the value that it wrote or read. `ended` is math.inf for a write that was never answered.
+    """A read or a write of a register, with its value and its interval in time.
 
-    `about` is for the caller, who gets it back in an explanation.
+    `ended` is `math.inf` for a write that was never answered. `about` is any object by which the caller recognises the
+    access in the result of `contradiction`.
     """
 
     is_write: bool
@@ -33,7 +34,11 @@ _Zone = tuple[float, float, Access, Access]
 
 
 def contradiction(accesses: Iterable[Access], initial: Hashable = None) -> tuple[Access, ...]:
-    """A few operations that no order explains; empty if there is an order. `initial` is the value before all writes."""
+    """Return a few accesses which prove that a register is not linearizable, or () if it is linearizable.
+
+    Every write must have a different value. `initial` is the value before all writes; the result may include an
+    artificial write of it.
+    """
     every = [Access(True, initial, -math.inf, -math.inf), *accesses]
     writes = [each for each in every if each.is_write]
     numbers = {write.value: number for number, write in enumerate(writes)}
@@ -54,7 +59,7 @@ def contradiction(accesses: Iterable[Access], initial: Hashable = None) -> tuple
 
 
 def _crossing(zones: Sequence[_Zone]) -> tuple[Access, ...]:
-    """The operations that force each of two values before the other."""
+    """Return accesses that force each of two values to precede the other, or () if there are no such values."""
     lasting = sorted((zone for zone in zones if zone[0] < zone[1]), key=itemgetter(0))
     for zone, following in pairwise(lasting):
         if following[0] < zone[1]:

@@ -18,9 +18,12 @@ ILLEGAL: Final = object()
 
 
 class Machine(NamedTuple):
-    """`apply` gives the state after an operation, or ILLEGAL if it cannot have returned its result in that state.
+    """The sequential state machine against which the search tries orders of operations.
 
-    `is_eager` is true of operations that lose nothing by being placed as soon as they are legal, such as reads.
+    Attributes:
+        apply: A function from (state, operation) to the next state, or to `ILLEGAL` if the operation cannot have
+            returned its result in that state.
+        is_eager: A predicate for operations that can safely be placed as soon as they are legal, such as reads.
     """
 
     apply: Callable[[Any, Operation], Hashable]
@@ -28,7 +31,12 @@ class Machine(NamedTuple):
 
 
 class Configuration(NamedTuple):
-    """A state, the ids of the "ok" operations placed before their level, and those of the "unknown" ones placed."""
+    """A point in the search for a linearization: the machine's state, and the operations placed to reach it.
+
+    Attributes:
+        early: The ids of the successful operations that have been placed, but whose return the search has not passed.
+        used: The ids of the operations of unknown outcome that have been placed.
+    """
 
     state: Hashable
     early: frozenset[int | str] = frozenset()
@@ -40,7 +48,12 @@ class OverBudget(CannotCheck):
 
 
 class Search:
-    """One search. `certain` are the "ok" operations in the order of their return, one for each level."""
+    """A search for an order of operations that respects real time and that a state machine allows.
+
+    Successful operations must be placed, those of unknown outcome may be, and failed ones are ignored. `budget` is the
+    maximum number of configurations to try. The attribute `certain` lists the successful operations in order of return;
+    an index into it is called a *level*.
+    """
 
     def __init__(self, machine: Machine, operations: Sequence[Operation], budget: int = CONFIGURATIONS_MAX) -> None:
         by_invocation = sorted(operations, key=attrgetter("invoke_us"))
@@ -55,7 +68,15 @@ class Search:
                 self._uncertain[repr((each.function, each.key, each.argument))].append(each)
 
     def run(self, starts: Iterable[Configuration], goal: Operation | None = None) -> int | None:
-        """None if some order gets past `goal`, or to the end; else the level that none leaves. Raises OverBudget."""
+        """Return None if a linearization exists, or else the index in `certain` of the first unexplained operation.
+
+        Args:
+            starts: The configurations from which to search.
+            goal: A successful operation after whose return the search stops. With None, the whole history is searched.
+
+        Raises:
+            OverBudget: The search tried too many configurations.
+        """
         end = len(self.certain) if goal is None else self.certain.index(goal) + 1
         stack = [iter(self._unseen(0, starts))]
         while stack:
@@ -69,7 +90,10 @@ class Search:
         return max(self._seen)
 
     def configurations(self, level: int) -> list[Configuration]:
-        """After a failed run: the configurations of a level, except some that one of these dominates."""
+        """Return the configurations that a failed `run` reached at the return of the operation `certain[level]`.
+
+        A configuration may be omitted if it differs from a listed one only by using more operations of unknown outcome.
+        """
         return [Configuration(*place, used) for place, every in self._seen[level].items() for used in every]
 
     def _successors(self, level: int, at: Configuration) -> Iterator[tuple[int, Configuration]]:
@@ -98,7 +122,13 @@ class Search:
                     yield Configuration(after, at.early, at.used | {unused.id})
 
     def _unseen(self, level: int, found: Iterable[Configuration]) -> list[tuple[int, Configuration]]:
-        """The new ones. Reaching the same state with more "unknown" operations used does not count as new."""
+        """Record configurations as visited, and return (level, configuration) for the new ones.
+
+        Reaching the same state with additional operations of unknown outcome does not count as new.
+
+        Raises:
+            OverBudget: The budget of configurations is used up.
+        """
         unseen = []
         for each in found:
             self._budget -= 1
@@ -112,7 +142,7 @@ class Search:
 
 
 def _running(by_return: Sequence[Operation], by_invocation: Sequence[Operation]) -> Iterator[list[Operation]]:
-    """For each level, the "ok" operations in progress, the most urgent first."""
+    """Yield, at the return of each successful operation, those that are in progress, earliest return first."""
     future = [each for each in reversed(by_invocation) if each.outcome == "ok"]
     running: list[Operation] = []
     for due in by_return:

@@ -19,16 +19,29 @@ RESULTS_SHOWN_MAX: Final = 5
 
 
 class SequentialModel(Model):
-    """Define `initial` and `step`. States must be immutable and hashable."""
+    """The base class of models that check linearizability against a sequential state machine.
+
+    A subclass sets `initial`, the state in which each key begins, and implements `step`. States must be immutable and
+    hashable. `check` then searches for an order of the operations that respects real time and explains every result,
+    and reports "not-linearizable" if there is none. The search is exponential in the number of concurrent and unknown
+    operations on a key. docs/verify/histories.md has an example.
+    """
 
     initial: Hashable = None
 
     @abstractmethod
     def step(self, state: Any, function: str, argument: Any) -> tuple[Hashable, object]:
-        """The next state, and the result as a JSON value, or `...` if any result will do."""
+        """Apply one operation to a state, and return (next state, result that the client must get).
+
+        The result is a JSON value, or `...` if any result is allowed. The method must be deterministic and free of side
+        effects, because the search calls it many times for each operation.
+        """
 
     def is_read_only(self, operation: Operation) -> bool:
-        """True only if the operation, with this outcome and result, changes no state. It speeds up the search."""
+        """Return whether the operation, with its recorded outcome and result, certainly leaves the state unchanged.
+
+        Overriding this only speeds up the search. The default, False, is always safe.
+        """
         return False
 
     def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
@@ -55,9 +68,10 @@ class SequentialModel(Model):
         return after if operation.outcome == "unknown" or result is ... or result == operation.result else ILLEGAL
 
     def _witness(self, operations: Sequence[Operation], failed: Search, level: int) -> tuple[Operation, ...]:
-        """The recent operations that stay unexplained when the outcomes of the other recent ones are made "unknown".
+        """Return a few recent operations that no order explains, even if the other recent outcomes were unknown.
 
-        Deleting an operation instead could create an anomaly that the system never showed.
+        Operations are weakened to "unknown" and not deleted, because deleting one could create an anomaly that the
+        system never showed.
         """
         stuck, cut = failed.certain[level], max(level - WITNESS_LEVELS, 0)
         starts = failed.configurations(cut) if cut else [Configuration(self.initial)]

@@ -1,17 +1,18 @@
-"""Checks a spec's bounded models, and that its invariants are evidence: each must be broken by a spec mutant.
+"""Checks the bounded models of a spec with TLC, and uses spec mutants to show that each invariant can fail.
 
-A spec is a folder. A model is a file `<Spec>MC.<name>.cfg` anywhere in it, conventionally under models/. Its header
-gives the number of distinct states, so that a model cannot quietly shrink, and its module if that is not `<Spec>MC`.
-Modules are looked for in the spec's folder and below it, then in those of the specs next to it. A spec mutant is the
-spec with one line changed (mutants.toml); in the model that it names, TLC must refute it by exactly the invariant that
-it names. An invariant that no spec mutant breaks proves nothing, and is reported too.
+A spec is a folder. A model is a file `<Spec>MC.<name>.cfg` anywhere in that folder, conventionally under models/. The
+file's header declares the number of distinct states, so that a model cannot shrink unnoticed. The header also names the
+model's module, if that is not `<Spec>MC`. Modules are searched for in and below the spec's folder, and then in the
+folders of neighbouring specs.
 
-A standalone model (checker/modelcheck/standalone.py) needs neither spec mutants nor a number of states.
+A spec mutant is the spec with one line changed (mutants.toml). Each mutant names a model and an invariant, and TLC must
+find a violation of exactly that invariant in that model. An invariant that no spec mutant breaks proves nothing, and is
+reported too. A standalone model (checker/modelcheck/standalone.py) needs neither spec mutants nor a number of states.
 
 As in TLC, a deadlock is an error unless the model has CHECK_DEADLOCK FALSE. `check_deadlock = false` in mutants.toml
 changes that default for all models of a spec.
 
-Functions without output: the command is in checker/cli/model.py.
+This module prints nothing. The command is in checker/cli/model.py.
 """
 
 import os
@@ -40,7 +41,11 @@ _MODULE = re.compile(r"^\\\*\s*module:\s*(\w+)\s*$", re.MULTILINE)
 
 @dataclass(frozen=True, slots=True)
 class BoundedModel:
-    """A bounded model. `states` is the number of distinct states that its header promises, or None."""
+    """A TLA+ module together with a TLC configuration that makes its state space finite.
+
+    `states` is the number of distinct states that the configuration's header declares, or None if it declares none.
+    `is_standalone` is true for a user's own model, which needs neither that number nor spec mutants.
+    """
 
     name: str
     description: str
@@ -51,16 +56,16 @@ class BoundedModel:
     invariants: tuple[str, ...]
     properties: tuple[str, ...]
     check_deadlock: bool | None = None
-    """None if nothing says so; it is then checked."""
+    """Whether a deadlock is an error. None means that no file sets this option, and has the same effect as True."""
     postconditions: tuple[str, ...] = ()
     is_standalone: bool = False
     libraries: tuple[Path, ...] = ()
     notes: tuple[str, ...] = ()
-    """Where it is not checked exactly as it is written."""
+    """Notes for the user on the ways in which the model is not checked exactly as it is written."""
 
     @property
     def scope(self) -> SpecScope:
-        """What a complete search of it checks."""
+        """The summary for reports of what a complete search of this model does and does not check."""
         checked = self.checks + self.postconditions
         if self.check_deadlock is False:
             return SpecScope(self.name, checked, {tlc.DEADLOCK: "switched off"}, covers_specification=True)
@@ -68,25 +73,31 @@ class BoundedModel:
 
     @property
     def checks(self) -> tuple[str, ...]:
+        """The names of the model's invariants and properties."""
         return self.invariants + self.properties
 
     @property
     def directories(self) -> tuple[Path, ...]:
-        """Where its modules are looked for, in this order."""
+        """The search path for the model's modules: the folder of the main module, and then the libraries."""
         return self.module.parent, *self.libraries
 
     @property
     def is_deep(self) -> bool:
+        """Whether the model's name marks it as one that takes minutes, and is checked only on request."""
         return self.name.startswith(DEEP) and not self.is_standalone
 
     @property
     def is_short(self) -> bool:
-        """Is it so small that TLC takes longer to start than to search?"""
+        """Whether the model declares so few states that starting TLC takes longer than the search."""
         return self.states is not None and self.states <= tlc.SHORT_STATES_MAX
 
 
 class SpecMutant(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A change to one line of one module, and the invariant that it must break in the named model."""
+    """A deliberate bug in one line of a spec, which TLC must detect. Each mutant is an entry of mutants.toml.
+
+    The text `find` must occur exactly once in `module`, and is replaced by the text `replace`. The changed spec must
+    then violate the invariant or property named in `breaks`, in the model named in `model`.
+    """
 
     name: str
     model: str
@@ -103,9 +114,15 @@ class _Mutants(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class ModelResult(msgspec.Struct, frozen=True):
-    """The result of one model. `problem` says what is wrong with it, `error` why there is no result; None if neither.
+    """The result of checking one bounded model. The model has passed if both `problem` and `error` are None.
 
-    `log` has TLC's own messages. `report` is the HTML page that the command has written about `behaviour`.
+    Attributes:
+        violated: The name of the invariant or property that TLC found violated, if any.
+        problem: The reason why the model has failed, such as a violation or an unexpected number of states.
+        error: The reason why TLC could not finish the check.
+        behaviour: The states of the counterexample, as TLC printed them.
+        log: TLC's own messages.
+        report: The path of the HTML page about the counterexample, if the command has written one.
     """
 
     model: str
@@ -123,7 +140,11 @@ class ModelResult(msgspec.Struct, frozen=True):
 
 
 class SpecMutantResult(msgspec.Struct, frozen=True):
-    """The result of one spec mutant; it is refuted if both `problem` and `error` are None."""
+    """The result of checking whether TLC detects one spec mutant, which is a deliberate bug in a spec.
+
+    `problem` is set if TLC missed the bug, and `error` if TLC could not finish. If both are None, TLC has refuted the
+    mutant, as it should.
+    """
 
     mutant: str
     model: str
@@ -139,7 +160,7 @@ class SpecMutantResult(msgspec.Struct, frozen=True):
 
 
 def find_models(spec: str, directory: Path) -> list[BoundedModel]:
-    """The bounded models in a spec's folder, quickest first. Raises CannotCheck if there are none."""
+    """Return the bounded models in a spec's folder, quickest first. Raises CannotCheck if there are none."""
     wanted = spec.replace("_", "").lower() + "mc"
     configs = [path for path in directory.rglob("*MC.*.cfg") if path.name.partition(".")[0].lower() == wanted]
     if not configs:
@@ -153,7 +174,7 @@ def find_models(spec: str, directory: Path) -> list[BoundedModel]:
 
 
 def module_folders(directory: Path) -> list[Path]:
-    """The folders in and below a directory that have modules."""
+    """Return the folders in and below `directory` that contain .tla files, sorted by path."""
     return sorted({path.parent for path in directory.rglob("*.tla")})
 
 
@@ -163,7 +184,11 @@ def _find_module(name: str, folders: Sequence[Path]) -> Path:
 
 
 def read_model(config: Path, libraries: Sequence[Path]) -> BoundedModel:
-    """The model of a configuration, whose module is next to it or in the libraries. Raises CannotCheck."""
+    """Read a bounded model from its TLC configuration file.
+
+    The model's module is searched for next to the file, and then in the folders `libraries`. Raises CannotCheck if
+    CHECK_DEADLOCK has an invalid value.
+    """
     module_name, _, name = config.name.removesuffix(".cfg").partition(".")
     text = config.read_text(encoding="utf-8", errors="replace")
     if other := _MODULE.search(text):
@@ -186,13 +211,17 @@ def read_model(config: Path, libraries: Sequence[Path]) -> BoundedModel:
 
 
 def checking_only(config: str, check: str) -> str:
-    """A model's configuration with a single invariant or property instead of all that it checks."""
+    """Return the text of a TLC configuration with all invariants and properties except `check` removed."""
     keyword = "PROPERTY" if check in tlc_config.names(config, "PROPERTY") else "INVARIANT"
     return f"{tlc_config.without(config, 'INVARIANT', 'PROPERTY')}{keyword} {check}\n"
 
 
 def _read_mutants(path: Path, models: Sequence[BoundedModel]) -> _Mutants:
-    """The mutants of a spec. Raises CannotCheck if one cannot be applied, or names what does not exist."""
+    """Read and validate the mutants.toml of a spec.
+
+    Raises CannotCheck if the file is missing or malformed, or if a mutant cannot be applied or names an unknown model
+    or invariant.
+    """
     try:
         file = msgspec.convert(tomllib.loads(path.read_text()), _Mutants)
     except FileNotFoundError:
@@ -218,21 +247,24 @@ def _read_mutants(path: Path, models: Sequence[BoundedModel]) -> _Mutants:
 
 @dataclass(frozen=True, slots=True)
 class Suite:
-    """All models of one spec, quickest first, and its spec mutants."""
+    """The bounded models of one spec, quickest first, and the spec mutants (deliberate bugs) that they must detect."""
 
     models: list[BoundedModel]
     mutants: list[SpecMutant]
 
     @property
     def long_models(self) -> list[BoundedModel]:
-        """The models that are too large to check for each change."""
+        """The models that have too many states to be checked after every change to the repository."""
         return [model for model in self.models if model.is_deep or (model.states or 0) > SMALL_STATES_MAX]
 
     def model(self, name: str) -> BoundedModel:
         return next(model for model in self.models if model.name == name)
 
     def unbroken(self) -> list[str]:
-        """The invariants and properties that the models check, but no spec mutant breaks."""
+        """Return the sorted names of the checked invariants and properties that no spec mutant is declared to break.
+
+        Standalone models are left out, because they need no spec mutants.
+        """
         broken = {mutant.breaks for mutant in self.mutants}
         return sorted({check for model in self.models if not model.is_standalone for check in model.checks} - broken)
 
@@ -246,7 +278,10 @@ def read_suite(spec: str, specs: Path) -> Suite:
 
 
 def read_suites(specs: Path) -> dict[str, Suite]:
-    """The suite of every spec that has a model in a directory of `specs`, by name. Raises as `read_suite` does."""
+    """Return the models and spec mutants of each subfolder of `specs` that has a model, by the folder's name.
+
+    Raises CannotCheck if a model or a spec mutant is unusable.
+    """
     names = {path.relative_to(specs).parts[0] for path in specs.glob("*/**/*MC.*.cfg")}
     return {name: read_suite(name, specs) for name in sorted(names)}
 
@@ -255,7 +290,10 @@ def read_suites(specs: Path) -> dict[str, Suite]:
 
 
 def check_model(tool: tlc.Tool, model: BoundedModel, *, workers: int, timeout_s: float) -> ModelResult:
-    """Search the whole model, and compare the result with what its header promises."""
+    """Search all states of a model with TLC, and compare their number with the number in the model's header.
+
+    Violations, a wrong number of states and failures of TLC are reported in the result, and are not raised.
+    """
     before = _cpu_seconds()
     try:
         outcome = tlc.run(
@@ -306,7 +344,10 @@ def check_model(tool: tlc.Tool, model: BoundedModel, *, workers: int, timeout_s:
 
 
 def _cpu_seconds() -> float:
-    """The processor time of all TLCs that have ended so far. Here they run one after the other."""
+    """Return the total processor time of all child processes that have ended.
+
+    This module runs one TLC at a time, so the difference between two calls is the time of that TLC.
+    """
     times = os.times()
     return times.children_user + times.children_system
 
@@ -314,7 +355,11 @@ def _cpu_seconds() -> float:
 def check_mutant(
     tool: tlc.Tool, model: BoundedModel, mutant: SpecMutant, *, workers: int, timeout_s: float
 ) -> SpecMutantResult:
-    """Apply the mutant's change in a scratch directory, and check that it violates the invariant that it names."""
+    """Apply a mutant to a copy of the spec, and check that TLC finds a violation of the invariant that it names.
+
+    The result has a `problem` if the invariant still holds. Raises CannotCheck if the mutant cannot be applied or TLC
+    cannot be started.
+    """
     began, before = time.monotonic(), _cpu_seconds()
     with tempfile.TemporaryDirectory(prefix="mutant-") as scratch:
         directory = write_modules(module_texts(model.directories), Path(scratch))
@@ -348,7 +393,11 @@ def check_mutant(
 
 
 def changed_module(directories: Sequence[Path], mutant: SpecMutant) -> str:
-    """The module with the mutant's change. Raises CannotCheck unless there is just one place for it, on one line."""
+    """Return the text of the mutant's module with the mutant's change applied. No file is changed.
+
+    Raises CannotCheck if the module is not in `directories`, or unless the text to replace occurs exactly once and lies
+    within one line.
+    """
     module = _find_module(mutant.module, directories)
     if not module.is_file():
         raise CannotCheck(f"spec mutant {mutant.name}: there is no module {module}")
@@ -362,7 +411,11 @@ def changed_module(directories: Sequence[Path], mutant: SpecMutant) -> str:
 
 
 class SuiteResult(msgspec.Struct, frozen=True):
-    """The results for one spec; `unbroken` are the invariants that no spec mutant breaks, except in failed models."""
+    """The results of checking the models and spec mutants of one spec.
+
+    `unbroken` names the invariants and properties that no spec mutant breaks. The list omits those of models that were
+    violated or could not be checked.
+    """
 
     models: list[ModelResult]
     mutants: list[SpecMutantResult]
@@ -371,7 +424,7 @@ class SuiteResult(msgspec.Struct, frozen=True):
 
     @property
     def exit_code(self) -> int:
-        """0: all is well; 1: the spec, a model or a mutant is wrong; 2: something could not be checked."""
+        """The exit code: 2 if anything could not be checked, otherwise 1 if a problem was found, and otherwise 0."""
         results: list[ModelResult | SpecMutantResult] = [*self.models, *self.mutants]
         if any(result.error is not None for result in results):
             return 2
@@ -388,7 +441,10 @@ def check(
     timeout_s: float,
     seen: Callable[[ModelResult | SpecMutantResult], None] = lambda _: None,
 ) -> SuiteResult:
-    """Check these of the suite's models and spec mutants one by one, and pass each result to `seen` as it comes."""
+    """Check the given models and spec mutants of a suite with TLC, one after another, and return all results.
+
+    `seen` is called with each result as soon as it is known. `workers` and `timeout_s` apply to each run of TLC.
+    """
     model_results, mutant_results = list[ModelResult](), list[SpecMutantResult]()
     for model in models:
         model_results.append(check_model(tool, model, workers=workers, timeout_s=timeout_s))

@@ -28,7 +28,10 @@ _THEOREM = re.compile(r"^THEOREM (\w+) ==\s*(\w+(?: \\/ \w+)*) =>\s*(.+?)(?=\n\s
 
 
 class LongRun(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A complete search of a model, in which everything held. `tlc` is TLC's version."""
+    """A row of long-runs.csv: the record of a complete search of a large model that found no violation.
+
+    `digest` identifies the text of the model at that time, and `tlc` is TLC's version.
+    """
 
     spec: str
     model: str
@@ -41,7 +44,7 @@ class LongRun(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def digest(model: BoundedModel) -> str:
-    """A digest of a model's configuration and of every module that it extends or instantiates, without comments."""
+    """Return a digest of a model's configuration and of all modules that it uses, ignoring comments and blank lines."""
     modules = dependencies(module_texts(model.directories), model.module.stem)
     texts = [
         without_comments(model.config.read_text(encoding="utf-8")),
@@ -52,7 +55,10 @@ def digest(model: BoundedModel) -> str:
 
 
 def read_runs(specs: Path) -> list[LongRun]:
-    """All recorded runs, stale ones included. Raises CannotCheck if a row is malformed."""
+    """Return all model-checking runs in `<specs>/long-runs.csv`, including those of models that have changed since.
+
+    The list is empty if the file does not exist. Raises CannotCheck if a row is malformed.
+    """
     path = specs / LONG_RUNS
     lines = path.read_text(encoding="utf-8").splitlines() if path.exists() else []
     try:
@@ -62,13 +68,17 @@ def read_runs(specs: Path) -> list[LongRun]:
 
 
 def current_run(runs: Iterable[LongRun], spec: str, model: BoundedModel) -> LongRun | None:
-    """The run of this model as it is now; None if there is none, or only a stale one."""
+    """Return the recorded run that matches a model's current text and number of states, or None if there is none."""
     wanted = spec, model.name, digest(model), model.states
     return next((run for run in runs if (run.spec, run.model, run.digest, run.distinct_states) == wanted), None)
 
 
 class LongRunRecorder:
-    """Records the results of a spec's long models. Create it before TLC starts, as it takes the digests then."""
+    """A writer that records the results of a spec's long-running models in long-runs.csv and RESULTS.md.
+
+    Create the recorder before TLC starts. The constructor takes a digest of each model, to detect edits during the
+    search.
+    """
 
     def __init__(self, specs: Path, spec: str, suite: Suite) -> None:
         read_runs(specs)  # report a malformed file before the search, not after it
@@ -78,10 +88,13 @@ class LongRunRecorder:
         self._digests = {model.name: digest(model) for model in suite.long_models}
 
     def record(self, result: ModelResult) -> None:
-        """Replace the model's row, or delete it if the model does not hold, and write the page.
+        """Record the result of a long-running model in long-runs.csv, and regenerate RESULTS.md.
 
-        A search that did not end changes nothing. Rows of models that no longer exist are deleted. Raises CannotCheck
-        if the model was edited meanwhile.
+        The model's row is replaced if the model has passed, and deleted if it has failed. Rows of models that no longer
+        exist are deleted too. Nothing changes if the model is small or the search did not finish.
+
+        Raises:
+            CannotCheck: The model was edited after this recorder was created.
         """
         if result.model not in self._digests or result.error is not None:
             return
@@ -126,7 +139,13 @@ def _read(path: str) -> str:
 
 
 class Theorem(msgspec.Struct, frozen=True):
-    """A theorem: its name as a sentence, the `names` in its conclusion, and the `checks` that these stand for."""
+    """A THEOREM of a spec, as RESULTS.md lists it.
+
+    Attributes:
+        sentence: The theorem's name as a sentence, such as "A read is fresh".
+        names: The names in the theorem's conclusion.
+        checks: The invariants and properties that these names stand for.
+    """
 
     sentence: str
     names: tuple[str, ...]
@@ -134,7 +153,7 @@ class Theorem(msgspec.Struct, frozen=True):
 
 
 def promises(model: BoundedModel) -> list[Theorem]:
-    """The theorems about a model's specification of which the model has at least one check."""
+    """Return the theorems about a model's SPECIFICATION whose conclusion the model checks, at least in part."""
     source = tla_source.read(tlc.locate().parser, model.directories, model.module.stem)
     found = []
     for module in sorted(source.texts):
@@ -147,14 +166,18 @@ def promises(model: BoundedModel) -> list[Theorem]:
 
 
 def checks_of(name: str, source: tla_source.Source) -> Sequence[str]:
-    """The checks that a name in a theorem stands for: itself, or those in the list that it is defined as."""
+    """Return the invariants or properties that a name in a theorem stands for.
+
+    If the name is defined as a bulleted conjunction of other names, the result has those names. Otherwise the result
+    has only the name itself.
+    """
     conjuncts = source.definitions[name].conjuncts if name in source.definitions else ()
     is_list = conjuncts and all(re.fullmatch(r"\w+", conjunct) for conjunct in conjuncts)
     return conjuncts if is_list else (name,)
 
 
 def sentence(name: str) -> str:
-    """`AReadIsFresh` as "A read is fresh"."""
+    """Convert a CamelCase name to a sentence: `AReadIsFresh` becomes "A read is fresh"."""
     return " ".join(re.findall(r"[A-Z][a-z0-9]*", name)).capitalize()
 
 
@@ -162,7 +185,7 @@ def sentence(name: str) -> str:
 
 
 def results_page(specs: Path) -> str:
-    """The text of RESULTS.md: the promises, models and spec mutants of each spec, and the recorded runs."""
+    """Return the text of RESULTS.md, which lists the theorems, models, spec mutants and recorded runs of each spec."""
     return "\n".join(_page(read_suites(specs), read_runs(specs))) + "\n"
 
 

@@ -1,7 +1,7 @@
-"""Models as users of TLC have them: any module with a configuration, or a folder of those, possibly in PlusCal.
+"""Reads standalone models: ordinary TLA+ or PlusCal modules with TLC configurations, as any user of TLC has them.
 
-They need neither spec mutants nor a number of states. Whatever has to be generated for them goes into a scratch
-directory, in which links stand for the other files of their folder.
+A standalone model needs neither spec mutants nor a declared number of states. Generated files go into a scratch
+directory, which has symbolic links to the other files of the model's folder.
 """
 
 import re
@@ -22,9 +22,13 @@ _EMBEDDED_CONFIG: Final = r"(?s)-{{4,}}\s*CONFIG\s+{name}\s*-{{4,}}(.*?)(?:={{4,
 
 @dataclass(frozen=True, slots=True)
 class Reader:
-    """Reads such models. With `retranslates`, PlusCal is translated even if the module has a translation.
+    """A reader of a user's own TLA+ modules and TLC configurations, which translates PlusCal where necessary.
 
-    Translated modules are also written to `copies`, as the line numbers in reports refer to them.
+    Attributes:
+        libraries: Further folders and jars to search for modules.
+        scratch: The directory for generated files. It must exist until the models have been checked.
+        copies: The directory that keeps translated modules, because the line numbers in reports refer to them.
+        retranslates: Whether to translate PlusCal even if the module already has a translation.
     """
 
     tool: tlc.Tool
@@ -34,7 +38,15 @@ class Reader:
     retranslates: bool = False
 
     def suite(self, path: Path, config: Path | None) -> Suite:
-        """The model of a module, or all models in a folder. Raises CannotCheck."""
+        """Return a suite with the model of one .tla file, or with a model for each .cfg file in a folder.
+
+        Args:
+            path: The .tla file or the folder.
+            config: The configuration for a .tla file, or None for the module's own. It must be None for a folder.
+
+        Raises:
+            CannotCheck: A module, configuration or library is missing or unusable, or PlusCal cannot be translated.
+        """
         module_texts(self.libraries)  # TLC would ignore a library that it cannot read
         if not path.is_dir():
             return Suite([self._model(path, config)], [])
@@ -67,7 +79,7 @@ class Reader:
         return replace(model, name=config.stem, module=module, is_standalone=True, notes=tuple(notes))
 
     def _translated(self, texts: dict[str, str]) -> tuple[dict[str, pluscal.Translation], list[str]]:
-        """The modules to use instead of those as written, and notes on that."""
+        """Translate the PlusCal modules that need it, and return the translations by name and notes for the user."""
         translations, notes = {}, []
         for name, text in sorted(texts.items()):
             if not pluscal.has_algorithm(text):
@@ -101,7 +113,10 @@ class Reader:
         return pluscal.translation_in(new) == pluscal.translation_in(text)
 
     def _beside(self, module: Path, changed: dict[str, str]) -> Path:
-        """The module in a folder like its own, in which these modules have another text."""
+        """Mirror a module's folder in the scratch directory, and return the path of the module there.
+
+        `changed` maps the names of modules to their new texts. All other files are links to the originals.
+        """
         folder = write_modules(changed, Path(tempfile.mkdtemp(dir=self.scratch)))
         for entry in module.parent.iterdir():
             if not (folder / entry.name).exists():
@@ -110,7 +125,11 @@ class Reader:
 
 
 def _module_of(config: Path) -> Path:
-    """The module whose name is the longest that the configuration's begins with, or the only one in its folder."""
+    """Return the .tla file that a configuration belongs to. Raises CannotCheck if the names do not show which.
+
+    The first choice is the module whose name is the longest prefix of the configuration's name. The second choice is
+    the only module in the folder.
+    """
     modules = sorted(config.parent.glob("*.tla"), key=lambda module: -len(module.stem))
     fitting = [module for module in modules if config.stem.startswith(module.stem)]
     if not fitting and len(modules) != 1:

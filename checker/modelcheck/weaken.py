@@ -1,15 +1,16 @@
-"""Does anything notice when the spec is weakened? Tries the traces of a corpus, valid and corrupted, and the models.
+"""Tests whether a corpus of traces or a bounded model detects the removal of each condition of a spec.
 
-If nothing would notice that a condition is gone, the checker is no evidence for that condition. So each weakening
-(checker/modelcheck/weakenings.py) is tried. It is killed if the verdict on any trace of the corpus changes, or if a
-bounded model is violated or has a different number of states. Survivors must be explained in survivors.toml. Only
-TLC's verdict counts: traces that the rules on causes refuse as well must be refused by the replay without them.
+If nothing detects that a condition is gone, the checker gives no evidence for that condition. Each removal is called a
+weakening (checker/modelcheck/weakenings.py). A weakening is killed if the verdict on any valid or corrupted trace of
+the corpus changes, or if a bounded model is violated or has a different number of states. Survivors must be explained
+in survivors.toml. Only TLC's verdict counts, so a corrupted trace must be refused by the replay, even if it also breaks
+a rule on causes.
 
-One TLC tries many weakenings, each with its own initial states. A weakening that makes TLC fail leaves no verdict,
-which counts as noticed; the others are run again without it.
+One run of TLC tries many weakenings, each with its own initial states. A weakening that makes TLC fail counts as
+killed, and the other weakenings are then run again without it.
 
-To save time, a weakening is tried only on the traces and models that use its operator, and only on small models.
-Whatever is left out can add a survivor, but never hide one.
+To save time, a weakening is tried only on the traces and small models that use its operator. These omissions can add a
+survivor, but can never hide one.
 """
 
 import re
@@ -39,13 +40,19 @@ from checker.trace.pack import Packer
 
 KILLED_SHARE_MIN: Final = 0.95
 STATES_MAX: Final = 50_000
-"""One TLC takes weakenings until they have this many events to replay. If it fails under one, all that is repeated."""
+"""The number of events to replay at which a run of TLC takes no further weakenings.
+
+The limit bounds the work that is repeated if one of the weakenings makes TLC fail.
+"""
 
 FIRST_EVENTS: Final = 1_000
-"""A weakening is first tried on its shortest traces, up to this many events; on the others only if it survives."""
+"""The maximum number of events in the first round for a weakening, which uses the shortest traces.
+
+The remaining traces are replayed only if the weakening survives that round.
+"""
 
 MODEL_STATES_MAX: Final = 20_000
-"""The default for the largest model to try: each survivor costs a complete search of each model."""
+"""The default limit on the states of a model to try. Each surviving weakening costs a full search of each model."""
 
 NO_VERDICT: Final = "no verdict: "
 HEAP_MB: Final = 2048
@@ -53,7 +60,7 @@ SWITCH: Final = "weakened"
 SWITCH_MODULE: Final = "WeakenedSwitch"
 MODULE: Final = "Weakened"
 BASELINE: Final = 0
-"""The switch's value for the unchanged spec."""
+"""The value of the generated TLA+ variable `weakened` that selects the unchanged spec."""
 
 _REPLACED: Final = frozenset(("SPECIFICATION", "INIT", "NEXT", "CONSTRAINT", "CONSTRAINTS", "VIEW"))
 _REACHED = re.compile(r"^<<(\d+), (\d+), (\d+)>>$")
@@ -61,7 +68,11 @@ _SWITCHED = re.compile(rf"^/\\ {SWITCH} = (\d+)$", re.MULTILINE)
 
 
 class Survivor(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A weakening that nothing can notice, and why that is right. `conjunct` is set if `part` is only a part of one."""
+    """An entry of survivors.toml, which explains why no trace or model can detect the removal of a spec's condition.
+
+    The entry is about replacing the text `part` by `instead` in `operator`. `conjunct` is the enclosing conjunct, or ""
+    if `part` is a whole conjunct.
+    """
 
     operator: str
     part: str
@@ -70,6 +81,7 @@ class Survivor(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     conjunct: str = ""
 
     def is_of(self, weakening: Weakening) -> bool:
+        """Return whether this entry of survivors.toml describes the given weakening."""
         return (self.operator, self.conjunct or self.part, self.part, self.instead) == (
             weakening.operator,
             weakening.conjunct,
@@ -83,9 +95,12 @@ class _Survivors(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class WeakeningResult(msgspec.Struct):
-    """The result for one weakening: how the corpus and the models noticed it, empty if they did not.
+    """The result of testing whether anything detects one weakening, which is the removal of a condition from a spec.
 
-    `undecided` names the models for which time ran out.
+    Attributes:
+        corpus: A description of how the traces detected the weakening, or "" if they did not.
+        models: A description of how a bounded model detected the weakening, or "" if none did.
+        undecided: A description of the models whose search timed out, or "" if none did.
     """
 
     name: str
@@ -99,7 +114,11 @@ class WeakeningResult(msgspec.Struct):
 
 
 class WeakeningReport(msgspec.Struct, frozen=True):
-    """All results. `problems` are survivors without an explanation, and explanations without a survivor."""
+    """The results of removing the conditions of a spec one at a time, compared with survivors.toml.
+
+    `problems` has a message for each undetected removal without an explanation, for each obsolete explanation, and for
+    too low a share of detected removals.
+    """
 
     results: list[WeakeningResult]
     problems: list[str]
@@ -117,7 +136,10 @@ class WeakeningReport(msgspec.Struct, frozen=True):
 
 
 def read_survivors(path: Path) -> list[Survivor]:
-    """The survivors that are explained; none if the file does not exist."""
+    """Read survivors.toml, which explains the weakenings of a spec that nothing detects.
+
+    Returns an empty list if the file does not exist. Raises CannotCheck if the file is unreadable or malformed.
+    """
     if not path.exists():
         return []
     try:
@@ -130,13 +152,15 @@ def read_survivors(path: Path) -> list[Survivor]:
 
 
 Trials = Mapping[Weakening, Sequence[int]]
-"""Weakenings, each with the keys of the traces to try it on."""
+"""A mapping from each weakening to the key numbers of the traces on which to try it."""
 
 
 class Corpus:
-    """The traces of a run as TLC gets them. A trace that the spec refuses is cut after the refused event.
+    """The valid and corrupted traces of one run directory, used to detect that a condition of the spec was removed.
 
-    So no later event can refuse it in place of the condition that was removed.
+    The constructor replays all traces against the unchanged spec, and raises CannotCheck if that is impossible. Each
+    refused trace is cut after the refused event, so that no later event can refuse the trace in place of the removed
+    condition.
     """
 
     def __init__(self, tool: tlc.Tool, manifest: Manifest, run: Path, timeout_s: float) -> None:
@@ -169,7 +193,11 @@ class Corpus:
         return frozenset(accepted)
 
     def check(self, weakenings: Sequence[Weakening], pool: ThreadPoolExecutor | None = None) -> list[str]:
-        """How the corpus notices each weakening: the verdict on one of its traces changes. Empty if none does."""
+        """Replay the traces against each weakened spec, and return one finding for each weakening, in order.
+
+        A finding names a trace whose verdict has changed, or the error with which TLC failed. A finding is "" if
+        nothing has changed. If `pool` is given, several TLCs run in parallel.
+        """
         first, others = {}, {}
         for weakening in weakenings:
             keys = self._concerned(weakening)
@@ -183,9 +211,9 @@ class Corpus:
         return [noticed[weakening] for weakening in weakenings]
 
     def _concerned(self, weakening: Weakening) -> list[int]:
-        """The traces on which a weakening can make a difference, shortest first.
+        """Return the keys of the traces whose verdict a weakening can change, shortest trace first.
 
-        An assignment matters wherever its operator is applied; a guard only where it may have refused an event.
+        An assignment matters wherever its operator is applied. A guard matters only where it may have refused an event.
         """
         kinds = {kind for kind, operators in self._operators.items() if weakening.operator in operators}
         events = self._behaviours
@@ -239,9 +267,16 @@ class Corpus:
     def _reached(
         self, weakenings: dict[int, Weakening], tried: Mapping[int, Sequence[int]], *, every_state: bool = False
     ) -> dict[tuple[int, int], list[int]]:
-        """(switch, key of a trace) -> the cursors reached: all of them, or only those past the trace's end.
+        """Replay traces under several weakenings in one TLC, and return the cursors reached for each (switch, key).
 
-        `tried` has the keys for each value of the switch. Raises _NoVerdict if TLC fails under one of the weakenings.
+        Args:
+            weakenings: The weakening that each value of the switch variable selects.
+            tried: The keys of the traces to replay for each value of the switch variable.
+            every_state: Whether to return all cursors, instead of only those past the end of a trace.
+
+        Raises:
+            _NoVerdict: TLC failed under one of the weakenings.
+            CannotCheck: TLC failed for another reason.
         """
         keys = sorted({key for own in tried.values() for key in own})
         number = {key: place for place, key in enumerate(keys, start=1)}
@@ -337,7 +372,11 @@ def _init_and_next(manifest: Manifest, config: dict[str, str]) -> tuple[str, str
 
 
 class ModelOracle:
-    """Checks bounded models of a weakened spec, quickest first, until one differs from what its header promises."""
+    """A test of whether any bounded model detects that a condition of the spec was removed.
+
+    The models are searched in the given order, which should be quickest first, until one is violated or has a different
+    number of states than its header declares.
+    """
 
     def __init__(self, tool: tlc.Tool, models: Sequence[BoundedModel], timeout_s: float) -> None:
         self._tool = tool
@@ -346,7 +385,13 @@ class ModelOracle:
         self._confirmed: set[str] = set()
 
     def check(self, weakening: Weakening) -> tuple[str, str]:
-        """How a model notices the weakening, and which models ran out of time; each may be empty."""
+        """Model-check the weakened spec, and return two messages: how a model detected it, and which models timed out.
+
+        The first message is "" if no model detected the weakening. The second is "" if one did, or if none timed out.
+
+        Raises:
+            CannotCheck: A model fails even with the unchanged spec, or the weakened spec is not valid TLA+.
+        """
         undecided = []
         for model, operators, lock in self._models:
             if (weakening.module, weakening.operator) not in operators:
@@ -361,7 +406,7 @@ class ModelOracle:
         return "", "; ".join(undecided)
 
     def _confirm(self, model: BoundedModel) -> None:
-        """Check the model with the unchanged spec: unless it matches its header, it can detect nothing."""
+        """Raise CannotCheck unless the model passes with the unchanged spec. A failing model could detect nothing."""
         outcome = self._check(model, model.module.parent)
         if outcome.violated is not None or outcome.error is not None or outcome.distinct != model.states:
             raise CannotCheck(
@@ -404,7 +449,7 @@ class ModelOracle:
 
 
 def _operators(tool: tlc.Tool, model: BoundedModel) -> set[tuple[str, str]]:
-    """The definitions that a model's steps use, each as (module, name)."""
+    """Return the definitions that a model's SPECIFICATION or NEXT uses, each as (module, name)."""
     source = tla_source.read(tool.parser, model.directories, model.module.stem)
     config = sections(model.config.read_text(encoding="utf-8"))
     names = [body.strip() for keyword, body in config if keyword in ("SPECIFICATION", "NEXT")]
@@ -416,7 +461,11 @@ def _operators(tool: tlc.Tool, model: BoundedModel) -> set[tuple[str, str]]:
 
 @dataclass(frozen=True, slots=True)
 class Oracles:
-    """Everything that may notice a weakening. With `each`, the models also check those that the corpus has noticed."""
+    """The trace corpora and bounded models that may detect the removal of a condition from a spec.
+
+    The models normally check only the weakenings that no corpus has detected. If `each` is true, they check all
+    weakenings. `jobs` is the number of TLCs that run at once.
+    """
 
     corpora: Sequence[Corpus]
     models: ModelOracle
@@ -424,7 +473,10 @@ class Oracles:
     jobs: int
 
     def check(self, weakenings: Sequence[Weakening], seen: Callable[[WeakeningResult], None]) -> list[WeakeningResult]:
-        """Check all weakenings, and pass each result to `seen` as soon as it is complete."""
+        """Try each weakened spec on the traces and then on the models, and return the results in the given order.
+
+        `seen` is called with each result as soon as it is complete.
+        """
         results = [WeakeningResult(weakening.name) for weakening in weakenings]
         with ThreadPoolExecutor(self.jobs) as pool:
             try:
@@ -451,7 +503,12 @@ class Oracles:
 def report(
     results: Sequence[WeakeningResult], weakenings: Sequence[Weakening], survivors: Iterable[Survivor], *, whole: bool
 ) -> WeakeningReport:
-    """Compare with the explained survivors. `whole`: all weakenings were tried, so each explanation must match one."""
+    """Return a report that compares the results of weakening a spec with the explanations in survivors.toml.
+
+    Each undetected weakening must have an explanation, and no detected one may have any. Set `whole` if all weakenings
+    were tried. Each explanation must then match a weakening, and at least KILLED_SHARE_MIN of the weakenings must have
+    been detected.
+    """
     problems = []
     explained: set[str] = set()
     for survivor in survivors:

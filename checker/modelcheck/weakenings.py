@@ -25,19 +25,23 @@ _LOOSER: Final = ("\\/", "=>", "<=>", ":", "==", "THEN", "ELSE", "IN", ",")
 """Tokens that bind less tightly than a conjunction, and so end its operands."""
 
 _ENDED_BY: Final = {"THEN": ("IF",), "ELSE": ("IF",), "IN": ("LET",), "==": ("LET",)}
-"""For these tokens, the opening whose scope they continue: they end all scopes inside it."""
+"""The keywords that continue an IF or a LET, each with its opening keyword. They end all scopes opened since then."""
 
 
 @dataclass(frozen=True, slots=True)
 class Weakening:
-    """One condition of one operator removed: `instead` replaces `part`, which is all or some of `conjunct`."""
+    """The removal of one condition from one operator of a TLA+ spec.
+
+    The text `instead` replaces the text `part`, which is all or some of `conjunct`. A guard is replaced by TRUE, and an
+    assignment to `x` by `UNCHANGED x`.
+    """
 
     operator: str
     conjunct: str
     part: str
     instead: str
     weak: str
-    """The conjunct with `part` replaced."""
+    """The text of the conjunct after the condition has been removed."""
     module: str
     lines: range
     """The lines of the module that the conjunct occupies, from 0."""
@@ -53,7 +57,11 @@ class Weakening:
 
 
 def weakenings(manifest: Manifest) -> list[Weakening]:
-    """All weakenings of a spec, in manifest order. Raises CannotCheck if an operator is not a flat list."""
+    """Return every way to remove one guard or assignment from the actions that a manifest replays, in its order.
+
+    Raises CannotCheck if the manifest has no hand-written trace module, or if an action is not a flat list of
+    conjuncts.
+    """
     source = source_of(manifest)
     return [
         Weakening(operator.name, conjunct, part, instead, weak, operator.module, lines)
@@ -64,16 +72,20 @@ def weakenings(manifest: Manifest) -> list[Weakening]:
 
 
 def weakened(text: str, weakening: Weakening) -> str:
-    """The text of a module with the weakening applied."""
+    """Return the text of a TLA+ module with one condition removed, as `weakening` describes. Line numbers are kept."""
     lines = text.splitlines(keepends=True)
     _replace(lines, weakening.lines, weakening.weak)
     return "".join(lines)
 
 
 def switched(text: str, weakenings: Sequence[tuple[int, Weakening]], switch: str, extended: str) -> str:
-    """A module with several weakenings at once, each in force when the variable `switch` has its number.
+    """Return the text of a TLA+ module in which a variable selects which one of several conditions is removed.
 
-    The variable is declared in the module `extended`.
+    Args:
+        text: The original module.
+        weakenings: Pairs of a value of the variable and the weakening that this value selects.
+        switch: The name of the variable.
+        extended: The name of the module that declares the variable. It is added to EXTENDS.
     """
     lines = text.splitlines(keepends=True)
     together: dict[range, list[tuple[int, Weakening]]] = {}
@@ -88,7 +100,7 @@ def switched(text: str, weakenings: Sequence[tuple[int, Weakening]], switch: str
 
 
 def _ways(conjunct: str, source: tla_source.Source) -> Iterator[tuple[str, str, str]]:
-    """(part, replacement, resulting conjunct) for each way to weaken one conjunct."""
+    """Yield (removed part, replacement, resulting conjunct) for each way to weaken one conjunct."""
     if assigned := _ASSIGNMENT.match(conjunct):
         instead = f"UNCHANGED {assigned[1]}"
         yield conjunct, instead, instead
@@ -99,7 +111,10 @@ def _ways(conjunct: str, source: tla_source.Source) -> Iterator[tuple[str, str, 
 
 
 def parts(text: str) -> list[tuple[int, int]]:
-    """The positions of the operands of conjunctions inside a condition: `a` and `b` of `x => (a /\\ b)`."""
+    r"""Return the (start, end) character offsets of the operands of all conjunctions inside a TLA+ condition.
+
+    For example, the operands in `x => (a /\ b)` are `a` and `b`.
+    """
     found: list[tuple[int, int]] = []
     # open scopes: of brackets, and of each quantifier, IF or LET, which extend as far as they can
     scopes = [_Scope("", 0)]
@@ -135,7 +150,7 @@ def parts(text: str) -> list[tuple[int, int]]:
 
 @dataclass(slots=True)
 class _Scope:
-    """An open scope: where the current operand began, and the operands before it."""
+    """An open bracket, quantifier, IF or LET, with the start of its current operand and the spans of earlier ones."""
 
     opening: str
     begin: int

@@ -1,5 +1,5 @@
-"""`checker new-spec`: from a TLA+ module to all that is needed to check traces against it.
+"""Implements `checker new-spec`, which generates the files that are needed to check traces against a TLA+ module.
 
-outline.py finds the module's actions and constants, walk.py has TLC produce a behaviour, and skeleton.py writes that as
-a first run, with a manifest and a trace module that accept it.
+outline.py finds the module's actions and constants, and walk.py has TLC produce a behaviour. skeleton.py writes that
+behaviour as a first run, with a manifest and a trace module that accept it.
 """

@@ -1,4 +1,4 @@
-"""What `checker new-spec` reads from a module and its configuration: actions, variables, constants and invariants."""
+"""Finds the actions, variables, constants and invariants of a TLA+ module, for `checker new-spec`."""
 
 import re
 from collections import Counter
@@ -24,7 +24,10 @@ _ARITHMETIC: Final = r"(?:\.\.|[<>]=|=<|(?<![-<>=:])[<>](?![<>])|[+*%]|-(?!>)|\\
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """One disjunct of the next-state relation: its formula, and the names bound around it, each with its set."""
+    """A disjunct of a spec's next-state relation.
+
+    `bounds` has a (name, set) pair for each name that an existential quantifier binds around `formula`.
+    """
 
     name: str
     bounds: tuple[tuple[str, str], ...]
@@ -33,10 +36,13 @@ class Action:
 
 @dataclass(frozen=True, slots=True)
 class Outline:
-    """A spec, as far as its traces are concerned. `guessed` are the constants for which no value was given.
+    """The parts of a TLA+ spec from which `checker new-spec` generates a manifest and a trace module.
 
-    `translations` has the modules whose PlusCal had to be translated. `notes` tell the user where traces are treated
-    differently from the model.
+    Attributes:
+        translations: The translated text of each module whose PlusCal had no translation, by the module's name.
+        constants: The TLA+ text of each constant's value, by the constant's name.
+        guessed: The names of the constants whose values were guessed, because none was given.
+        notes: Notes for the user on how traces are treated differently from the model.
     """
 
     module: str
@@ -57,7 +63,16 @@ class Outline:
 def read(
     parser: sany.Parser, module: Path, config: Path | None, given: Mapping[str, str], libraries: Sequence[Path]
 ) -> Outline:
-    """Outline a module. The `given` constants replace those of its configuration. Raises CannotCheck."""
+    """Parse a TLA+ module and its TLC configuration, and return its actions, constants and invariants.
+
+    Args:
+        config: The configuration, or None for the .cfg file next to the module, if there is one.
+        given: The TLA+ values of constants, by name. They override those of the configuration.
+        libraries: Further folders and jars to search for modules.
+
+    Raises:
+        CannotCheck: A file is missing or invalid, or the spec has no initial predicate and next-state relation.
+    """
     if module.suffix != ".tla" or not module.is_file():
         raise CannotCheck(f"{module}: is not a TLA+ module; name a .tla file")
     folders = (module.parent, *libraries)
@@ -106,7 +121,10 @@ def read(
 
 
 def arguments(source: Source, formula: str) -> Iterator[tuple[str, str]]:
-    """The parameters of the actions that a formula or its conjuncts call, each with its argument if that is a value."""
+    """Yield (parameter name, argument text) for the actions that a TLA+ formula, or any of its conjuncts, calls.
+
+    Only arguments that are values are included. Operators, actions and bulleted lists are skipped.
+    """
     if isinstance(junction := outermost(formula), Junction) and junction.operator == AND:
         for conjunct in junction.parts:
             yield from arguments(source, conjunct)
@@ -138,7 +156,7 @@ def _config(config: Path, *, required: bool) -> str:
 
 
 def _specification(module: Path, source: Source, config: str) -> str:
-    """The formula for spec.specification."""
+    """Return the temporal formula for the manifest's `spec.specification`. Raises CannotCheck if there is none."""
     named, init, step = ("".join(tlc_config.names(config, keyword)) for keyword in ("SPECIFICATION", "INIT", "NEXT"))
     if not step and temporal.split(source, named or "Spec"):
         return named or "Spec"
@@ -155,7 +173,7 @@ def _specification(module: Path, source: Source, config: str) -> str:
 
 
 def _constants(config: str) -> tuple[dict[str, str], dict[str, str]]:
-    """What a configuration assigns with `=`, and what it replaces with `<-`, by the keys of spec.constants."""
+    """Return a configuration's `=` assignments and its `<-` replacements, keyed as in a manifest's `spec.constants`."""
     found: dict[str, dict[str, str]] = {"=": {}, "<-": {}}
     pieces = _ASSIGNED.split(" ".join(body for keyword, body in tlc_config.sections(config) if keyword == "CONSTANT"))
     for at in range(1, len(pieces), 4):
@@ -165,9 +183,10 @@ def _constants(config: str) -> tuple[dict[str, str], dict[str, str]]:
 
 
 def _loggable(values: Mapping[str, str], strings: Collection[str]) -> tuple[dict[str, str], dict[str, str]]:
-    """The values with model values as a program can log them, and the string for each but the one that is null.
+    """Replace the model values in the values of constants by strings or null, so that a program can log them.
 
-    A model value differs from every string, so it gets another name if its own is among the spec's `strings`.
+    Returns the new values of the constants, and the string for each model value except the one that became null. A
+    model value must differ from every string, so it is renamed if its name is among the spec's `strings`.
     """
     words = dict.fromkeys(word for value in values.values() for word in _STRING_OR_WORD.findall(value))
     names = [word for word in words if word.isidentifier() and word not in ("TRUE", "FALSE")]
@@ -183,7 +202,10 @@ def _loggable(values: Mapping[str, str], strings: Collection[str]) -> tuple[dict
 
 
 def _guess(name: str, source: Source) -> str:
-    """A small value that fits the way in which a constant is used; its own name stands for a model value."""
+    """Guess a small TLA+ value for a constant from the way in which the spec uses it.
+
+    A result equal to `name` means that the constant should be a model value.
+    """
     if (whole := re.sub(r"^Init(ial)?", "", name)) != name and whole in source.constants:
         return whole
     text = "\n".join(definition.body for definition in source.definitions.values())
@@ -195,7 +217,11 @@ def _guess(name: str, source: Source) -> str:
 
 
 def _actions(source: Source, action: Action, inside: frozenset[str]) -> Iterator[Action]:
-    """Split a formula at \\/ and \\E, and follow definitions without parameters as long as they only list actions."""
+    """Yield the actions of a formula, by splitting it at disjunctions and existential quantifiers.
+
+    Definitions without parameters are expanded as long as they only list other actions. `inside` names the definitions
+    that are already being expanded.
+    """
     match outermost(action.formula):
         case Junction(operator, parts) if operator == OR or len(parts) == 1:
             for part in parts:

@@ -29,7 +29,7 @@ RUN: Final = "first-run"
 
 
 class Skeleton:
-    """Decides what the events of a spec look like, from its outline and one behaviour."""
+    """A generator of a manifest, a trace module and an example run, from a spec's outline and one of its behaviours."""
 
     def __init__(self, outline: Outline, steps: Sequence[Taken]) -> None:
         self._outline = outline
@@ -43,7 +43,10 @@ class Skeleton:
         ]
 
     def files(self, folder: Path) -> dict[Path, str]:
-        """The text of each file that belongs in the folder."""
+        """Return the text of each file that `checker new-spec` generates in `folder`, by path. Nothing is written.
+
+        Raises CannotCheck if no step sets a value that a canary, which is a deliberately wrong trace, could corrupt.
+        """
         outline = self._outline
         templates = Environment(
             loader=PackageLoader("checker", "new_spec"),
@@ -73,12 +76,18 @@ class Skeleton:
         return files
 
     def _fields(self, action: Action) -> dict[str, str]:
-        """The field for each parameter. The first that ranges over the nodes is the node of the event."""
+        """Return the event field for each parameter of an action.
+
+        The first that ranges over the nodes becomes `node`.
+        """
         node = next((name for name, members in action.bounds if members.strip() == self._node_set), None)
         return {name: "node" if name == node else _field(name) for name, _ in action.bounds}
 
     def _arguments(self, action: Action) -> dict[str, str]:
-        """An optional field, and its value, for each argument that Next computes instead of choosing it from a set."""
+        """Return the TLA+ of each argument that Next computes for an action, by the name of an optional event field.
+
+        Arguments that Next chooses from a set are left out, because they already have fields.
+        """
         source, fields = self._outline.source, self._fields(action)
         names = {"e": "traceBound"} | {name: f"e.{field}" for name, field in fields.items()}
         found: dict[str, str] = {}
@@ -121,9 +130,11 @@ class Skeleton:
             last = node
 
     def _canaries(self) -> list[tuple[str, str]]:
-        """For each action a variable and then a parameter or, if it has none, all the variables that it changes.
+        """Return the (action, field) pairs that canaries should corrupt, in order of preference.
 
-        Numbers and strings come first: the other Boolean may be allowed too.
+        An action contributes one changed variable and one parameter. An action without a suitable parameter contributes
+        all variables that it changes. Numbers and strings come first, because the spec may allow both values of a
+        Boolean.
         """
         logged = [
             (type(value) not in (int, str), isinstance(value, bool), step.action.name, field)
@@ -146,7 +157,11 @@ class Skeleton:
 
 
 def _nodes(outline: Outline) -> tuple[str | None, list[str]]:
-    """The constant set of names that the first parameters of most actions range over, and its members."""
+    """Guess which constant is the spec's set of nodes, and return its name and its members.
+
+    The guess is the set of strings over which the first parameters of most actions range. If there is no such set, the
+    name is None and the only member is ONLY_NODE.
+    """
     for name, _ in Counter(action.bounds[0][1].strip() for action in outline.actions if action.bounds).most_common():
         match as_json(parse(outline.constants.get(name, ""))):
             case {"#set": list(nodes)} if nodes and all(
@@ -157,7 +172,7 @@ def _nodes(outline: Outline) -> tuple[str | None, list[str]]:
 
 
 def _event_name(action: Action) -> str:
-    """TLA+ does not let a bound name hide another."""
+    """Return a name for the event parameter that the action does not use, because TLA+ forbids shadowing."""
     return "traceEvent" if "e" in dict(action.bounds) or re.search(r"\be\b", action.formula) else "e"
 
 
@@ -166,7 +181,7 @@ def _field(name: str) -> str:
 
 
 def _toml(text: str) -> str:
-    """A TOML string; a literal one where that saves escapes."""
+    """Return `text` as a quoted TOML string, using a literal string where that avoids escapes."""
     return (
         f"'{text}'"
         if re.search(r'["\\]', text) and "'" not in text and text.isprintable()

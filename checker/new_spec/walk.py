@@ -1,4 +1,4 @@
-"""A short behaviour of a spec, by TLC's simulation, with the action and the parameters of each step."""
+"""Simulates a spec with TLC to get a short behaviour, with the action and the parameters of each step."""
 
 import re
 import tempfile
@@ -23,7 +23,10 @@ _STATE: Final = re.compile(r'^<<\s*"STATE",')
 
 @dataclass(frozen=True, slots=True)
 class Taken:
-    """One step. All values are JSON."""
+    """A step of a simulated behaviour: its action and parameters, and the spec's variables before and after it.
+
+    Each mapping has JSON values by name.
+    """
 
     action: Action
     parameters: Mapping[str, Any]
@@ -32,10 +35,13 @@ class Taken:
 
 
 def walk(tool: tlc.Tool, outline: Outline) -> tuple[list[Taken], list[str]]:
-    """Of a few random behaviours, the one with the most different actions, and notes on it.
+    """Simulate a few random behaviours of a spec, and return the one with the most distinct actions.
 
-    If the spec can violate an invariant, as puzzles do on purpose, the behaviour avoids that. Raises CannotCheck if
-    TLC finds none.
+    The result has the behaviour's steps, and notes for the user. If the spec can violate an invariant, as puzzles do on
+    purpose, the behaviour avoids the violation.
+
+    Raises:
+        CannotCheck: TLC fails or finds no step, or an invariant is violated while some constants are only guessed.
     """
     outcome, notes = _run(tool, outline, WALKS), []
     if outcome.violated is not None and not outline.guessed:
@@ -70,7 +76,10 @@ def walk(tool: tlc.Tool, outline: Outline) -> tuple[list[Taken], list[str]]:
 
 
 def _run(tool: tlc.Tool, outline: Outline, walks: tlc.Walks | None, guards: Sequence[str] = ()) -> tlc.TlcResult:
-    """Only states that satisfy the `guards` are entered."""
+    """Run TLC on the spec so that it prints its states. If `walks` is None, a short search replaces the simulation.
+
+    TLC enters only states that satisfy the predicates named in `guards`.
+    """
     entered = "".join(f" /\\ ({name})'" for name in guards)
     definitions, assignments = driver.constants(outline.constants, outline.source.levels)
     definitions = with_model_values(definitions, outline.model_values)

@@ -1,4 +1,4 @@
-"""The canary: the beginning of a real trace with one field corrupted. A TLC that accepts it gives no verdict."""
+"""Makes the canary: a prefix of a real trace with one field corrupted. If TLC accepts it, the run gets no verdict."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -10,7 +10,13 @@ from checker.trace.pack import PackedTrace, Packer
 
 
 def corrupted(packer: Packer, packed: Sequence[PackedTrace]) -> tuple[int, PackedTrace] | None:
-    """The shortest prefix that ends with an event to corrupt, corrupted, and the place of its trace in `packed`."""
+    """Make a canary: a prefix of one of the traces, with one field of its last event corrupted so that TLC refuses it.
+
+    The field is the first of the manifest's canaries that occurs in any trace, and the prefix is as short as possible.
+
+    Returns:
+        The index of the original trace in `packed`, and the canary. None if no event has a field to corrupt.
+    """
     for canary in packer.manifest.canaries:
         fields = packer.manifest.kinds[canary.event].fields
         column = 1 + ["node", *fields].index(canary.field)
@@ -27,7 +33,7 @@ def corrupted(packer: Packer, packed: Sequence[PackedTrace]) -> tuple[int, Packe
 
 
 def _earliest(packer: Packer, packed: Sequence[PackedTrace], canary: Canary, column: int) -> tuple[int, int] | None:
-    """The earliest step that has the field: its place in its trace, and that of the trace."""
+    """Return (position in its trace, index of the trace) for the earliest step with the canary's field, or None."""
     kind = packer.numbers[canary.event]
     source = packer.manifest.kinds[canary.event].sources.get(canary.field)
     absent = packer.ordinals.tables[source.domain][UNSET] if source and source.optional else None

@@ -1,7 +1,8 @@
-"""Which parts of a spec's conditions were ever evaluated for the traces of a run.
+r"""Finds out which parts of a spec's conditions TLC evaluated while it replayed the traces of a run.
 
-An accepted trace says nothing about `b` in `a => b` if `a` never held, nor in `a \\/ b` if `a` always did: TLC never
-evaluated it. TLC counts how often it evaluates each expression; this module maps the counts to parts of conjuncts.
+An accepted trace says nothing about `b` in `a => b` if `a` never held, nor in `a \/ b` if `a` always held, because TLC
+never evaluated `b`. TLC counts how often it evaluates each expression, and this module maps the counts to parts of
+conjuncts.
 """
 
 from collections.abc import Iterator, Sequence
@@ -17,7 +18,7 @@ from checker.trace.behaviours import behaviours_of, read_traces
 from checker.trace.manifest import Manifest
 
 BEFORE: Final = ("=>", "\\/", "THEN", "ELSE")
-"""What precedes an expression that is evaluated only sometimes."""
+"""The TLA+ tokens that precede an expression which TLC evaluates only under some condition."""
 _NO_PLACE: Final = ("(", "/\\", "\\/")
 """Tokens that may begin an expression, but that TLC skips when it reports where the expression begins."""
 _OPENING: Final = ("(", "[", "{", "<<")
@@ -26,7 +27,10 @@ _CLOSING: Final = (")", "]", "}", ">>", "ELSE")
 
 @dataclass(frozen=True, slots=True)
 class ConditionPart:
-    """A part of a conjunct of an action, and where it begins."""
+    """A subexpression of an action's guard that TLC evaluates only conditionally, such as `b` in `a => b`.
+
+    `operator` names the action, and `place` is the module, line and column at which `text` begins.
+    """
 
     operator: str
     conjunct: str
@@ -35,7 +39,11 @@ class ConditionPart:
 
 
 def parts(manifest: Manifest) -> list[ConditionPart]:
-    """Every part that is evaluated only sometimes, in every action that the traces replay."""
+    """Return the conditionally evaluated subexpressions, such as `b` in `a => b`, of the guards of replayed actions.
+
+    Raises CannotCheck if the manifest has no hand-written trace module, or if an action is not a flat list of
+    conjuncts.
+    """
     source = source_of(manifest)
     found: list[ConditionPart] = []
     for operator in operators(manifest, source):
@@ -63,7 +71,7 @@ def _parts(operator: tla_source.Definition, conjunct: str, first: int, lines: Se
 
 
 def _end(tokens: Sequence[tuple[int, str]], end: int) -> int:
-    """Where the part that begins with these tokens ends: at the closing bracket of an enclosing expression."""
+    """Return the offset of the first unmatched closing bracket or ELSE among `tokens`, or `end` if there is none."""
     depth = 0
     for at, token in tokens:
         depth += (token in _OPENING) - (token in _CLOSING)
@@ -73,7 +81,10 @@ def _end(tokens: Sequence[tuple[int, str]], end: int) -> int:
 
 
 def evaluated(tool: tlc.Tool, manifest: Manifest, run: Path, *, timeout_s: float | None = None) -> frozenset[tlc.Place]:
-    """The start of each expression that TLC evaluates while it replays a run's traces. Raises CannotCheck."""
+    """Replay a run's traces, and return the starting (module, line, column) of each expression that TLC evaluated.
+
+    Raises CannotCheck if the run has no traces for the manifest, or if they cannot be replayed.
+    """
     traces = read_traces(run, manifest)
     behaviours = {key: own for key, own in enumerate(behaviours_of(traces, manifest)) if len(own)}
     if not behaviours:
@@ -88,7 +99,11 @@ def evaluated(tool: tlc.Tool, manifest: Manifest, run: Path, *, timeout_s: float
 
 
 def operators(manifest: Manifest, source: tla_source.Source) -> list[tla_source.Definition]:
-    """The operators that replay events, and the actions that they apply, each once."""
+    """Return the TLA+ operators that replay a manifest's events, and the actions that they call, without duplicates.
+
+    Raises CannotCheck if the manifest has no hand-written trace module, or if one of the operators is not a flat list
+    of conjuncts.
+    """
     if manifest.spec is not None:
         raise CannotCheck(f"{manifest.path}: has [spec], but this command needs a trace_module written by hand")
     found: dict[str, tla_source.Definition] = {}
@@ -109,7 +124,7 @@ def operators(manifest: Manifest, source: tla_source.Source) -> list[tla_source.
 
 
 def applied_action(conjunct: str, source: tla_source.Source) -> tla_source.Definition | None:
-    """The action that a conjunct applies, if it is nothing else."""
+    """Return the action's definition if a conjunct is a single call of an action, and otherwise None."""
     called = tla_source.call(conjunct)
     operator = source.definitions.get(called[0]) if called else None
     return operator if operator is not None and operator.is_action else None

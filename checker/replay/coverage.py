@@ -1,4 +1,4 @@
-"""Which of a spec's actions, and which of their branches, the traces of a run took.
+"""Counts how often the traces of a run took each action of a spec, and each branch of an action.
 
 Only accepted events are counted, at no cost to TLC. A branch is a value of one of the enum and bool fields that the
 manifest names for an event's kind, such as an outcome. Branches that were never taken are listed, because the run says
@@ -16,11 +16,14 @@ from checker.trace.manifest import Manifest
 from checker.trace.pack import Record
 
 ALL: Final = "all"
-"""The pseudo-branch that counts every event of an action."""
+"""The key in an action's row of the coverage table that counts all events of the action, whatever their branch."""
 
 
 class Coverage:
-    """Counts events: `add` those of a trace, `remove` those that turn out not to be accepted."""
+    """A counter of a run's events by action and by branch, which is a value of a field such as the outcome.
+
+    Call `add` with the events of each trace, and `remove` with the events that turn out not to be accepted.
+    """
 
     def __init__(self, manifest: Manifest, traces: Traces) -> None:
         self._manifest = manifest
@@ -45,7 +48,10 @@ class Coverage:
         )
 
     def table(self) -> dict[str, dict[str, int]]:
-        """The count of each branch of each action, including those never taken; ALL is the action's own count."""
+        """Return the number of events by action and then by branch, with 0 for those never taken.
+
+        An example is `{"Vote": {"all": 3, "granted=false": 0, "granted=true": 3}}`, where "all" is the action's total.
+        """
         table = {name: self._branches(name) for name in self._manifest.kinds}
         for (number, values), count in self._counts.items():
             name = self._traces.kinds[number]
@@ -66,7 +72,10 @@ class Coverage:
 
 
 def never_taken(table: Mapping[str, Mapping[str, int]]) -> list[str]:
-    """The actions and branches that no accepted event took; for an action never taken, only the action."""
+    """Return the actions and branches whose count in a coverage table is 0, such as "Vote granted=false".
+
+    An action that was never taken is listed once, without its branches.
+    """
     lines = []
     for action, branches in table.items():
         if branches[ALL] == 0:

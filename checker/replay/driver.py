@@ -1,7 +1,9 @@
-"""The trace module and its configuration: read from the files that a manifest names, or generated from its [spec].
+"""Reads or generates the trace module, which is the TLA+ module that steps a spec through the events of a trace.
 
-The generated module follows the same contract as one written by hand (checker/README.md). Its operators take an event
-as a record `e`. An event of several steps keeps the cursor until its last one, and counts them in `traceStep`.
+The module and its configuration are read from the files that a manifest names, or generated from the manifest's [spec].
+A generated module follows the same contract as a hand-written one (checker/README.md). Its operators take an event as a
+record `e`. If an event stands for several steps, the cursor advances only with the last step, and `traceStep` counts
+the steps.
 """
 
 import re
@@ -23,10 +25,16 @@ from checker.trace.manifest import GENERATED_MODULE, EventKind, Manifest
 from checker.trace.mapping import Spec, Step, listed
 
 STEP: Final = "traceStep"
-"""<<the last step taken for the current event, how often>>; <<0, 0>> between events."""
+"""The name of the TLA+ variable that tracks progress within an event that stands for several steps.
+
+Its value is <<number of the last step taken, number of times that it was taken>>, or <<0, 0>> between events.
+"""
 CURSOR_VARIABLES: Final = frozenset(("trace", "cursor", STEP))
 IN_NEXT: Final = "TraceIsStepOfNext"
-"""[Next]_vars. It is evaluated as a Boolean, so TLC stops at the first disjunct that allows the step."""
+"""The name of the generated TLA+ operator that checks a replayed step against the spec's `[Next]_vars`.
+
+The operator is evaluated as a Boolean, so TLC stops at the first disjunct that allows the step.
+"""
 
 _START: Final = r"""
 TraceEvent(traceAt) == TraceFields(Traces[trace][traceAt])
@@ -54,7 +62,14 @@ TraceAccepted == cursor <= Len(Traces[trace]) \/ PrintT(<<"OK", trace>>)
 
 @dataclass(frozen=True, slots=True)
 class Driver:
-    """The text of a trace module and of its configuration, all definitions that it can use, and its checks."""
+    """A trace module, which is the TLA+ module that steps a spec through recorded events, ready for TLC.
+
+    Attributes:
+        module: The text of the module.
+        config: The text of its TLC configuration.
+        source: The parsed definitions that are visible in the module.
+        checks: The summary of what a replay with this module does and does not check.
+    """
 
     module: str
     config: str
@@ -63,11 +78,14 @@ class Driver:
 
     @property
     def variables(self) -> list[str]:
-        """The variables of the spec."""
+        """The names of the spec's variables, without those that only track the position in a trace."""
         return [name for name in self.source.variables if name not in CURSOR_VARIABLES]
 
     def violated_property(self, violated: str) -> str:
-        """The subject of a sentence about a property, for which TLC gave a name or the position of a conjunct."""
+        """Return a readable name for a violated property, to be followed by "does not hold" in a message.
+
+        `violated` is TLC's description, which is either the property's name or the source position of a conjunct.
+        """
         properties = tlc_config.names(self.config, "PROPERTY")
         if violated in properties:
             return obligations.title(violated)
@@ -79,12 +97,19 @@ class Driver:
         return f"{violated}, a part of {' or '.join(map(obligations.title, properties))},"
 
     def quote(self, error: str) -> str:
-        """The line of a generated module that an error of TLC is about, since the user has no such file."""
+        """Return text to append to an error of TLC, which quotes the line of the generated module that the error cites.
+
+        The user has no file in which to look that line up. If the error is in the spec's Next, the text is advice
+        instead. The result is "" if the error cites no generated line.
+        """
         return _quote(self.module, error)
 
 
 def driver_of(manifest: Manifest) -> Driver:
-    """The trace module of a manifest. Raises CannotCheck if it is not valid TLA+, or [spec] does not fit the spec."""
+    """Read or generate a manifest's trace module, which steps the spec through recorded events, and parse it.
+
+    Raises CannotCheck if the module is not valid TLA+, or if the manifest's [spec] does not fit the spec.
+    """
     spec, texts = manifest.spec, module_texts(manifest.search_path)
     values = model_assignments(manifest.model_values) if manifest.has_values else ""
     if spec is None:
@@ -119,20 +144,26 @@ def driver_of(manifest: Manifest) -> Driver:
 
 
 def source_of(manifest: Manifest) -> Source:
-    """The definitions of the trace module, and of all that it extends."""
+    """Return the parsed definitions of a manifest's trace module and of all modules that it extends.
+
+    Raises CannotCheck if the trace module is invalid.
+    """
     return driver_of(manifest).source
 
 
 def model_assignments(model_values: Sequence[str]) -> str:
-    """The lines of a configuration for the constants of `literals.model_constants`."""
+    """Return the CONSTANT lines of a TLC configuration for these model values, and for null and absent fields."""
     return "".join(f"CONSTANT {name} = {value}\n" for name, value in model_constants(model_values).items())
 
 
 def constants(values: Mapping[str, str | int], defined: Iterable[str]) -> tuple[str, str]:
-    """The definitions and the lines of a configuration that give constants these values, which are TLA+.
+    """Return the TLA+ definitions and the TLC configuration lines that together give constants their values.
 
-    A value that is the name of a `defined` operator is substituted directly, so it may have parameters. The key
-    `Module!Name` replaces a definition within that module, like `Name <- [Module]Value`.
+    Args:
+        values: The TLA+ expression for each constant. A key `Module!Name` replaces a definition within that module,
+            like `Name <- [Module]Value`.
+        defined: The names of existing operators. A value that is such a name is substituted directly, so the operator
+            may have parameters.
     """
     operators = frozenset(defined)
     definitions, assignments = "", ""
@@ -146,17 +177,20 @@ def constants(values: Mapping[str, str | int], defined: Iterable[str]) -> tuple[
 
 
 def hanging(text: str, columns: int) -> str:
-    """A formula that is to begin in this column, with its other lines moved along: TLA+ depends on alignment."""
+    """Return a formula with every line but the first indented by `columns` spaces, for insertion at that column.
+
+    This keeps the lines aligned, on which the meaning of bulleted lists in TLA+ depends.
+    """
     return dedent(text).strip().replace("\n", "\n" + " " * columns)
 
 
 def conjunction(formulas: Iterable[str]) -> str:
-    """The formulas as a bulleted list."""
+    """Return the TLA+ conjunction of the formulas, as a bulleted list."""
     return "\n".join(f"/\\ {hanging(formula, 3)}" for formula in formulas)
 
 
 def _head(spec: Spec, variables: Sequence[str]) -> str:
-    """The beginning of a generated module."""
+    """Return the header, declarations and first definitions of a generated trace module."""
     return (
         f"---- MODULE {GENERATED_MODULE} ----\nEXTENDS {spec.module}, TraceData\nVARIABLES trace, cursor, {STEP}\n"
         f"TraceVariables == <<{', '.join(variables)}>>\n{_START}"
@@ -164,7 +198,7 @@ def _head(spec: Spec, variables: Sequence[str]) -> str:
 
 
 def _parse(manifest: Manifest, texts: dict[str, str]) -> Source:
-    """The trace module, as it is in `texts`."""
+    """Parse the manifest's trace module, given the text of each module by name. Raises CannotCheck if it is invalid."""
     parser, data = tlc.locate(manifest.tlc_jar).parser, {"TraceData": declarations(manifest)}
     try:
         return tla_source.parse(parser, texts | data, manifest.trace_module, hidden=data)
@@ -173,7 +207,7 @@ def _parse(manifest: Manifest, texts: dict[str, str]) -> Source:
 
 
 def _spec_source(manifest: Manifest, spec: Spec, texts: dict[str, str]) -> Source:
-    """The spec with the manifest's own definitions."""
+    """Parse the spec together with the manifest's `spec.definitions`. Raises CannotCheck if the two do not fit."""
     if spec.module not in texts:
         searched = ", ".join(map(str, manifest.search_path))
         raise CannotCheck(
@@ -205,7 +239,7 @@ def _quote(module: str, error: str) -> str:
 
 
 def _replay(kind: EventKind, spec: Spec) -> str:
-    """The action for one kind of event: a disjunct for each of its steps."""
+    """Return the TLA+ action that replays one kind of event, with a disjunct for each of the event's steps."""
     steps = kind.transition.steps or (Step((*_snapshot(kind), "UNCHANGED TraceVariables")),)
     before = list(_observations(kind, spec, "")) if kind.transition.observed == "before" else []
     after = list(_observations(kind, spec, "'")) if kind.transition.observed == "after" else []
@@ -216,7 +250,10 @@ def _replay(kind: EventKind, spec: Spec) -> str:
 
 
 def _step(steps: Sequence[Step], number: int, after: Sequence[str]) -> Iterator[str]:
-    """The conjuncts of an event's step with this number, from 1."""
+    """Yield the TLA+ conjuncts of an event's step `number`, counted from 1.
+
+    The last step also gets those in `after`.
+    """
     step = steps[number - 1]
     required = max((place for place, each in enumerate(steps[: number - 1], 1) if each.repeat is None), default=0)
     yield f"{STEP}[1] \\in {required}..{number} /\\ {STEP} # <<{number}, {step.repeat or 1}>>"
@@ -230,7 +267,10 @@ def _step(steps: Sequence[Step], number: int, after: Sequence[str]) -> Iterator[
 
 
 def _observations(kind: EventKind, spec: Spec, prime: str) -> Iterator[str]:
-    """The event's value is on the left, so that TLC never takes a comparison for an assignment."""
+    """Yield a TLA+ equation between each observed field of an event and its expression in `spec.observe`.
+
+    The event's value is on the left, so that TLC never takes a comparison for an assignment.
+    """
     for name, expression in spec.observe.items():
         if name in kind.sources:
             guard = f"e.{name} # {ABSENT} => " if kind.sources[name].optional else ""

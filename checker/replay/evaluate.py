@@ -25,7 +25,10 @@ from checker.trace.pack import PackedTrace, Packer
 from checker.verdict import Conjunct
 
 RUNS_MAX: Final = 4
-"""TLC stops at an expression that has no value. It is run again without that expression, up to this many runs."""
+"""The maximum number of TLC runs to explain one refused event.
+
+TLC stops at an expression that it cannot evaluate, and is then run again without that expression.
+"""
 
 MODULE: Final = "Explain"
 EVENT: Final = "RefusedEvent"
@@ -40,7 +43,15 @@ Shapes = Mapping[str, Shape | None]
 
 @dataclass(frozen=True, slots=True)
 class Evaluated:
-    """What TLC found. `enabled` is a list of lines; `note` says why there is no result, if so."""
+    """TLC's findings on why the spec refused an event.
+
+    Attributes:
+        conjuncts: The conditions of the event's action, each with whether it holds.
+        state: The formatted value of each variable before the event.
+        enabled: Lines that describe what the event's node could have done instead.
+        note: A remark for the user, such as why there are no findings.
+        reason: The reason for the refusal, in a few words.
+    """
 
     conjuncts: list[Conjunct] = field(default_factory=list)
     state: dict[str, str] = field(default_factory=dict)
@@ -51,7 +62,10 @@ class Evaluated:
 
 @dataclass(frozen=True, slots=True)
 class _Condition:
-    """One conjunct of an operator. `name` is TLC's name for it; the sides are expressions, with their shapes."""
+    """A conjunct of an operator for TLC to evaluate. `name` is the expression that selects it, such as `Op(x)!2`.
+
+    For a comparison, `left` and `right` are the expressions for its sides, and the shapes say how to show their values.
+    """
 
     of: str
     text: str
@@ -73,7 +87,11 @@ class _Call:
 
 
 class Words:
-    """Translates TLC's numbers back into the values of one trace: the one that was packed last."""
+    """A decoder from the numbers that TLC sees back to the values that a trace has logged.
+
+    Each trace has its own numbering. The decoder uses that of the trace which the packer had packed last when the
+    decoder was created.
+    """
 
     def __init__(self, packer: Packer) -> None:
         ordinals = packer.ordinals
@@ -93,12 +111,15 @@ class Words:
         return f"{domain} {ordinal}, which no event of the trace has"
 
     def show(self, text: str, shape: Shape | None) -> str:
-        """Format a value that TLC printed."""
+        """Return a value that TLC printed, with its numbers decoded to logged values according to `shape`."""
         return show(parse(text), shape, self.decode)
 
 
 class Explanation:
-    """Evaluates the conditions for one event of one trace."""
+    """An analysis of one refused event, in which TLC evaluates the guards of its action in the state before it.
+
+    The event is at position `place`, counted from 0, in the behaviour of the key with the number `key`.
+    """
 
     def __init__(self, replay: Replay, modules: source.Source, key: int, place: int, event: Event) -> None:
         self._replay = replay
@@ -134,28 +155,38 @@ class Explanation:
 
     @property
     def preamble(self) -> str:
-        """The definitions that the probes need."""
+        """The TLA+ definitions to put before the diagnostic expressions: the refused event, and the enabled actions."""
         enabled = (f"Enabled_{number}(n) == {each.of}" for number, each in enumerate(self._manifest.enabled.values()))
         return "\n".join([f"{EVENT} == Traces[trace][cursor]", *enabled])
 
     @property
     def state_probes(self) -> dict[str, str]:
-        """Expressions, by tag, for the variables and for what else the event's node could have done."""
+        """The TLA+ expressions that describe the state before the refused event, by the tag to print with each.
+
+        There is one expression for each variable, and one for each other action that the node might have taken.
+        """
         node = f"{self._kind.name}_node({EVENT})"
         variables = {f"variable {name}": name for name in self._source.variables if name not in CURSOR_VARIABLES}
         return variables | {f"enabled {name}": f"Enabled_{n}({node})" for n, name in enumerate(self._manifest.enabled)}
 
     def state(self, values: Mapping[str, Value]) -> tuple[dict[str, str], list[str]]:
-        """Evaluated.state and Evaluated.enabled, from the values of the `state_probes`."""
+        """Format the state before the refused event, given TLC's value for each tag of `state_probes`.
+
+        Returns the text of each variable by name, and lines that describe what the event's node could have done
+        instead.
+        """
         names = [name for name in self._source.variables if f"variable {name}" in values]
         return {name: self.show(name, values[f"variable {name}"]) for name in names}, list(self._enabled(values))
 
     def show(self, name: str, value: Value) -> str:
-        """Format the value of a variable or a parameter."""
+        """Return the value of the named TLA+ variable or parameter as text, with numbers decoded to logged values."""
         return show(value, self._state.get(name) or self._named.get(name), self._words.decode)
 
     def false_conjunct(self, text: str, sides: Sequence[Value], of: str) -> Conjunct:
-        """A formula that is false, with the values of its two sides if it is a comparison."""
+        """Return the report entry for the false formula `text`, which belongs to the operator described by `of`.
+
+        If the formula is a comparison and `sides` has its two values, the entry shows them and where they differ.
+        """
         compared, decode = source.comparison(text), self._words.decode
         if compared is None or len(sides) != 2:
             return Conjunct(text, False, of=of)
@@ -164,6 +195,10 @@ class Explanation:
         return Conjunct(text, False, show(sides[0], left, decode), show(sides[1], right, decode), of, found)
 
     def evaluate(self) -> Evaluated:
+        """Run TLC to evaluate every guard of the refused event's action, and the state before the event.
+
+        The result is empty if the action is not a flat list of guards in a hand-written trace module.
+        """
         if not self.conditions:
             return Evaluated()
         conditions = self.conditions
@@ -184,7 +219,7 @@ class Explanation:
         )
 
     def until_false(self) -> str:
-        """A TLA+ expression that prints the first false conjunct of an event of this kind, with both its sides."""
+        """Return a TLA+ expression that prints the first false guard for this kind of event, with both sides."""
         text = "TRUE"
         for number, condition in reversed(list(enumerate(self.conditions))):
             prints = [_printed(f"holds {number}", "FALSE")]
@@ -195,7 +230,10 @@ class Explanation:
         return AND.join([*(_printed(tag, argument) for tag, argument in arguments.items()), f"({text})"])
 
     def from_printed(self, values: Mapping[str, str]) -> Evaluated:
-        """Parse what `until_false` printed for this event: the conjuncts up to the first false one."""
+        """Return the guards of the refused event up to the first false one, or an empty result if none was false.
+
+        `values` has the values that TLC printed for the expression from `until_false`, by tag.
+        """
         end = next((number for number in range(len(self.conditions)) if f"holds {number}" in values), None)
         if end is None:
             return Evaluated()
@@ -209,7 +247,7 @@ class Explanation:
     def _conditions(
         self, operator: source.Definition, arguments: Sequence[str], shapes: Shapes
     ) -> Iterator[_Condition]:
-        """The unprimed conjuncts of an application, and of the actions that it applies in turn."""
+        """Yield the unprimed conjuncts of an operator call, and those of the actions that it calls in turn."""
         applied = f"{operator.name}({', '.join(arguments)})" if arguments else operator.name
         of = f"{operator.name}({', '.join(operator.parameters)})" if arguments else operator.name
         for number, text in enumerate(operator.conjuncts, start=1):
@@ -268,7 +306,7 @@ class Explanation:
         return left_shape, right_shape
 
     def _shape(self, text: str, shapes: Shapes) -> Shape | None:
-        """What the value of an expression stands for, if its text shows that."""
+        """Infer from an expression's text which domains the numbers in its value belong to. Returns None if unknown."""
         text = text.strip().replace("'", "")
         if self._manifest.spec is not None and re.fullmatch(r"e\.\w+", text):
             text = f"{self._kind.name}_{text.removeprefix('e.')}(e)"
@@ -299,7 +337,7 @@ class Explanation:
     # -- evaluating ----------------------------------------------------------------------------------------------------
 
     def _run(self, probes: Mapping[str, str]) -> dict[str, str]:
-        """The printed value of each expression that has one."""
+        """Evaluate expressions with TLC, and return their printed values by tag, omitting any that have no value."""
         values: dict[str, str] = {}
         failed: set[str] = set()
         for _ in range(RUNS_MAX):
@@ -340,7 +378,7 @@ class Explanation:
         )
 
     def _applied(self, of: str, values: Mapping[str, str]) -> str:
-        """An operator's name with the values of its arguments."""
+        """Return the operator signature `of` with the values of its arguments, such as `Vote(n = n1)`, if known."""
         for call in self._calls:
             operator = call.operator
             if of != f"{operator.name}({', '.join(operator.parameters)})":
@@ -363,7 +401,7 @@ class Explanation:
 
 
 def first_false(replay: Replay, explanations: Sequence[Explanation]) -> list[Evaluated]:
-    """The first false conjunct of each refused event: one TLC for all of them."""
+    """Find the first false guard of each refused event in a single run of TLC, and return the findings in order."""
     texts = {each.kind: each.until_false() for each in explanations if each.conditions}
     if not texts:
         return [Evaluated()] * len(explanations)
@@ -394,7 +432,7 @@ def _is_empty(value: Value) -> bool:
 
 
 def _substituted(text: str, parameters: Sequence[str], arguments: Sequence[str]) -> str:
-    """The text with its parameters replaced by arguments."""
+    """Return TLA+ text with each parameter replaced by the corresponding argument."""
     for parameter, argument in zip(parameters, arguments, strict=True):
         # TLA+ text has backslashes, which a replacement would read as escapes
         text = re.sub(rf"\b{re.escape(parameter)}\b", argument.replace("\\", r"\\"), text)
@@ -402,7 +440,7 @@ def _substituted(text: str, parameters: Sequence[str], arguments: Sequence[str])
 
 
 def _steps(path: str) -> Iterator[str]:
-    """The steps of `[a][b].c`: "[]", "[]", "c"."""
+    """Yield the selectors of an access path. For example, `[a][b].c` yields "[]", "[]" and "c"."""
     depth, name = 0, ""
     for character in path + ".":
         if character == "[":

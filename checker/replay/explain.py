@@ -1,8 +1,8 @@
-"""Explains a refusal, as text and as values: the event, the false condition, what led to it, and the alternatives.
+"""Explains a refusal, as text and as values: the event, the false condition, earlier events, and the alternatives.
 
-TLC finds the false condition (checker/replay/evaluate.py and probe.py); the first few refusals are explained in full.
-What led to an event are its causes, their causes and so on, across nodes, and what its own node did with the same key
-before.
+TLC finds the false condition (checker/replay/evaluate.py and probe.py). Only the first few refusals are explained in
+full. The earlier events that are shown are the direct and indirect causes of the refused event, on any node, and the
+preceding events of its own node for the same key.
 """
 
 from collections.abc import Iterator, Sequence
@@ -20,31 +20,41 @@ from checker.trace.load import Event, spelled
 from checker.verdict import Anomaly, Conjunct, RefusedEvent, ShownEvent
 
 EXPLAINED_MAX: Final = 5
-"""How many refusals are explained in full; each takes a TLC of its own, a second or two."""
+"""The maximum number of refusals that are explained in full. Each needs its own run of TLC, of a second or two."""
 
 BRIEF_EVENTS_MAX: Final = 200_000
-"""For the other refusals, only the first false condition is named, until their traces add up to this many events."""
+"""The maximum number of events to replay for brief explanations, which name only a refusal's first false condition."""
 
 CAUSES_MAX: Final = 12
-"""How many of the events that led to a refused one are named."""
+"""The maximum number of earlier events that an explanation lists as having led to a refused event."""
 
 CONTEXTS_MAX: Final = 8
+"""The maximum number of refused events that the report shows with their surrounding events."""
 EVENTS_BEFORE: Final = 24
+"""The number of events that the report shows before a refused event."""
 EVENTS_AFTER: Final = 4
-"""How many refused events get context in the report, and how many surrounding events each gets."""
+"""The number of events that the report shows after a refused event."""
 
 NOT_A_STEP: Final = "not-a-step"
-"""The name of the anomaly if TLC refused the event, and not a rule on causes, an invariant or a property."""
+"""The name of the anomaly for an event that no step of the spec allows.
+
+A violated invariant, property or rule on causes has a different name.
+"""
 
 SHOWN_CHARACTERS_MAX: Final = 400
-"""Longer values are cut in the text; verdict.json has them in full."""
+"""The length at which a value is truncated in the text of an explanation. verdict.json has the value in full."""
 
 
 @dataclass(frozen=True, slots=True)
 class RefusedKey:
-    """A key whose behaviour was refused: by the spec at the event at `place` (from 0), or earlier by a rule on causes.
+    """A key whose sequence of events was refused, and where the refusal happened.
 
-    `place` is None if the spec accepts everything before the broken rule, or if it is not known (see Replayed).
+    Attributes:
+        key: The key's index in `Traces.keys`.
+        place: The position, from 0, of the event that the spec does not allow. None if a rule was broken earlier, or if
+            the position was not searched for.
+        broken: The rule on causes, invariant or property that an event broke, or None if only the spec's actions
+            refused.
     """
 
     key: int
@@ -53,7 +63,11 @@ class RefusedKey:
 
 
 def explain(replay: Replay, refused: Sequence[RefusedKey], in_full: int = EXPLAINED_MAX) -> list[Anomaly]:
-    """Explain each refusal: the first `in_full` of them in full, in parallel; the others briefly."""
+    """Return an anomaly for each refused key, which explains the refused event and the condition that was false.
+
+    The first `in_full` refusals are explained in full, by parallel runs of TLC. The others get only their first false
+    condition.
+    """
     modules = replay.driver.source
     explanations = dict(_explanations(replay, modules, refused))
     full = {number: each for number, each in explanations.items() if number < in_full}
@@ -72,7 +86,7 @@ def explain(replay: Replay, refused: Sequence[RefusedKey], in_full: int = EXPLAI
 
 
 def _explanations(replay: Replay, modules: Source, refused: Sequence[RefusedKey]) -> Iterator[tuple[int, Explanation]]:
-    """The refusals for TLC to look into, each with its number: the first ones, and others up to BRIEF_EVENTS_MAX."""
+    """Yield (index in `refused`, explanation) for the first refusals, and for more within BRIEF_EVENTS_MAX events."""
     events = 0
     for number, found in enumerate(refused):
         if found.place is None:
@@ -84,7 +98,7 @@ def _explanations(replay: Replay, modules: Source, refused: Sequence[RefusedKey]
 
 
 def _is_clear(evaluated: Evaluated) -> bool:
-    """Is one of the guards false, other than one that searches for a value?"""
+    """Return whether a false guard was found that is not existential, and so needs no further probing."""
     return any(each.holds is False and not each.text.startswith("\\E") for each in evaluated.conjuncts)
 
 
@@ -122,7 +136,7 @@ def _refusal(replay: Replay, found: RefusedKey, evaluated: Evaluated, with_conte
 
 
 def _context(replay: Replay, key: int, position: int) -> Iterator[ShownEvent]:
-    """The events around a position of a key's behaviour, and the causes of the event there."""
+    """Yield the events around a position in a key's behaviour, and the causes of the event at that position."""
     behaviour = replay.behaviour(key)
     causes = replay.traces.causes_of(behaviour[position])
     for place, index in enumerate(behaviour[: position + EVENTS_AFTER + 1]):
@@ -133,7 +147,7 @@ def _context(replay: Replay, key: int, position: int) -> Iterator[ShownEvent]:
 
 
 def _conditions(conjuncts: list[Conjunct]) -> Iterator[str]:
-    """The conditions, grouped by operator, with the false ones marked."""
+    """Yield the lines of text that list conditions by operator and mark the false ones."""
     of = ""
     for conjunct in conjuncts:
         if conjunct.of != of:
@@ -151,7 +165,10 @@ def _conditions(conjuncts: list[Conjunct]) -> Iterator[str]:
 
 
 def _led_there(replay: Replay, key: int, position: int) -> list[Event]:
-    """The event's causes, their causes and so on, and each one's predecessor on its node for this key: newest first."""
+    """Return up to CAUSES_MAX events that led to the event at `position` in a key's behaviour, newest first.
+
+    The search follows the causes of each event, and each event's predecessor on the same node.
+    """
     traces, behaviour = replay.traces, replay.behaviour(key)
     places = {index: place for place, index in enumerate(behaviour[:position])}
     before: dict[int, int] = {}

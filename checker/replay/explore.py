@@ -29,14 +29,14 @@ from checker.trace.manifest import Manifest
 
 HEAP_MB: Final = 4096
 BATCH_EVENTS: Final = 100_000
-"""How many events one TLC replays at once."""
+"""The maximum number of events that one run of TLC replays, unless a single trace is longer."""
 
 _BEGAN = re.compile(r"^/\\ end = (\d+)$", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
 class End:
-    """The end of one trace: a TLA+ record of the trace module's variables."""
+    """The final state of one key's accepted trace. `state` is a TLA+ record of the trace module's variables."""
 
     key: str
     state: str
@@ -44,7 +44,11 @@ class End:
 
 @dataclass(frozen=True, slots=True)
 class Ends:
-    """The end states of a run. `refused` has the keys whose traces were refused and so have none."""
+    """The final states of a run's accepted traces, from which TLC can search further.
+
+    `refused` has the keys whose traces were refused, and so have no final state. `nodes` is the number of nodes, and
+    `pair_base` is the radix with which the states encode (round, node) pairs.
+    """
 
     ends: list[End]
     refused: list[str]
@@ -54,7 +58,11 @@ class Ends:
 
 @dataclass(frozen=True, slots=True)
 class Explored:
-    """The result of a search. If an invariant was `violated`, `behaviour` leads there from the end state of `key`."""
+    """The result of a TLC search that started from the final states of recorded traces.
+
+    `distinct` is the number of distinct states found. `violated` names the violated invariant, or is None. After a
+    violation, `behaviour` has the states that lead to it from the final state of the trace of `key`.
+    """
 
     distinct: int
     seconds: float
@@ -65,7 +73,10 @@ class Explored:
 
 
 def ends_of(tool: tlc.Tool, manifest: Manifest, run: Path, *, timeout_s: float | None = None) -> Ends:
-    """Replay a run's traces, and get the state at the end of each from TLC."""
+    """Replay a run's traces with TLC, and return the spec's state at the end of each accepted trace.
+
+    Raises CannotCheck if the run has no traces for the manifest, or if they cannot be replayed.
+    """
     traces = read_traces(run, manifest)
     behaviours = {key: own for key, own in enumerate(behaviours_of(traces, manifest)) if len(own)}
     if not behaviours:
@@ -109,7 +120,11 @@ def explore(
     workers: int,
     timeout_s: float | None = None,
 ) -> Explored:
-    """Search from the chosen ends, breadth first, until about `states` distinct states are found."""
+    """Search the spec for violations with TLC, starting from the `chosen` final states of recorded traces.
+
+    The search is breadth first, and stops after about `states` distinct states. Raises CannotCheck if the manifest
+    names no `explore` module, or if TLC fails or times out.
+    """
     if manifest.explore is None:
         raise CannotCheck(f"{manifest.path}: names no module to explore with; add explore = a module's name")
     with tempfile.TemporaryDirectory(prefix="explore-") as scratch:

@@ -29,9 +29,14 @@ _IS_RESUMED: Final = "IsResumed(trace)"
 
 @dataclass(frozen=True, slots=True)
 class Obligations:
-    """What a generated trace module has to check, and the same for the verdict.
+    """The TLA+ formulas that a generated trace module must check, besides the action of each event.
 
-    `properties` has the name of each for the configuration, and its conjuncts if it has yet to be defined.
+    Attributes:
+        init: The conjuncts of the initial predicate.
+        next: The next-state relation, or None if TLC is not to evaluate it.
+        subscript: The `vars` of `[Next]_vars`, or None for all variables.
+        properties: The conjuncts of each PROPERTY by name. The list is empty if the spec already defines the property.
+        checks: The summary for the verdict of what is and is not checked.
     """
 
     init: tuple[str, ...]
@@ -42,7 +47,10 @@ class Obligations:
 
 
 def of_mapping(manifest: Manifest, spec: Spec, source: Source) -> Obligations:
-    """The obligations of a manifest with [spec]. Raises CannotCheck if it names a formula that does not exist."""
+    """Return the initial predicate, next-state relation and properties to check for a manifest with a [spec] section.
+
+    Raises CannotCheck if the manifest names an undefined property, or a specification that has no Init and Next.
+    """
     whole = temporal.specification(source, spec.specification)
     init, step = whole.init, whole.next
     if spec.specification != "Spec" and not temporal.split(source, spec.specification):
@@ -98,9 +106,10 @@ def of_mapping(manifest: Manifest, spec: Spec, source: Source) -> Obligations:
 
 
 def of_trace_module(manifest: Manifest, source: Source, config: str) -> SpecScope:
-    """Return what a trace module that was written by hand checks.
+    """Return the summary of which parts of a spec a hand-written trace module does and does not check.
 
-    Init and Next count as checked if they are parts of a PROPERTY, or if the manifest's `refines` derives them.
+    `config` is the text of the module's TLC configuration. Init and Next count as checked if they are parts of a
+    PROPERTY, or if they follow from the manifest's `refines`.
     """
     properties = tlc_config.names(config, "PROPERTY")
     safety = [name for name in properties if temporal.is_safety(source, name)]
@@ -118,12 +127,15 @@ def of_trace_module(manifest: Manifest, source: Source, config: str) -> SpecScop
 
 
 def replaced_definitions(source: Source, config: str) -> dict[str, str]:
-    """Return the definitions that a configuration replaces, as `tlc_config.assignments` does, without constants."""
+    """Return the definitions of a spec that a TLC configuration overrides, such as `{"Quorum": "<- AnySet"}`.
+
+    The values of declared constants are left out.
+    """
     return {name: value for name, value in tlc_config.assignments(config).items() if name in source.levels}
 
 
 def title(name: str) -> str:
-    """What the user calls the property that has this name in a configuration."""
+    """Return the name to show to the user for a PROPERTY, whose name in the configuration may have been generated."""
     return _SPECIFICATION if name == _OTHER_CONJUNCTS else name.removeprefix(_SAFETY_OF)
 
 
@@ -201,7 +213,7 @@ def _gap(manifest: Manifest, refinement: Refinement, source: Source, config: str
 
 
 def _scope_of_property(name: str, parts: Sequence[temporal.Part]) -> tuple[list[str], dict[str, str]]:
-    """What a replay checks of a property, and what it does not, with the reasons."""
+    """Return the parts of a property that a replay checks, and a mapping from each unchecked part to the reason."""
     safety = [part for part in parts if part.is_safety]
     unrecognised = {_quoted(part, name): _UNRECOGNISED for part in parts if part.kind == "unrecognised"}
     has_liveness = any(part.kind in ("fairness", "liveness") for part in parts)

@@ -22,10 +22,10 @@ from checker.verdict import Conjunct
 MODULE: Final = "TraceProbe"
 CALL_DEPTH_MAX: Final = 10
 POINTS_MAX: Final = 3_000
-"""Beyond this many prints, no further operators are looked into."""
+"""The number of print statements in an instrumented action beyond which no further operators are expanded."""
 
 ALTERNATIVES_MAX: Final = 3
-"""How many disjuncts are shown that failed after getting equally far."""
+"""The maximum number of failed disjuncts that an explanation shows, if several came equally close to succeeding."""
 
 _OUTSIDE_NEXT: Final = "its action allows it, but it is not a step of the spec's Next"
 _NEXT_REMEDY: Final = (
@@ -34,13 +34,16 @@ _NEXT_REMEDY: Final = (
 
 _BOOKKEEPING = re.compile(rf"\b({STEP}|TraceVariables)\b")
 _FIELD = re.compile(r"(?<![\w.])(?!e\.)(\w+)\.(\w+)")
-"""A field of a record other than the event."""
+"""The pattern for an access `record.field`, where the record is not the event `e`."""
 _PRINTED = re.compile(r'^<<\s*"(state|passed|failed|enabled)",\s*(\d+),\s*(.*?)\s*>>$', re.DOTALL)
 
 
 @dataclass(frozen=True, slots=True)
 class _Point:
-    """A place in the copy that prints. Points are numbered in the order of the text; `scope` is the call around one."""
+    """A print statement in the instrumented copy of an action.
+
+    Points are numbered in the order of the text. `scope` is the number of the point of the enclosing operator call.
+    """
 
     role: Literal["call", "choice", "branch", "formula"]
     scope: int
@@ -50,7 +53,7 @@ class _Point:
 
 @dataclass(frozen=True, slots=True)
 class _Attempt:
-    """The points that TLC passed, each with the values printed there, and the formula at which it then failed."""
+    """A failed attempt by TLC to take a step: the values printed at each point passed, and the point that failed."""
 
     passed: Mapping[int, str]
     failed: int
@@ -67,7 +70,11 @@ class _State:
 
 
 def probe(replay: Replay, source: tla_source.Source, explanations: Sequence[Explanation]) -> list[Evaluated]:
-    """Explain all these refusals with one TLC."""
+    """Find the formula at which the action of each refused event fails, and return the findings in order.
+
+    One TLC evaluates instrumented copies of all the actions, and the attempt that came closest to succeeding is
+    reported for each event. If TLC fails, each result has only a note with the error.
+    """
     if not explanations:
         return []
     replaced = frozenset(re.findall(r"(\w+)\s*<-", replay.driver.config))
@@ -84,7 +91,10 @@ def probe(replay: Replay, source: tla_source.Source, explanations: Sequence[Expl
 
 
 class _Copy:
-    """Copies formulas with prints. All that it adds is infix, so the original text can stay in its columns."""
+    """A builder of instrumented copies of TLA+ formulas, which print TLC's progress through them.
+
+    The builder adds no bulleted lists, only infix operators, so the original text can stay in its columns.
+    """
 
     def __init__(self, source: tla_source.Source, replaced: frozenset[str], *, is_thorough: bool) -> None:
         self.source = source
@@ -95,7 +105,7 @@ class _Copy:
         self._mapped: frozenset[str] = frozenset()
 
     def step(self, operator: str) -> str:
-        """A copy of an event's action and, if the module has it, of the check that it is a step of Next."""
+        """Return an instrumented copy of an event's action, and of the check against Next if the module has one."""
         self._mapped = frozenset()
         action = self.formula(f"{operator}(e)")
         if IN_NEXT not in self.source.definitions:
@@ -104,7 +114,10 @@ class _Copy:
         return f"({action} /\\ {self.formula(IN_NEXT)})"
 
     def formula(self, text: str, calls: tuple[int, ...] = (0,), later: Sequence[str] = ()) -> str:
-        """An equivalent formula that prints. It is inside the `calls`, and followed by the `later` conjuncts."""
+        """Return a formula that is equivalent to `text`, but prints which of its parts hold.
+
+        `calls` has the points of the enclosing operator calls, and `later` has the conjuncts that follow the formula.
+        """
         match outermost(text):
             case Junction(operator, parts) if operator == AND:
                 copies = [self.formula(part, calls, (*parts[at:], *later)) for at, part in enumerate(parts, 1)]
@@ -159,7 +172,10 @@ class _Copy:
         return f"({MODULE}_{number}\n{text.replace(name, ' ' * len(name), 1)}\n)"
 
     def _innermost(self, text: str, scope: int, later: Sequence[str]) -> str:
-        """The formula may assign a variable, so IF cannot test it: a register of TLC records whether it held."""
+        """Return a copy of an indivisible formula that prints whether the formula held.
+
+        IF cannot test the formula, because it may assign a variable. A TLC register records the outcome instead.
+        """
         if _BOOKKEEPING.search(text):
             return _verbatim(text)
         number = self._add(_Point("formula", scope, one_line(text)))
@@ -169,7 +185,7 @@ class _Copy:
         return f"(TLCSet({number}, FALSE) /\\ (({held}) \\/ ({failed})))"
 
     def _scores(self, conjuncts: Sequence[str]) -> Iterator[str]:
-        """For each comparison of record fields, 1 if the records have these fields and it holds, else 0."""
+        """Yield a TLA+ expression for each comparison of record fields: 1 if the fields exist and it holds, else 0."""
         for text in conjuncts:
             fields = [f'"{name}" \\in DOMAIN {record}' for record, name in _FIELD.findall(text)]
             formula = outermost(text)
@@ -180,7 +196,10 @@ class _Copy:
 
 
 def _sides(text: str) -> list[str]:
-    """The sides of a comparison, in their columns. After `x' \\in S` has failed, x' may have no value."""
+    r"""Return both sides of a comparison in their original columns, or an empty list for any other formula.
+
+    The list is also empty for `x' \in S`, because `x'` may have no value after that formula has failed.
+    """
     compared = tla_source.comparison(text)
     if compared is None or (compared[1] == "\\in" and re.fullmatch(r"\w+'", compared[0])):
         return []
@@ -208,7 +227,7 @@ def _definitions(copy: _Copy, explanations: Sequence[Explanation], *, is_generat
 
 
 def _dead_ends(printed: Sequence[str]) -> dict[int, list[_State]]:
-    """For the number of each trace, the states from which not even one of the event's steps could be taken."""
+    """Parse TLC's prints, and return by trace number the states in which no step of the refused event was enabled."""
     states: dict[int, list[_State]] = {}
     own: list[_State] = []
     passed: dict[int, str] = {}
@@ -256,7 +275,7 @@ def _explained(explanation: Explanation, copy: _Copy, states: Sequence[_State]) 
 
 
 def _passed(explanation: Explanation, points: Sequence[_Point], attempt: _Attempt) -> Iterator[Conjunct]:
-    """The choices of an attempt, and the formulas that held in the operator in which it failed."""
+    """Yield the values that an attempt chose, and the formulas that held in the operator in which it failed."""
     for number, values in attempt.passed.items():
         point = points[number]
         of = _applied(explanation, points, attempt, point.scope)

@@ -34,17 +34,17 @@ from checker.trace.pack import PackedTrace, Packer, Record
 from checker.trace.states import State, Symbols
 
 BATCH_EVENTS_MAX: Final = 100_000
-"""Events in one TLC. More at once cost memory and save no time."""
+"""The target for the maximum number of events in one run of TLC. Larger batches cost memory and save no time."""
 
 BATCH_EVENTS_MIN: Final = 2_000
-"""With fewer events, a second JVM costs more than it saves."""
+"""The minimum number of events for each JVM when a replay is split. Below that, a JVM costs more than it saves."""
 
 LOCATED_EVENTS_MAX: Final = 200_000
-"""How many events of refused traces are replayed again to find where each was refused."""
+"""The limit on the events of refused traces that are replayed again to find where each trace was refused."""
 
 HEAP_MB: Final = 1024
 HEAP_BYTES_AN_EVENT: Final = 8_000
-"""The most that TLC needs for an event while parsing: one very long trace needs more than HEAP_MB."""
+"""An upper bound on TLC's memory for parsing one event. It sizes the heap for traces too long for HEAP_MB."""
 
 NO_CANARY: Final = (
     "no trace has an event that the manifest's canaries could corrupt, so nothing shows that a wrong trace "
@@ -62,25 +62,41 @@ _VARIABLE = re.compile(r"^/\\ (\w+) = (\d+)$", re.MULTILINE)
 
 @dataclass(slots=True)
 class Batch:
-    """What one TLC replays: the events of each of its traces, and the numbers of the segments that they are."""
+    """The traces that one run of TLC replays together.
+
+    Attributes:
+        folder: The scratch directory with the generated modules.
+        events: The event indices of each trace.
+        segments: The number of each trace among all segments of the replay.
+        canary_segment: The number of the segment from which the canary was made.
+        is_stopped: Whether a violated invariant or property stopped TLC early.
+    """
 
     folder: Path
     events: list["array[int]"]
     segments: Sequence[int] = ()
     canary_segment: int = 0
     canary: PackedTrace | None = None
-    """The beginning of one of the traces, with its last event corrupted; None if there was no event to corrupt."""
+    """A prefix of one trace with its last event corrupted, which TLC must refuse. None if no event was suitable."""
     is_stopped: bool = False
     symbols: Sequence[Symbols] = ()
 
 
 @dataclass(slots=True)
 class Replayed:
-    """The result of all batches. `refused` maps a key's number to the position (from 0) of its first refused event.
+    """The combined result of replaying all traces of a run with TLC.
 
-    The position is None if it was not looked for (LOCATED_EVENTS_MAX). `reasons` says why there is no verdict.
-    If TLC `is_stopped` by a violation, which is in `Replay.broken_rules`, its canary and its states do not count.
-    For a piece of a run, `ends` has the last state of each accepted key.
+    Attributes:
+        refused: The position, from 0, of the first refused event of each refused key, by the key's number. The position
+            is None if it was not searched for (see LOCATED_EVENTS_MAX).
+        distinct: The number of distinct states that TLC found.
+        expected: The number of states that TLC must find if each event was replayed exactly once.
+        canary: Whether TLC refused each deliberately corrupted trace, as it must.
+        is_stopped: Whether a violated invariant or property stopped a TLC, whose canary and states then do not count.
+            The violation is in `Replay.broken_rules`.
+        collision: TLC's highest estimate of the probability that two states had the same fingerprint.
+        reasons: The reasons why the replay gives no verdict. Empty if it gives one.
+        ends: The final state of each accepted key, if the run is checked in pieces.
     """
 
     refused: dict[int, int | None] = field(default_factory=dict)
@@ -96,7 +112,11 @@ class Replayed:
 
 
 class Replay:
-    """Packs traces into batches and replays them in the background: `start`, do something else, `finish`."""
+    """A replay of a run's traces against a spec, by up to `jvms` TLC processes that run in the background.
+
+    Use the replay as a context manager, call `start`, and then call `finish` for the result. Leaving the context
+    deletes the scratch files, and after an exception also kills TLC. `timeout_s` limits each run of TLC.
+    """
 
     def __init__(
         self,
@@ -139,7 +159,10 @@ class Replay:
         self._scratch.cleanup()
 
     def start(self, behaviours: Sequence["array[int]"]) -> None:
-        """Pack all traces, and start TLC on each batch as soon as it is packed."""
+        """Encode the traces in batches, and start TLC on each batch in the background as soon as it is ready.
+
+        `behaviours` has the ordered event indices of each key. Raises CannotCheck if an event has an invalid field.
+        """
         self._behaviours = behaviours
         for key, behaviour in enumerate(behaviours):
             if behaviour:
@@ -152,7 +175,11 @@ class Replay:
             self._running.append((batch, self.pool.submit(self._run, batch, module)))
 
     def finish(self) -> Replayed:
-        """Wait for all TLCs, and check their output."""
+        """Wait for all runs of TLC, and return which traces were refused and at which events.
+
+        Errors that TLC reports go into the result's `reasons`. Raises CannotCheck if TLC cannot be run, if a trace has
+        no initial state, or if TLC's results are ambiguous.
+        """
         replayed = Replayed()
         for batch, future in self._running:
             self._interpret(replayed, batch, future.result())
@@ -272,7 +299,10 @@ class Replay:
             )
 
     def _refuse_violation(self, batch: Batch, outcome: tlc.TlcResult) -> str | None:
-        """If a real trace violated an invariant, refuse the event that led there, and return what is left unchecked."""
+        """Record a real trace's violation of an invariant or property as a refusal of the event that led to it.
+
+        Returns a note that the rest of the batch was not checked, or None if there was no such violation.
+        """
         state = _last_state(outcome)
         number, cursor = _position(state)
         if outcome.violated is None or not 0 < number <= len(batch.segments):
@@ -340,7 +370,7 @@ class Replay:
             self._refused[segment] = last[number] - 1
 
     def _expected(self, replayed: Replayed) -> int:
-        """How many distinct states there must be: one for each accepted event, and each trace's first."""
+        """Return the number of states that TLC must find: one for each trace, and one for each accepted event."""
         expected = 0
         for batch in (batch for batch, _ in self._running if not batch.is_stopped):
             for segment, events in zip(batch.segments, batch.events, strict=True):
@@ -355,17 +385,20 @@ class Replay:
         return expected
 
     def behaviour(self, key: int) -> "array[int]":
-        """The indices of one key's events, in the order in which they were replayed."""
+        """Return the indices of the events of the key with this number, in the order in which they were replayed."""
         return self._behaviours[key]
 
     def packed(self, key: int, place: int) -> PackedTrace:
-        """Pack one key's trace again, from the start of a segment up to and including the event at `place`."""
+        """Encode a key's events for TLC again, up to and including the event at position `place`, counted from 0.
+
+        If the trace was cut into segments at snapshots, the result begins at the start of that event's segment.
+        """
         after = bisect_left(self._segments, (key, max(place, 1)), key=lambda segment: (segment.key, segment.offset))
         segment = self._segments[after - 1]
         return self._pack(segment, place + 1 - segment.offset)
 
     def first_segments(self, events_max: int) -> Iterator[PackedTrace]:
-        """Pack the segments again, up to this many events in all."""
+        """Yield the run's first trace segments, encoded for TLC, up to a total of `events_max` events."""
         for segment in self._segments:
             if events_max <= 0:
                 return
@@ -373,9 +406,10 @@ class Replay:
             events_max -= len(segment.indices)
 
     def try_traces(self, packed: Sequence[PackedTrace], timeout_s: float) -> dict[int, bool]:
-        """Whether TLC accepts each of these traces, by its place from 0.
+        """Replay traces in one run of TLC, and return whether each was accepted, by its index in `packed`.
 
-        If TLC stops at an error or a violation, there is only the trace that caused it, or none if that is not known.
+        If TLC stops at an error or a violation, the result has only the trace that caused it, as not accepted. The
+        result is empty if that trace is unknown, as after a timeout.
         """
         outcome, _ = self.run_beside(packed, "TraceVariants", "", "", timeout_s)
         if outcome.exit_code == 0 and outcome.finished:
@@ -387,7 +421,14 @@ class Replay:
     def run_beside(
         self, packed: Sequence[PackedTrace], name: str, definitions: str, config: str, timeout_s: float | None = None
     ) -> tuple[tlc.TlcResult, Batch]:
-        """Run TLC on these traces with a module that extends the trace module by some definitions."""
+        """Replay traces with additional TLA+ definitions, and return TLC's result and the batch that was replayed.
+
+        Args:
+            name: The name of a new module, which extends the trace module.
+            definitions: The TLA+ body of the new module.
+            config: Lines to append to the trace module's TLC configuration.
+            timeout_s: The time limit, or None for that of the replay.
+        """
         batch = self._folder(packed)
         self._write_data(batch.folder, packed)
         self._write_beside(batch, name, definitions, config)
@@ -401,21 +442,24 @@ class Replay:
 
 
 def printing_ends(variables: Iterable[str]) -> tuple[str, str]:
-    """The definitions and the configuration with which TLC prints these variables at the end of each trace."""
+    """Return a TLA+ definition and a configuration line that print these variables at the end of each trace."""
     record = ", ".join(f"{name} |-> {name}" for name in variables)
     definition = f'AtEnd == cursor <= Len(Traces[trace]) \\/ PrintT(<<"END", trace, ToString([{record}])>>)'
     return definition, "CONSTRAINT AtEnd"
 
 
 def printed_ends(outcome: tlc.TlcResult) -> Iterator[tuple[int, str]]:
-    """The place (from 0) of each trace whose end was printed, and the TLA+ record of its variables."""
+    """Yield (index of the trace from 0, TLA+ record of its variables) for each final state that TLC printed."""
     for line in outcome.printed:
         if match := _END.match(line):
             yield int(match[1]) - 1, match[2].replace('\\"', '"').replace("\\\\", "\\")
 
 
 def _partition(lengths: Sequence[int], jvms: int) -> Iterator[list[int]]:
-    """Batches of keys with about the same number of events: longest first, each into the emptiest batch."""
+    """Split the indices of `lengths` into batches with about equal numbers of events, leaving out empty traces.
+
+    The traces are taken longest first, and each goes into the emptiest batch.
+    """
     total = sum(lengths)
     count = max(min(jvms, total // BATCH_EVENTS_MIN), -(-total // BATCH_EVENTS_MAX), 1)
     batches: list[list[int]] = [[] for _ in range(count)]
@@ -429,17 +473,20 @@ def _partition(lengths: Sequence[int], jvms: int) -> Iterator[list[int]]:
 
 
 def _reached(outcome: tlc.TlcResult) -> set[int]:
-    """The numbers of the traces whose end TLC reached."""
+    """Return the numbers, counted from 1, of the traces whose end TLC reached."""
     return {int(match[1]) for line in outcome.printed if (match := _OK.match(line))}
 
 
 def _last_state(outcome: tlc.TlcResult) -> str:
-    """The state in which TLC stopped. An initial state is only part of a message."""
+    """Return the text of the state in which TLC stopped, or TLC's whole log if it printed no behaviour.
+
+    TLC reports an initial state only as part of a message in the log.
+    """
     return outcome.behaviour[-1] if outcome.behaviour else "\n".join(outcome.log)
 
 
 def _position(state: str) -> tuple[int, int]:
-    """The trace and the cursor of a state that TLC printed; 0 if it has none."""
+    """Return the variables `trace` and `cursor` of a state that TLC printed, with 0 for a missing variable."""
     found = dict(_VARIABLE.findall(state))
     return int(found.get("trace", 0)), int(found.get("cursor", 0))
 

@@ -24,14 +24,22 @@ from checker.trace.manifest import EventKind, Manifest
 from checker.trace.mapping import listed
 
 SCANNED_MAX: Final = 100
-"""Events of a kind that are searched for undeclared fields, in traces whose declared fields are all mandatory."""
+"""The maximum number of events of one kind to search for fields that the manifest does not declare.
+
+The limit applies only to kinds whose declared fields are all mandatory and are read directly from a trace.
+"""
 
 _SPAN_FIELDS: Final = ("id", "trace", "parent", "links", "causes", "start", "end", "status", "resource")
 _WHOLE_EVENT: Final = re.compile(r"\be\b(?!\.\w)")
 
 
 def find(replay: Replay, *, is_accepted: bool) -> Unconstrained:
-    """Analyse the kinds of events that the run has. Other values are tried only if all its traces were accepted."""
+    """Return the logged fields and the spec's variables that a finished replay has not really checked.
+
+    Only the kinds of events that occur in the run are analysed. If `is_accepted` is true, meaning that all traces were
+    accepted, and the manifest's `vary_fields` is on, TLC also replays events with altered fields to find those without
+    effect.
+    """
     manifest, source = replay.manifest, replay.driver.source
     declared, undeclared = _logged(manifest, replay.traces)
     words = set(re.findall(r"\w+", " ".join(map(without_comments, source.texts.values()))))
@@ -55,7 +63,7 @@ def find(replay: Replay, *, is_accepted: bool) -> Unconstrained:
 
 
 def _logged(manifest: Manifest, traces: Traces) -> tuple[set[EventField], set[EventField]]:
-    """The fields that events have: those that the manifest declares, and the paths of all others."""
+    """Return two sets of (kind, field) that occur in the traces: those that the manifest declares, and all others."""
     declared, undeclared = set[EventField](), set[EventField]()
     kinds = traces.kind.tobytes()
     for kind in manifest.kinds.values():
@@ -69,7 +77,7 @@ def _logged(manifest: Manifest, traces: Traces) -> tuple[set[EventField], set[Ev
 
 
 def _known_paths(manifest: Manifest, kind: EventKind) -> Iterator[str]:
-    """The paths of a kind's fields, and of what selects, orders and splits events."""
+    """Yield the paths of a kind's declared fields, and of the fields that select, order or split events."""
     yield from (source.path or name for name, source in kind.sources.items())
     paths = [manifest.split_by, manifest.order.field, kind.selector.join_by, *kind.selector.where]
     if log := manifest.log:
@@ -113,7 +121,7 @@ def _observed(manifest: Manifest, kind: EventKind) -> Mapping[str, str]:
 
 
 def _is_mentioned(manifest: Manifest, source: Source, kind: EventKind, name: str) -> bool:
-    """May a formula of a generated module read the field, other than to observe it?"""
+    """Return whether a generated trace module may read the field `name`, apart from comparing it in `spec.observe`."""
     spec, observed = manifest.spec, _observed(manifest, kind)
     assert spec is not None
     if kind.name in spec.initial or name in manifest.params:
@@ -129,7 +137,7 @@ def _is_mentioned(manifest: Manifest, source: Source, kind: EventKind, name: str
 
 
 def _compared_variables(manifest: Manifest, source: Source, fields: Collection[EventField]) -> set[str]:
-    """The names on one side of an equation that has one of these fields on the other, and all names that they use."""
+    """Return the TLA+ names that an equation compares with one of these fields, and all names that they use in turn."""
     names: set[str] = set()
     for kind in {kind for kind, _ in fields}:
         prefix = r"\b(?:e|traceEvent)\." if manifest.spec else rf"\b{kind}_"

@@ -17,23 +17,23 @@ from checker.tla.literals import corrupted
 from checker.trace.pack import PackedTrace
 
 EventField = tuple[str, str]
-"""A kind of event, and a field of it or a path such as `message.term`."""
+"""A pair of an event kind and one of its fields. The field is a name, or a path such as `message.term`."""
 
 SEARCHED_EVENTS_MAX: Final = 20_000
-"""How many events of a run are searched for occurrences of the fields."""
+"""The maximum number of a run's events that are searched for occurrences of the fields to vary."""
 STEPS_MAX: Final = 9
-"""Among this many occurrences of a field, every fourth and the last are varied."""
+"""The number of early occurrences of a field to consider. Every fourth of them and the last get an altered value."""
 FOLLOWING_EVENTS: Final = 100
-"""How many events after the varied one are replayed, since only a later one may contradict it."""
+"""The number of events to replay after an altered event, because only a later event may contradict the new value."""
 REPLAYED_EVENTS_MAX: Final = 5_000
-"""Events in one run of TLC."""
+"""The maximum total number of events in the altered traces that one run of TLC replays."""
 BUDGET_S: Final = 20.0
-"""The time for all runs together."""
+"""The total time limit for all runs of TLC that try altered fields."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Occurrence:
-    """An event that has a field; `member` is the part of it to vary, if it is a record."""
+    """An occurrence of a field in one event. If the value is a record, `member` names the entry to vary."""
 
     trace: PackedTrace
     place: int
@@ -52,7 +52,12 @@ class _Occurrence:
 
 
 def vary(replay: Replay, fields: Collection[EventField]) -> tuple[set[EventField], set[EventField]]:
-    """Of these fields, those whose variants were all accepted, and those that could not be tried within the limits."""
+    """Replay parts of an accepted run with altered values in `fields`, to find the fields that the spec ignores.
+
+    Returns:
+        The fields for which TLC accepted every altered trace, and the fields that could not be tried within the limits
+        on time and events. A field for which an altered trace was refused is in neither set.
+    """
     occurrences = _occurrences(replay, fields) if fields else {}
     untested = set(fields) - {(kind, path.partition(".")[0]) for kind, path in occurrences}
     accepted, end = set[EventField](), time.monotonic() + BUDGET_S
@@ -89,7 +94,11 @@ def _occurrences(replay: Replay, fields: Collection[EventField]) -> dict[EventFi
 
 
 def _variants(replay: Replay, occurrences: Sequence[_Occurrence], is_invented: bool) -> Iterator[PackedTrace]:
-    """Variants at a few early steps, as the first is often a special case, and at the last initial event."""
+    """Yield copies of traces in each of which one occurrence of a field has another value.
+
+    The last initial event and a few early steps are varied, because the first step is often a special case. The value
+    is taken from another occurrence, unless `is_invented` is true.
+    """
     initial = [each for each in occurrences if each.place < each.trace.initial]
     steps = [each for each in occurrences if each.place >= each.trace.initial][:STEPS_MAX]
     for each in (*initial[-1:], *steps[:-1:4], *steps[-1:]):
@@ -104,7 +113,7 @@ def _variants(replay: Replay, occurrences: Sequence[_Occurrence], is_invented: b
 
 
 def _ordinal(replay: Replay, own: _Occurrence, other: _Occurrence | None) -> int:
-    """The field's ordinal with the value of the other occurrence, or else with an invented value."""
+    """Return the ordinal that the field `own` would have with the value of `other`, or an invented value for None."""
     ordinals = replay.packer.ordinals
     table = ordinals.tables[own.domain]
     if own.member is not None:
@@ -121,7 +130,7 @@ def _ordinal(replay: Replay, own: _Occurrence, other: _Occurrence | None) -> int
 
 
 def _batch(variants: dict[EventField, list[PackedTrace]]) -> list[tuple[EventField, PackedTrace]]:
-    """All variants of as many fields as fit into one run."""
+    """Return (field, altered trace) for all variants of as many fields as fit into one run of TLC."""
     batch: list[tuple[EventField, PackedTrace]] = []
     left = REPLAYED_EVENTS_MAX
     for name, traces in variants.items():

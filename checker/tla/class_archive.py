@@ -26,7 +26,10 @@ Short == Len(x) < 2 /\ PrintT([i \in DOMAIN x |-> x[i]])
 
 @cache
 def java_options(java: Path, jars: tuple[Path, ...]) -> tuple[str, ...]:
-    """The options that make this Java use an archive of a class path that ends with TLC; none if it cannot be made."""
+    """Return the JVM options that speed up TLC's start with a class data archive, which is created on first use.
+
+    `jars` is the class path, and must end with TLC's jar. The result is empty if the archive cannot be created.
+    """
     jar = jars[-1]
     try:
         versions = repr([(str(path), path.stat().st_size, path.stat().st_mtime_ns) for path in (java, *jars)])
@@ -39,7 +42,7 @@ def java_options(java: Path, jars: tuple[Path, ...]) -> tuple[str, ...]:
 
 
 def _make(java: Path, class_path: str, archive: Path) -> None:
-    """List the classes that a small model needs, and archive them. Another process may do so at the same time."""
+    """Create an archive of the classes that TLC loads for a small model. Several processes may do so at once."""
     archive.parent.mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory(dir=archive.parent) as scratch:
         folder = Path(scratch)

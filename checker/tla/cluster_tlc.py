@@ -14,17 +14,20 @@ from checker.tla.libraries import module_texts
 
 SENT: Final = (".tla", ".cfg")
 Texts = Mapping[str, str]
-"""The text of each file, by name."""
+"""A mapping from the names of files to their contents."""
 
 
 class ClusterTlc:
-    """A tlc.Replayer whose TLCs run on a cluster."""
+    """An implementation of `tlc.Replayer` that runs TLC on the workers of a Dask cluster."""
 
     def __init__(self, cluster: DaskCluster) -> None:
         self._cluster = cluster
 
     def replay(self, module: Path, libraries: Sequence[Path], heap_mb: int, timeout_s: float | None) -> tlc.TlcResult:
-        """Like Tool.replay. Also raises CannotCheck if the cluster fails."""
+        """Send a trace module, its configuration and its libraries to a Dask worker, and return TLC's result there.
+
+        Raises CannotCheck if the cluster fails, or if the worker cannot start TLC.
+        """
         modules = {f"{name}.tla": text for name, text in module_texts(libraries).items()}
         arguments = (module.name, _texts(module.parent), modules, heap_mb, timeout_s)
         return self._cluster.call(RemoteCall(f"a partition of the trace ({module.stem})", replay_texts, arguments))
@@ -34,7 +37,16 @@ class ClusterTlc:
 
 
 def replay_texts(name: str, beside: Texts, libraries: Texts, heap_mb: int, timeout_s: float | None) -> tlc.TlcResult:
-    """On a worker: write the modules, and replay the named one with the local TLC."""
+    """Write TLA+ files to a scratch directory on a Dask worker, run the worker's TLC, and return its result.
+
+    Args:
+        name: The file name of the trace module to run.
+        beside: The contents of that module and of the other files in its folder, by file name.
+        libraries: The contents of the library modules, by file name.
+
+    Raises:
+        CannotCheck: The worker cannot find or start TLC.
+    """
     tool = tlc.locate()
     with tempfile.TemporaryDirectory(prefix="checker-") as scratch:
         folders = Path(scratch) / "beside", Path(scratch) / "libraries"

@@ -1,4 +1,4 @@
-"""The behaviour that TLC prints after a violation, as steps with the value of each variable."""
+"""Parses the counterexample that TLC prints after a violation into steps, with the value of each variable."""
 
 import re
 from collections.abc import Sequence
@@ -12,7 +12,10 @@ _VARIABLE: Final = re.compile(r"^(?:/\\ )?(\w+) = ", re.MULTILINE)
 
 
 class Step(msgspec.Struct, frozen=True):
-    """A state, and the action that led to it, with its `place` as `File.tla:line`. Values are as TLC prints them."""
+    """A state of a TLC counterexample, and the action that led to it.
+
+    `place` is the action's location as `File.tla:line`, or "". `values` has each variable's value as TLC printed it.
+    """
 
     action: str
     place: str
@@ -20,9 +23,14 @@ class Step(msgspec.Struct, frozen=True):
 
 
 class Counterexample(msgspec.Struct, frozen=True):
-    """A violation of liveness goes on forever: it `stutters` in the last state, or returns to state `loop` (from 1).
+    """A behaviour with which TLC shows that an invariant or a property is violated.
 
-    `closing` is the step that does so.
+    A counterexample to liveness is infinite, so it ends either by stuttering or with a loop.
+
+    Attributes:
+        loop: The number, from 1, of the state to which the last state returns, or None if there is no loop.
+        closing: The step that closes the loop, if there is one.
+        stutters: Whether the behaviour stays in its last state forever.
     """
 
     steps: list[Step] = []
@@ -32,7 +40,7 @@ class Counterexample(msgspec.Struct, frozen=True):
 
 
 def parse(states: Sequence[str]) -> Counterexample:
-    """Parse `TlcResult.behaviour`."""
+    """Parse the states that TLC printed after a violation (`TlcResult.behaviour`) into a counterexample."""
     steps: list[Step] = []
     for state in states:
         head = _HEAD.match(state.partition("\n")[0])

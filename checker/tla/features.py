@@ -1,4 +1,4 @@
-"""Which keywords and modules a release of TLC has, and what to say to a user whose spec needs more."""
+"""Detects the keywords and modules that a release of TLC supports, and advises a user whose spec needs more."""
 
 import re
 import zipfile
@@ -10,7 +10,7 @@ from checker.errors import CannotCheck
 from checker.tla import tlc_config
 
 TRANSLATED: Final = {"CHECK_DEADLOCK": "passed as an option", "ALIAS": "left out: counterexamples show all variables"}
-"""The newer keywords of configurations that any TLC can do without, and what becomes of them."""
+"""The newer configuration keywords that the checker handles for an old TLC, each with a note on how it does so."""
 NEWER_KEYWORDS: Final = (*TRANSLATED, "POSTCONDITION", "_PERIODIC", "_POSSIBLE", "_RL_REWARD")
 NEWER_MODULES: Final = ("Json", "TLCExt")
 COMMUNITY_MODULES: Final = (
@@ -28,7 +28,14 @@ _NO_TRACE_MODULE: Final = "-noGenerateSpecTE"
 
 @dataclass(frozen=True, slots=True)
 class Features:
-    """What a jar has. `options` are extra ones that it needs. See `can_link` for `links_community`."""
+    """The capabilities of one release of tla2tools.jar.
+
+    Attributes:
+        options: Extra command-line options that this TLC needs.
+        missing_keywords: The newer configuration keywords that this TLC does not know.
+        standard_modules: The names of the modules in the jar.
+        links_community: Whether this TLC can load the Java classes of the Community Modules.
+    """
 
     options: tuple[str, ...] = ()
     missing_keywords: tuple[str, ...] = ()
@@ -37,16 +44,23 @@ class Features:
 
     @property
     def missing_modules(self) -> list[str]:
-        """The standard modules of current releases that it lacks."""
+        """The names of the standard modules that current releases of TLC have, but this release lacks."""
         return [name for name in NEWER_MODULES if name not in self.standard_modules]
 
     def can_link(self, library: Path) -> bool:
-        """An old TLC does not start with the Java classes of the Community Modules; it gets only their TLA+."""
+        """Return whether the jar `library` may be put on the class path of this TLC.
+
+        An old TLC does not start with the Java classes of the Community Modules, so it gets only their TLA+ source.
+        """
         with zipfile.ZipFile(library) as jar:
             return self.links_community or _OVERRIDES not in jar.namelist()
 
     def adapted(self, config: str, name: str) -> str:
-        """A configuration for this jar, without CHECK_DEADLOCK. Raises CannotCheck if that would check less."""
+        """Return the text of a configuration without CHECK_DEADLOCK, and without ALIAS if this TLC does not know it.
+
+        `name` is the configuration's file name, for the error message. Raises CannotCheck if the configuration has
+        another keyword that this TLC lacks, because dropping that keyword would weaken the check.
+        """
         used = {keyword for keyword, _ in tlc_config.sections(config)}
         unknown = used.intersection(self.missing_keywords)
         if needed := sorted(unknown - TRANSLATED.keys()):
@@ -55,7 +69,10 @@ class Features:
         return tlc_config.without_settings(config, dropped) if dropped else config
 
     def explained(self, error: str, *, has_community: bool) -> str:
-        """An error of TLC or SANY, with the remedy if the spec needs a module or an operator that is not here."""
+        """Return an error message of TLC or SANY, with advice if the cause may be a missing module or an old release.
+
+        Any other message is returned unchanged. `has_community` says whether the Community Modules are available.
+        """
         if missing := re.search(r"Cannot find source file for module (\w+) imported in module (\w+)", error):
             needs = f"{missing[2]} needs the module {missing[1]}"
             if missing[1] in NEWER_MODULES:
@@ -73,7 +90,7 @@ class Features:
 
 
 def of_jar(jar: zipfile.ZipFile) -> Features:
-    """Look into a tla2tools.jar. Raises KeyError if it has no TLC."""
+    """Return the keywords, modules and options that a tla2tools.jar supports. Raises KeyError if the jar has no TLC."""
     names = jar.namelist()
     reader = b"".join(jar.read(name) for name in names if name.endswith("/ModelConfig.class"))
     return Features(

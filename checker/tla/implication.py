@@ -19,10 +19,13 @@ _UNCHANGED: Final = re.compile(r"UNCHANGED (?:(\w+)|<<([\w ,]+)>>)")
 
 @dataclass(frozen=True, slots=True)
 class Goal:
-    """The statement that one of `operators` holds for some arguments, or that `subscript` is unchanged.
+    """A statement to derive from the syntax of a TLA+ formula: that a step takes one of some actions, or stutters.
 
-    The definitions in `replaced` are not expanded, because TLC's configuration gives them another meaning. The
-    conditions in `false` are assumed not to hold.
+    Attributes:
+        operators: The names of the actions. The goal is met if one of them holds for some arguments.
+        subscript: The name of the tuple of variables, if the goal is also met when that tuple is unchanged.
+        replaced: The definitions that must not be expanded, because TLC's configuration gives them another meaning.
+        false: The conditions of IF that are assumed not to hold.
     """
 
     source: Source
@@ -32,7 +35,10 @@ class Goal:
     false: Collection[str] = ()
 
     def follows_from(self, formula: str, expanding: frozenset[str] = frozenset()) -> bool:
-        """Return whether the formula implies the goal. `expanding` has the definitions that the formula is part of."""
+        """Return whether the structure of a TLA+ formula shows that it implies this goal. False means "not shown".
+
+        `expanding` names the definitions that are already being expanded, which stops endless recursion.
+        """
         match outermost(formula):
             case Junction(operator, parts):
                 return (any if operator == AND else all)(self.follows_from(part, expanding) for part in parts)

@@ -26,7 +26,10 @@ from checker.tla.user_cache import user_cache
 API_URL: Final = "https://api.github.com"
 TOKEN_VARIABLE: Final = "GITHUB_TOKEN"
 TOOLS_RELEASE: Final = "v1.8.0"
-"""The first that the Community Modules work with. GitHub calls it a pre-release, so it is not the "latest"."""
+"""The release of the TLA+ tools to install by default, which is the first that works with the Community Modules.
+
+GitHub lists it as a pre-release, so asking for "latest" would not find it.
+"""
 LATEST: Final = "latest"
 TIMEOUT_S: Final = 60.0
 FILE_BYTES_MAX: Final = 200 * 2**20
@@ -34,7 +37,11 @@ _RECORD: Final = "installed.json"
 
 
 class Wanted(NamedTuple):
-    """A file of a release, by its tag or LATEST. Without `sha256`, the checksum that the release publishes counts."""
+    """A file to download from a GitHub release.
+
+    `release` is a tag or "latest". `sha256` is the expected checksum, or None to use the checksum that the release
+    publishes.
+    """
 
     repository: str
     name: str
@@ -43,7 +50,7 @@ class Wanted(NamedTuple):
 
 
 class Download(msgspec.Struct, frozen=True):
-    """A file that has been verified; `verified_by` says against which checksum."""
+    """A downloaded file in the user's cache. `verified_by` describes the checksum against which it was verified."""
 
     name: str
     release: str
@@ -75,7 +82,10 @@ class _Release(msgspec.Struct):
 
 
 def current() -> Installation | None:
-    """The installation, if there is one. Raises CannotCheck if it is damaged, rather than fall back to an older TLC."""
+    """Return the jars that `checker tlc install` has downloaded, or None if nothing is installed.
+
+    Raises CannotCheck if the installation is damaged, so that the checker does not silently fall back to an older TLC.
+    """
     record = _folder() / _RECORD
     if not os.path.exists(record):  # noqa: PTH110 # which does not raise if the cache cannot be read at all
         return None
@@ -92,7 +102,18 @@ def current() -> Installation | None:
 
 
 def install(tools: Wanted, community: Wanted, api_url: str, try_out: Callable[[Installation], None]) -> Installation:
-    """Download both files, and make them the default unless `try_out` raises. Raises CannotCheck and OSError."""
+    """Download the TLA+ tools and the Community Modules, verify their checksums, and make them the default.
+
+    After any error, the previous installation stays in use.
+
+    Args:
+        api_url: The base URL of GitHub's REST API, or of a mirror.
+        try_out: A test of the new installation, which rejects it by raising an exception.
+
+    Raises:
+        CannotCheck: A download failed, or its checksum is missing or wrong.
+        OSError: The user's cache could not be written.
+    """
     new = Installation(_download(tools, api_url), _download(community, api_url))
     try_out(new)
     _write(_folder() / _RECORD, msgspec.json.encode(new))
@@ -100,7 +121,10 @@ def install(tools: Wanted, community: Wanted, api_url: str, try_out: Callable[[I
 
 
 def uninstall() -> bool:
-    """Delete all that was downloaded; False if nothing was installed. Raises OSError."""
+    """Delete all jars that `checker tlc install` has downloaded, and return whether there was an installation.
+
+    Raises OSError if the record of the installation cannot be deleted.
+    """
     was_installed = (_folder() / _RECORD).exists()
     (_folder() / _RECORD).unlink(missing_ok=True)
     shutil.rmtree(_folder(), ignore_errors=True)
@@ -134,7 +158,11 @@ def _download(wanted: Wanted, api_url: str) -> Download:
 
 
 def _checksum(wanted: Wanted, release: _Release, asset: _Asset) -> tuple[str, str, str]:
-    """The algorithm, the value and its source. GitHub has digests since June 2025; older notes have `SHA-1|name`."""
+    """Return the expected checksum of a download as (algorithm, value, description of its source).
+
+    GitHub has published digests since June 2025, and older release notes have lines `SHA-1|name`. Raises CannotCheck if
+    neither exists and the user has given no checksum.
+    """
     if wanted.sha256:
         return "sha256", wanted.sha256, "the SHA-256 that was given"
     if asset.digest and asset.digest.startswith("sha256:"):

@@ -1,4 +1,4 @@
-"""The search path for TLA+ modules: folders and jars, of which the first that has a module provides it."""
+"""Reads TLA+ modules from a search path of folders and jars. The first entry that has a module provides it."""
 
 import re
 import zipfile
@@ -10,14 +10,17 @@ from checker.errors import CannotCheck
 from checker.resources import package_directory
 
 COMMUNITY: Final = package_directory("checker") / "community"
-"""Our own definitions of the most used operators of the TLA+ Community Modules. It ends every search path."""
+"""The folder with our substitutes for the most used operators of the TLA+ Community Modules. It is searched last."""
 _IMPORTS: Final = re.compile(r"\b(?:EXTENDS|INSTANCE)\s+(\w+(?:\s*,\s*\w+)*)")
 _IN_CODE: Final = re.compile(r'\(\*|\\\*.*|(?P<string>"(?:[^"\\\n]|\\.)*")')
 _IN_COMMENT: Final = re.compile(r"\(\*|\*\)")
 
 
 def module_texts(search_path: Iterable[Path]) -> dict[str, str]:
-    """The text of each module on the path, by its name. Raises CannotCheck if a library cannot be read."""
+    """Return the text of every TLA+ module in the given folders and jars, by the module's name.
+
+    If a name occurs twice, the earlier entry wins. Raises CannotCheck if a folder or jar cannot be read.
+    """
     texts: dict[str, str] = {}
     for library in search_path:
         try:
@@ -29,7 +32,7 @@ def module_texts(search_path: Iterable[Path]) -> dict[str, str]:
 
 
 def write_modules(texts: Mapping[str, str], folder: Path) -> Path:
-    """Write these modules into one folder, and return it."""
+    """Write each text to `<folder>/<name>.tla`, creating the folder if necessary, and return the folder."""
     folder.mkdir(parents=True, exist_ok=True)
     for name, text in texts.items():
         (folder / f"{name}.tla").write_text(text, encoding="utf-8")
@@ -37,7 +40,11 @@ def write_modules(texts: Mapping[str, str], folder: Path) -> Path:
 
 
 def dependencies(texts: Mapping[str, str], module: str) -> dict[str, str]:
-    """The texts of a module and of all in `texts` that it may extend or instantiate, at any depth; possibly more."""
+    """Return the entries of `texts` for a TLA+ module and for all that it extends or instantiates, at any depth.
+
+    `texts` maps the names of modules to their source. The search is textual, so the result may include unneeded
+    modules.
+    """
     found: dict[str, str] = {}
     waiting = {module} & texts.keys()
     while waiting:
@@ -49,7 +56,7 @@ def dependencies(texts: Mapping[str, str], module: str) -> dict[str, str]:
 
 
 def without_comments(text: str) -> str:
-    """The text without its comments. Blanks replace block comments, so that columns stay the same."""
+    """Return TLA+ text without its comments. Spaces replace block comments, so that lines and columns are preserved."""
     kept: list[str] = []
     depth, position = 0, 0
     while found := (_IN_COMMENT if depth else _IN_CODE).search(text, position):

@@ -14,33 +14,50 @@ from msgspec import UNSET
 from checker.tla.tla_value import Function, Set, Text, Value
 
 NULL: Final = "TraceNull"
-"""JSON's null is a model value, because TLC can compare nothing else with values of every type."""
+"""The name of the TLA+ model value that represents JSON's null.
+
+A model value is used because TLC can compare nothing else with values of every type.
+"""
 
 ABSENT: Final = "TraceAbsent"
-"""The model value of an optional field that an event does not have; UNSET in Python."""
+"""The name of the TLA+ model value for an optional field that an event lacks. Python code uses UNSET for it."""
 
 INTEGER_MAX: Final = 2**31 - 1
-"""TLC's integers have 32 bits."""
+"""The largest integer that TLC can represent, since its integers have 32 bits."""
 
 CORRUPTION: Final = 1_000
-"""How far a canary moves an integer. Its neighbour might be another choice that the spec allows."""
+"""The amount by which an integer is changed to make a deliberately wrong trace.
+
+The amount is large because the spec might allow a neighbouring value too.
+"""
 
 _ESCAPES: Final = {"\\": "\\\\", '"': '\\"', "\n": "\\n", "\t": "\\t", "\r": "\\r"}
 _UNESCAPED: Final = {escape: character for character, escape in _ESCAPES.items()}
 
 
 def model_constants(model_values: Collection[str]) -> dict[str, str]:
-    """The constants that a generated module declares, each with its model value."""
+    """Return a mapping from each constant that a generated TLA+ module declares to the name of its model value.
+
+    The result covers `model_values`, and the model values for null and for absent fields.
+    """
     return {NULL: NULL, ABSENT: ABSENT} | {_constant(name): name for name in model_values}
 
 
 def with_model_values(formula: str, model_values: Collection[str]) -> str:
-    """The formula with constants instead of the strings that stand for model values."""
+    """Return a TLA+ formula with each string literal in `model_values` replaced by that model value's constant."""
     return re.sub(r'"((?:[^"\\\n]|\\.)*)"', lambda s: _constant(s[1]) if s[1] in model_values else s[0], formula)
 
 
 def literal(value: object, *, sets: bool = False, model_values: Collection[str] = ()) -> str:
-    """The TLA+ for a JSON value; with `sets`, its arrays are sets. Raises ValueError if TLC has no such value."""
+    """Convert a JSON value to the text of a TLA+ literal. For example, `{"a": [1]}` becomes `[a |-> <<1>>]`.
+
+    Args:
+        sets: Whether arrays become sets instead of sequences.
+        model_values: The strings that stand for TLC's model values.
+
+    Raises:
+        ValueError: TLC cannot represent the value, such as a float or an integer of more than 32 bits.
+    """
     if value is UNSET:
         return ABSENT
     inner = partial(literal, sets=sets, model_values=model_values)
@@ -72,7 +89,7 @@ def literal(value: object, *, sets: bool = False, model_values: Collection[str] 
 
 
 def corrupted(value: object) -> object:
-    """A different value that TLC can compare with this one."""
+    """Return a JSON value that differs from `value`, but that TLC can compare with it without a type error."""
     match value:
         case bool():
             return not value
@@ -94,7 +111,10 @@ def corrupted(value: object) -> object:
 
 
 def as_json(value: Value) -> object:
-    """The JSON whose `literal` is this value. Model values other than NULL become strings."""
+    """Convert a parsed TLA+ value to JSON data, as the inverse of `literal`.
+
+    The model value for null becomes None, and other model values become strings.
+    """
     match value:
         case Text(text):
             return None if text == NULL else re.sub(r"\\.", lambda escape: _UNESCAPED.get(escape[0], escape[0]), text)
@@ -120,7 +140,10 @@ def _is_field_name(key: str) -> bool:
 
 
 def _escaped(character: str) -> str:
-    """TLC reads only ASCII, and no backquote. Any other character becomes a form feed and its code point."""
+    """Return a character as it must be written in a TLA+ string.
+
+    TLC reads only ASCII, and no backquote. Any other character becomes a form feed followed by its code point.
+    """
     if character in _ESCAPES:
         return _ESCAPES[character]
     return character if " " <= character <= "~" and character != "`" else f"\\f{ord(character):x};"

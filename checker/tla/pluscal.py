@@ -16,30 +16,33 @@ _TRANSLATION: Final = re.compile(r"(?s)BEGIN TRANSLATION[^\n]*(.*?)\\\*+\s*END T
 
 
 class Translation(NamedTuple):
-    """A module with the translation of its algorithm, and the configuration that the translator proposes."""
+    """The output of the PlusCal translator: the text of the translated module, and a proposed TLC configuration."""
 
     module: str
     config: str
 
 
 def has_algorithm(module: str) -> bool:
-    """Is there PlusCal in this text?"""
+    """Return whether the text of a TLA+ module contains a PlusCal algorithm."""
     return _ALGORITHM.search(module) is not None
 
 
 def translation_in(module: str) -> str:
-    """The translation that a module has, without comments and blanks; empty if it has none."""
+    """Return the PlusCal translation in a module's text, without comments and whitespace, or "" if there is none."""
     found = _TRANSLATION.search(module)
     return "".join(without_comments(found[1]).split()) if found else ""
 
 
 def is_untranslated(module: str) -> bool:
-    """Does it have an algorithm, but no translation?"""
+    """Return whether the text of a module contains a PlusCal algorithm, but no translation to TLA+."""
     return has_algorithm(module) and not translation_in(module)
 
 
 def translate(parser: sany.Parser, name: str, module: str) -> Translation:
-    """Translate the algorithm in a module. Raises CannotCheck with the translator's message."""
+    """Translate the PlusCal algorithm in the text `module` to TLA+, working on a scratch copy called `<name>.tla`.
+
+    Raises CannotCheck, with the translator's message, if the translation fails.
+    """
     with tempfile.TemporaryDirectory(prefix="pcal-") as scratch:
         folder = write_modules({name: module}, Path(scratch))
         ended, config = parser.run(folder, "pcal.trans", f"{name}.tla"), folder / f"{name}.cfg"

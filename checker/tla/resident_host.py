@@ -34,8 +34,9 @@ import jpype
 from jpype import JClass
 
 RUNS_MAX: Final = 1000
+"""The number of TLC runs after which the JVM is replaced, because TLC does not release all of its resources."""
 THREADS_MAX: Final = 50
-"""TLC does not release everything, above all after an error. The JVM is replaced at either of these limits."""
+"""The number of live Java threads above which the JVM is replaced. TLC leaks threads, above all after an error."""
 STACK_BYTES: Final = 64 * 2**20
 
 INTERNING_CLASSES: Final = (
@@ -61,7 +62,7 @@ STATEFUL_CLASSES: Final = (
     "tlc2.tool.TLCStateMut",
     "util.UniqueString",
 )
-"""The classes whose static variables describe a run."""
+"""The Java classes whose static variables hold the state of a TLC run, and must be restored before the next run."""
 
 
 class _StaticState:
@@ -82,7 +83,7 @@ class _StaticState:
         self._strings = [string for string in self._slots if string is not None]
 
     def restore(self) -> None:
-        """Forget every run since the snapshot."""
+        """Reset TLC's static variables and its table of interned strings to the snapshot."""
         for field, owner, value in self._values:
             field.set(owner, value)
         self._slots_field.set(self._table, self._slots.clone())

@@ -1,8 +1,8 @@
-"""SANY, the parser of the TLA+ tools, as a function: what the modules of a spec declare, define and instantiate.
+"""Runs SANY, the parser of the TLA+ tools, to find what the modules of a spec declare, define and instantiate.
 
-SANY exports its semantic tree as XML (sany.xsd in the jar). Only the top level of each module is kept, with the place
-of each expression, so that its text can be taken from the source. Java takes a second to start, so the result is
-cached by the digest of the jar and the modules.
+SANY exports its semantic tree as XML (sany.xsd in the jar). Only the top level of each module is kept, with the
+location of each expression, so that its text can be taken from the source. Java takes a second to start, so the result
+is cached by the digest of the jar and the modules.
 """
 
 import enum
@@ -33,7 +33,10 @@ _NOISE: Final = re.compile(r"Parsing file|Semantic processing|Linting of|\*{6} S
 
 
 class Level(enum.IntEnum):
-    """What an expression depends on ("Specifying Systems", 17.2)."""
+    """The level of a TLA+ expression: whether it depends on constants only, a state, a step or a whole behaviour.
+
+    See "Specifying Systems", 17.2.
+    """
 
     CONSTANT = 0
     STATE = 1
@@ -42,7 +45,7 @@ class Level(enum.IntEnum):
 
 
 class Span(msgspec.Struct, frozen=True, order=True):
-    """A piece of a module, from its first to its last character; lines and columns count from 1."""
+    """A range of source text in a TLA+ module, including both ends. Lines and columns count from 1."""
 
     module: str
     line: int
@@ -52,9 +55,11 @@ class Span(msgspec.Struct, frozen=True, order=True):
 
 
 class Operator(msgspec.Struct, frozen=True):
-    """A defined operator. A member of a named instance is called `Instance!Name`, and has the span of the INSTANCE.
+    """The definition of a TLA+ operator, as the parser SANY reports it.
 
-    `uses` has the name and the body of each operator that it mentions, except those that its own LETs define.
+    `span` locates the whole definition, and `body` its right-hand side. `uses` has the name and the body's location of
+    each operator that the definition mentions, except those from its own LETs. A member of a named instance is called
+    `Instance!Name`, and has the span of the INSTANCE statement.
     """
 
     name: str
@@ -66,7 +71,10 @@ class Operator(msgspec.Struct, frozen=True):
 
 
 class Instance(msgspec.Struct, frozen=True):
-    """An INSTANCE statement, with or without a name, and the expression for each name after WITH."""
+    """A TLA+ INSTANCE statement. `name` is "" if the instance is unnamed.
+
+    `substitutions` maps each name after WITH to the location of the expression that replaces it.
+    """
 
     name: str
     module: str
@@ -75,7 +83,7 @@ class Instance(msgspec.Struct, frozen=True):
 
 
 class Module(msgspec.Struct, frozen=True):
-    """All that is visible in a module, also through the modules that it extends."""
+    """The declarations and definitions that are visible in a TLA+ module, including those that it gets by EXTENDS."""
 
     variables: dict[str, Span]
     constants: dict[str, Span]
@@ -84,14 +92,17 @@ class Module(msgspec.Struct, frozen=True):
 
 
 class SpecError(CannotCheck):
-    """SANY refuses a spec; the message is its own."""
+    """A syntax or semantic error in a TLA+ spec. The message comes from the parser, SANY."""
 
 
 @dataclass(frozen=True, slots=True)
 class Parser:
-    """The SANY of one jar; `java` is the command with its class path.
+    """A wrapper for SANY, the TLA+ parser, from one tla2tools.jar.
 
-    `library_texts` returns the modules that end every search path, and `explained` adds a remedy to an error.
+    Attributes:
+        java: The Java command, including the class path.
+        library_texts: A function that returns the source of the modules that end every search path, by name.
+        explained: A function that adds advice to an error message.
     """
 
     java: tuple[str, ...]
@@ -100,10 +111,16 @@ class Parser:
     explained: Callable[[str], str]
 
     def parse(self, texts: Mapping[str, str], root: str) -> dict[str, Module]:
-        """The root and all modules that it needs, each after those that it imports.
+        """Parse the TLA+ module `root`, and return it and all modules that it needs, by name.
 
-        `texts` has their source, without tabs, except for the standard modules. Raises SpecError, and CannotCheck if
-        Java fails.
+        Each module comes after those that it imports. The result is cached on disk.
+
+        Args:
+            texts: The source of each needed module by name, without tabs. The standard modules need not be included.
+
+        Raises:
+            SpecError: The spec is not valid TLA+.
+            CannotCheck: Java could not be run.
         """
         key = xxhash.xxh3_128_hexdigest(msgspec.json.encode([self.jar_digest, root, sorted(texts.items())]))
         cached = user_cache() / f"sany-{_CACHE_FORMAT}" / f"{key}.json"
@@ -118,7 +135,10 @@ class Parser:
         return modules
 
     def run(self, folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
-        """Run a main class of the jar in a scratch folder. Raises CannotCheck if Java does not start or end."""
+        """Run a Java class of tla2tools.jar in the scratch directory `folder`, and return its exit code and output.
+
+        `arguments` begins with the name of the class. Raises CannotCheck if Java does not start, or times out.
+        """
         command = [self.java[0], f"-Djava.io.tmpdir={tempfile.mkdtemp(dir=folder)}", *self.java[1:], *arguments]
         try:
             return subprocess.run(

@@ -27,7 +27,11 @@ Kind = Literal["initial", "invariant", "action", "fairness", "liveness", "unreco
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """A conjunct. `text` keeps its columns. If it `is_rewritten`, TLC would not find this form in the original."""
+    """A conjunct of a temporal formula, classified by kind, such as an invariant or a fairness condition.
+
+    `text` keeps its original columns. `is_rewritten` is true if the text was derived by substituting arguments or
+    moving a quantifier, so that TLC would not find this form in the original formula.
+    """
 
     kind: Kind
     text: str
@@ -35,15 +39,20 @@ class Part:
 
     @property
     def is_safety(self) -> bool:
-        """Can TLC check its text step by step?"""
+        """Whether the conjunct is an initial predicate, `[]P` or `[][A]_v`, which TLC can check step by step."""
         return self.kind in ("initial", "invariant", "action")
 
 
 @dataclass(frozen=True, slots=True)
 class Specification:
-    """The conjuncts of the initial predicate, the next-state relation, and all `other` conjuncts except fairness.
+    r"""A TLA+ specification of the form `Init /\ [][Next]_vars /\ ...`, split into its parts.
 
-    A step that leaves the `subscript` unchanged need not be one of `next`. Without one, that is all variables.
+    Attributes:
+        init: The conjuncts of the initial predicate.
+        next: The next-state relation, or None if none was found.
+        other: All remaining conjuncts, except fairness conditions.
+        subscript: The expression `vars`, or None for all variables. A step that leaves it unchanged need not satisfy
+            `next`.
     """
 
     init: Sequence[str]
@@ -53,17 +62,20 @@ class Specification:
 
 
 def parts(source: Source, formula: str) -> list[Part]:
-    """The conjuncts of a formula, through all definitions and instances that are temporal."""
+    """Split a temporal formula into classified conjuncts, expanding temporal definitions, also those of instances."""
     return list(_parts(source, formula, frozenset(), frozenset()))
 
 
 def is_safety(source: Source, formula: str) -> bool:
-    """Does TLC check this property, as it is written, without its algorithm for liveness?"""
+    """Return whether TLC can check a property step by step as it is written, without its algorithm for liveness."""
     return all(part.is_safety and not part.is_rewritten for part in parts(source, formula))
 
 
 def split(source: Source, formula: str) -> Specification | None:
-    """Take `Init /\\ [][Next]_v /\\ ...` apart. Of several actions, Next is the one of that name, or else the first."""
+    r"""Split a formula of the form `Init /\ [][Next]_v /\ ...` into its parts, or return None if it has another form.
+
+    If several conjuncts have the form `[][A]_v`, the next-state relation is the action called Next, or else the first.
+    """
     found = parts(source, formula)
     initial = [part.text for part in found if part.kind == "initial"]
     boxes = {part: box for part in found if part.kind == "action" and (box := _BOX_ACTION.fullmatch(part.text))}
@@ -77,7 +89,11 @@ def split(source: Source, formula: str) -> Specification | None:
 
 
 def specification(source: Source, formula: str = "Spec") -> Specification:
-    """Like `split`, but if the formula has no such form, with the definitions Init and Next, as far as they exist."""
+    r"""Return the initial predicate, the next-state relation and the other conjuncts of a spec's main formula.
+
+    If the formula is not of the form `Init /\ [][Next]_v`, the result uses the definitions called Init and Next, as far
+    as they exist.
+    """
     if found := split(source, formula):
         return found
     plain = source.levels.keys() - {name for name, definition in source.definitions.items() if definition.parameters}
@@ -86,7 +102,10 @@ def specification(source: Source, formula: str = "Spec") -> Specification:
 
 
 def _parts(source: Source, formula: str, bound: frozenset[str], inside: frozenset[str]) -> Iterator[Part]:
-    """`bound` are the names that quantifiers around the formula bind, and `inside` the definitions being expanded."""
+    """Yield the classified conjuncts of a temporal formula.
+
+    `bound` has the names that enclosing quantifiers bind, and `inside` the definitions that are being expanded.
+    """
     text = formula.strip()
     operator, arguments = call(text) or (text, [])
     if _QUALIFIED.fullmatch(text) and text not in (*source.levels, "TRUE", "FALSE"):
@@ -107,7 +126,7 @@ def _parts(source: Source, formula: str, bound: frozenset[str], inside: frozense
 
 
 def _expanded(source: Source, operator: str, arguments: Sequence[str], bound: frozenset[str]) -> str | None:
-    """The body of a definition with these arguments, or None unless it is enough to replace names in its text."""
+    """Return an operator's body with its arguments substituted, or None if textual substitution would be unsafe."""
     definition = source.definitions.get(operator)
     if definition is None or len(definition.parameters) != len(arguments) or "\n" in "".join(arguments):
         return None
@@ -119,7 +138,11 @@ def _expanded(source: Source, operator: str, arguments: Sequence[str], bound: fr
 
 
 def _for_all(source: Source, sets: Mapping[str, str], part: Part) -> Part:
-    """The part under a universal quantifier, which commutes with `[]` only if its sets are constant."""
+    """Return a conjunct universally quantified over `sets`, which maps each bound name to its set.
+
+    The quantifier is moved inside `[]`. That is valid only for constant sets, so with other sets an invariant or an
+    action becomes unrecognised.
+    """
     head = "".join(f"\\A {name} \\in\n{members}\n:\n" for name, members in sets.items())
     if part.kind not in ("invariant", "action"):
         return Part(part.kind, head + part.text, is_rewritten=True)
@@ -131,7 +154,7 @@ def _for_all(source: Source, sets: Mapping[str, str], part: Part) -> Part:
 
 
 def _kind(source: Source, formula: str, inside: frozenset[str]) -> Kind:
-    """The kind of a temporal formula that is not a conjunction."""
+    """Classify a temporal formula that is not a conjunction."""
     text, infix = formula.strip(), connectives(formula)
     match outermost(formula):
         case If(_, operand, None) | Exists(_, operand):

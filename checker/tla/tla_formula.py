@@ -17,14 +17,14 @@ OR: Final = "\\/"
 _OPENING: Final = ("(", "[", "{", "<<", "LET", "IF")
 _CLOSING: Final = (")", "]", "}", ">>", "IN", "ELSE")
 _GREEDY: Final = ("\\E", "\\A", "\\exists", "\\forall", "LET", "IF", "CASE", "CHOOSE")
-"""What these begin extends as far as possible."""
+"""The TLA+ tokens that begin an expression which extends as far to the right as possible."""
 _CONNECTIVES: Final = (AND, OR, "\\land", "\\lor", "=>", "<=>", "\\equiv", "~>", "-+->")
 _OPERAND_END = re.compile(r"""(?!ENABLED$)\w+|".*"|[)\]}']|>>""")
 
 
 @dataclass(frozen=True, slots=True)
 class Junction:
-    """A conjunction or a disjunction, bulleted or infix."""
+    """A TLA+ conjunction or disjunction, bulleted or infix. `parts` has the text of each operand."""
 
     operator: str
     parts: tuple[str, ...]
@@ -32,7 +32,7 @@ class Junction:
 
 @dataclass(frozen=True, slots=True)
 class Exists:
-    """`bounds` has each bound name with its set."""
+    """An existentially quantified TLA+ formula. `bounds` has a (name, text of its set) pair for each bound name."""
 
     bounds: tuple[tuple[str, str], ...]
     body: str
@@ -40,7 +40,7 @@ class Exists:
 
 @dataclass(frozen=True, slots=True)
 class Let:
-    """`head` is the text from LET to IN."""
+    """A TLA+ LET expression. `head` is the text from LET up to and including IN, and `body` is the rest."""
 
     head: str
     body: str
@@ -48,7 +48,7 @@ class Let:
 
 @dataclass(frozen=True, slots=True)
 class If:
-    """IF, or an implication, which has no `otherwise`."""
+    """A TLA+ IF expression, or an implication `condition => then`, for which `otherwise` is None."""
 
     condition: str
     then: str
@@ -66,7 +66,11 @@ class _Token(NamedTuple):
 
 
 def outermost(text: str) -> Formula | None:
-    """The outermost construct of a formula without comments, or None if it is none of these."""
+    """Split a TLA+ formula at its outermost conjunction, disjunction, existential quantifier, LET, IF or implication.
+
+    Returns None for any other formula. A formula in parentheses is returned as a conjunction with one part. The text
+    must have no comments.
+    """
     tokens = list(_tokens(text))
     outer = [token for token in tokens if token.depth == 0]
     if not outer:
@@ -87,20 +91,20 @@ def outermost(text: str) -> Formula | None:
 
 
 def universal(text: str) -> tuple[dict[str, str], str] | None:
-    """The set of each bound name, and the body, if the formula is `\\A x \\in S, ... : body`."""
+    r"""Split `\A x \in S, ... : body` into the set of each bound name and the body. Returns None for other formulas."""
     outer = [token for token in _tokens(text) if token.depth == 0]
     found = _exists(text, outer) if outer and outer[0].text in ("\\A", "\\forall") else None
     return (dict(found.bounds), found.body) if found else None
 
 
 def connectives(text: str) -> set[str]:
-    """The infix operators of logic that are outside all brackets and quantifiers."""
+    """Return the infix logical operators of a TLA+ formula that are outside all brackets and quantifiers."""
     outer = (token.text for token in _tokens(text) if token.depth == 0)
     return set(takewhile(lambda token: token not in _GREEDY, outer)).intersection(_CONNECTIVES)
 
 
 def one_line(text: str) -> str:
-    """A formula for a message."""
+    """Return the text on one line, with each run of whitespace reduced to a single space and both ends stripped."""
     return " ".join(text.split())
 
 

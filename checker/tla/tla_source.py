@@ -28,9 +28,12 @@ forall geq gg in intersect land leq ll lnot lor neg notin o odot ominus oplus os
 sqcap sqcup sqsubset sqsubseteq sqsupset sqsupseteq star subset subseteq succ succeq supset supseteq times union uplus
 wr"""
 _BACKSLASH: Final = rf"/\\|\\/|\\(?:{'|'.join(sorted(_BACKSLASH_WORDS.split(), key=len, reverse=True))})"
-"""The operators that are written with a backslash. A name may follow any backslash without a blank."""
+"""The pattern for TLA+ operators with a backslash. They are listed because a name may directly follow a backslash."""
 NAME: Final = re.compile(rf'"(?:[^"\\]|\\.)*"|{_BACKSLASH}|\.\.|[.!]\w+|\w+\s*\|->|(?:\]|>>)_|(\w+)')
-"""Its group is a name; it is empty for strings, operators, the fields of records and the members of instances."""
+"""The pattern that finds identifiers in TLA+ text, and captures each in group 1.
+
+Strings, operators, record fields and members of instances match too, but leave the group empty.
+"""
 _QUALIFIED_NAME: Final = re.compile(NAME.pattern.replace(r"(\w+)", r"(\w+(?:!\w+)*)"))
 _PRIMED = re.compile(r"[\w\])]'|\bUNCHANGED\b")
 _FIELD = re.compile(r"[\[,]\s*(\w+)\s*(?::(?![>:=])|\n\s*\|->)")
@@ -40,9 +43,13 @@ _QUANTIFIED = re.compile(r"^\\A\s+(\w+)\s+\\in\s+([^:]+?)\s*:\s*(.*)$", re.DOTAL
 
 @dataclass(frozen=True, slots=True)
 class Definition:
-    """`name(parameters) == body`. `conjuncts` are the texts of its flat list, empty if its body is not one.
+    """The source text of a TLA+ definition, `name(parameters) == body`.
 
-    `lines` has the lines of its module, counted from 0, that each conjunct occupies. `words` are all names in its body.
+    Attributes:
+        conjuncts: The text of each conjunct, if the body is a bulleted conjunction. Otherwise empty.
+        is_action: Whether the body itself has a prime or UNCHANGED.
+        lines: The lines of the module, counted from 0, that each conjunct occupies.
+        words: All names in the body.
     """
 
     name: str
@@ -57,13 +64,16 @@ class Definition:
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """What is visible in a module, except from the standard modules.
+    """The parsed definitions, variables and constants that are visible in a TLA+ module, except the standard ones.
 
-    The member `Next` of `I == INSTANCE M WITH ...` is the definition `I!Next`, in the terms of this module. The body of
-    each definition means the same in a module that extends this one. Where that cannot be had, as for a body that uses
-    a LOCAL of another module, there is only an entry in `levels`; so also for functions, infix operators, and the
-    members of instances with parameters.
-    `texts` has the source of the module and of all that it needs.
+    The body of each entry in `definitions` can be copied into a module that extends this one, and means the same there.
+    For example, the member `Next` of `I == INSTANCE M WITH ...` is the definition `I!Next`, with the substitutions
+    applied.
+
+    A definition that cannot be copied has only an entry in `levels`. That applies to a body that uses a LOCAL of
+    another module, to functions, to infix operators, and to the members of instances with parameters.
+
+    `texts` has the source of the module and of all modules that it needs, by name.
     """
 
     definitions: Mapping[str, Definition]
@@ -73,7 +83,7 @@ class Source:
     texts: Mapping[str, str]
 
     def used_by(self, names: Iterable[str]) -> frozenset[str]:
-        """The definitions among these names, and all that they mention, directly or through others."""
+        """Return those of `names` that are definitions, and all definitions that they mention at any depth."""
         used: set[str] = set()
         waiting = self.definitions.keys() & names
         while waiting:
@@ -83,7 +93,7 @@ class Source:
         return frozenset(used)
 
     def level_of_names(self, text: str) -> Level:
-        """The highest level of the operators and variables that a formula mentions."""
+        """Return the highest TLA+ level (constant, state, action or temporal) of the names that a formula mentions."""
         levels = [Level.CONSTANT]
         for name in _mentioned(text):
             while name and name not in self.levels:  # a subexpression, or an instance with parameters
@@ -92,19 +102,28 @@ class Source:
         return max(levels)
 
     def is_action(self, text: str) -> bool:
-        """Does a formula refer to the next state, itself or through definitions?"""
+        """Return whether a TLA+ formula refers to the next state, directly or through definitions."""
         return has_prime(text) or self.level_of_names(text) >= Level.ACTION
 
 
 def read(parser: sany.Parser, search_path: Iterable[Path], module: str) -> Source:
-    """Read a module on the search path. Raises as `parse` does."""
+    """Find a TLA+ module in the folders and jars of `search_path`, and return its parsed definitions.
+
+    Raises sany.SpecError if the spec is not valid, and CannotCheck if a library cannot be read or SANY cannot be run.
+    """
     return parse(parser, module_texts(search_path), module)
 
 
 def parse(parser: sany.Parser, texts: Mapping[str, str], module: str, hidden: Iterable[str] = ()) -> Source:
-    """Parse one of these modules, leaving out what the `hidden` ones declare and define.
+    """Parse the TLA+ module named `module`, and return the definitions, variables and constants visible in it.
 
-    Raises sany.SpecError if the spec is not valid, and CannotCheck if SANY cannot be run.
+    Args:
+        texts: The source of each available module, by name.
+        hidden: The names of modules whose declarations and definitions are left out of the result.
+
+    Raises:
+        sany.SpecError: The spec is not valid.
+        CannotCheck: SANY cannot be run.
     """
     needed = dependencies({**parser.library_texts(), **texts}, module)
     needed = {name: re.sub(r"\r\n?", "\n", text).expandtabs(8) for name, text in needed.items()}
@@ -115,12 +134,12 @@ def parse(parser: sany.Parser, texts: Mapping[str, str], module: str, hidden: It
 
 
 def can_rename(formula: str, names: Iterable[str]) -> bool:
-    """False if `renamed` might take the field of a record for one of these names."""
+    """Return whether `renamed` can replace these names in a formula without also renaming a record field."""
     return set(_FIELD.findall(formula)).isdisjoint(names)
 
 
 def renamed(formula: str, names: Mapping[str, str]) -> str:
-    """The formula with these names replaced, and its lines indented so that bulleted lists stay aligned."""
+    """Return a TLA+ formula with each identifier in `names` replaced by its value, keeping bulleted lists aligned."""
     lines: list[str] = []
     bullets: list[tuple[int, int]] = []  # the old column of each open list, and how far it has moved
     for line in formula.split("\n"):
@@ -137,7 +156,7 @@ def renamed(formula: str, names: Mapping[str, str]) -> str:
 
 
 class _Reader:
-    """Joins what SANY found with the text of the modules."""
+    """A builder of a `Source` from SANY's parse results and the text of the modules."""
 
     def __init__(self, modules: Mapping[str, sany.Module], texts: Mapping[str, str]) -> None:
         self._modules = modules
@@ -169,7 +188,7 @@ class _Reader:
         return self._text(first_line).split() == ["LOCAL"]
 
     def _is_portable(self, operator: sany.Operator, root: sany.Module) -> bool:
-        """Does each name in its text mean the same in the root, or get the name there that does?"""
+        """Return whether each name in an operator's body means the same in the root module, or can be qualified to."""
         is_instantiated = _end(operator.span) in self._instances
         for name, body in operator.uses:
             is_same = root.operators[name].body == body if name in root.operators else body.module not in self._texts
@@ -179,7 +198,7 @@ class _Reader:
         return True
 
     def _in_order(self, declared: Mapping[str, sany.Span]) -> tuple[str, ...]:
-        """Those of the root first."""
+        """Return the declared names in source order, those of the root module first, omitting hidden modules."""
         rank = {name: -number for number, name in enumerate(self._modules)}
         own = [name for name, span in declared.items() if span.module in self._texts]
         return tuple(sorted(own, key=lambda name: (rank[declared[name].module], declared[name])))
@@ -223,7 +242,7 @@ class _Reader:
         return replace(original, body=body, words=_words(body)) if can_rename(original.body, names) else None
 
     def _text(self, span: sany.Span) -> str:
-        """Without comments, and in its own columns."""
+        """Return the source text of a span without comments, padded so that it keeps its original columns."""
         lines = self._lines.get(span.module, [])[span.line - 1 : span.last_line]
         if not lines:
             return ""
@@ -237,7 +256,7 @@ def _end(span: sany.Span) -> tuple[str, int, int]:
 
 
 def _columns(line: str, start: int, end: int) -> str:
-    """A slice by SANY's columns, which are units of UTF-16."""
+    """Return `line[start:end]`, counting in UTF-16 code units as SANY's columns do."""
     return line.encode("utf-16-le")[2 * start : 2 * end].decode("utf-16-le", "replace")
 
 
@@ -250,7 +269,7 @@ def _words(body: str) -> frozenset[str]:
 
 
 def _conjuncts(body: str) -> list[tuple[str, range]]:
-    """The conjuncts of the body's flat list, each with its lines in the body; empty if it is not such a list."""
+    """Return each conjunct of a bulleted conjunction with its lines in `body`, or an empty list for another formula."""
     if not body.lstrip().startswith("/\\"):
         return []
     lines = [(number, line) for number, line in enumerate(body.splitlines()) if line.strip()]
@@ -269,12 +288,12 @@ def _conjuncts(body: str) -> list[tuple[str, range]]:
 
 
 def has_prime(text: str) -> bool:
-    """Does it refer to the next state?"""
+    """Return whether TLA+ text contains a prime or UNCHANGED. Definitions are not expanded."""
     return _PRIMED.search(text) is not None
 
 
 def call(text: str) -> tuple[str, list[str]] | None:
-    """The operator and the arguments, if the text is a single application of an operator."""
+    """Split a TLA+ operator call such as `Op(a, b)` into its name and arguments. Returns None for any other text."""
     match = _CALL.match(text.strip())
     if match is None:
         return None
@@ -292,7 +311,7 @@ def call(text: str) -> tuple[str, list[str]] | None:
 
 
 def comparison(text: str) -> tuple[str, str, str] | None:
-    """(left, operator, right) if the text is a single comparison."""
+    """Split a single TLA+ comparison such as `a <= b` into (left, operator, right). Returns None for any other text."""
     depth, position = 0, 0
     found: tuple[int, str] | None = None
     for token in _spaced(text):
@@ -312,18 +331,18 @@ def comparison(text: str) -> tuple[str, str, str] | None:
 
 
 def for_all(text: str) -> tuple[str, str, str] | None:
-    """(variable, set, body) if the text is `\\A x \\in S : body`."""
+    r"""Split `\A x \in S : body` into (variable, set, body). Returns None for any other text."""
     match = _QUANTIFIED.match(text.strip())
     return (match[1], match[2], match[3]) if match else None
 
 
 def tokens(text: str) -> Iterator[tuple[int, str]]:
-    """The tokens, each with its position."""
+    """Return an iterator over (character offset, token) for the tokens of TLA+ text."""
     return ((match.start(), match.group()) for match in _TOKEN.finditer(text))
 
 
 def _spaced(text: str) -> Iterator[str]:
-    """The tokens and the blanks between them, which together make up the text."""
+    """Yield the tokens of TLA+ text and the whitespace between them, which together make up the whole text."""
     position = 0
     for match in _TOKEN.finditer(text):
         if match.start() > position:

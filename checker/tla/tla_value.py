@@ -31,7 +31,10 @@ class Set:
 
 @dataclass(frozen=True, slots=True)
 class Function:
-    """A function, a record (its domain consists of Texts) or a sequence (its domain is 1, 2, 3…)."""
+    """A TLA+ function, as (argument, value) pairs.
+
+    A record has `Text` arguments, and a sequence has 1, 2, 3 and so on.
+    """
 
     pairs: tuple[tuple["Value", "Value"], ...]
     is_record: bool = field(default=False, compare=False)
@@ -39,7 +42,10 @@ class Function:
 
 @dataclass(frozen=True, slots=True)
 class Text:
-    """A TLA+ string, or anything else that is shown as it was printed."""
+    """A TLA+ string if `is_string` is true.
+
+    Otherwise a model value, field name or unparsed value, as TLC printed it.
+    """
 
     text: str
     is_string: bool = field(default=False, compare=False)
@@ -119,7 +125,14 @@ def _many(
 
 @dataclass(frozen=True, slots=True)
 class Shape:
-    """What the numbers in a value stand for: `domain` for a single value, otherwise the shapes of its parts."""
+    """A type for a TLA+ value, which says how to decode the numbers in it back to the values of a trace.
+
+    Attributes:
+        domain: The manifest's domain of a single value, such as "node".
+        member: The shape of the members of a set or sequence, or of the values of a function.
+        index: The shape of the arguments of a function.
+        fields: The shape of each field of a record.
+    """
 
     domain: str = ""
     member: "Shape | None" = None
@@ -128,7 +141,11 @@ class Shape:
 
 
 def parse_shape(text: str, named: Mapping[str, str]) -> Shape:
-    """Parse a shape; `named` has the shapes that it may refer to by name. Raises CannotCheck if it is malformed."""
+    """Parse a manifest's description of a variable's type, such as `[node -> {ticket}]`.
+
+    `named` has the text of each shape that may be referred to by name. Raises CannotCheck if the description is
+    malformed.
+    """
     tokens = _SHAPE_TOKEN.findall(text)
     try:
         shape, end = _shape(tokens, 0, named)
@@ -177,11 +194,11 @@ def _expect(tokens: list[str], at: int, token: str) -> None:
 # -- showing -----------------------------------------------------------------------------------------------------------
 
 Decode = Callable[[str, int], str]
-"""Turns a domain and an ordinal into text."""
+"""A function that takes a domain's name and a number that TLC sees, and returns the logged value as text."""
 
 
 def show(value: Value, shape: Shape | None, decode: Decode) -> str:
-    """Format a value as the trace has it if its shape is known, otherwise much as TLC prints it."""
+    """Return a TLA+ value as readable text, with numbers decoded to logged values where `shape` gives their domain."""
     match value:
         case bool():
             return str(value).lower()
@@ -214,9 +231,11 @@ LINES_MAX: Final = 8
 
 
 def differences(left: Value, operator: str, right: Value, shape: Shape | None, decode: Decode) -> list[str]:
-    """Why a comparison of compound values is false, as lines; none if its sides say so best. `shape` is that of `left`.
+    """Return lines that show where the sides of a false comparison of sets, functions or records differ.
 
-    For membership, such as that of a message in the network, the lines are about the nearest member.
+    For membership, such as that of a message in the network, `left` is compared with the most similar member of
+    `right`. The list is empty for simple values, and for operators other than equality and membership. `shape`
+    describes `left`.
     """
     lines: list[str] = []
     if operator == "=" and isinstance(left, Set | Function) and type(left) is type(right):
@@ -250,7 +269,7 @@ def _differences(
 
 
 def _normal(value: Value) -> Value:
-    """TLC may print the parts of equal values in different orders."""
+    """Return a value with its members and pairs sorted, because TLC may print equal values in different orders."""
     if isinstance(value, Set):
         return Set(tuple(sorted(set(map(_normal, value.members)), key=repr)))
     if isinstance(value, Function):

@@ -43,7 +43,7 @@ from checker.tla.user_cache import user_cache
 
 JAR_VARIABLE = "TLA2TOOLS_JAR"
 COMMUNITY_JARS: Final = ("CommunityModules-deps.jar", "CommunityModules.jar")
-"""TLC itself looks for these next to its jar."""
+"""The file names of the TLA+ Community Modules, which TLC itself looks for next to its own jar."""
 KILL_WAIT_S = 10.0
 PROBE_TIMEOUT_S = 120.0
 DEADLOCK: Final = "deadlock"
@@ -55,17 +55,24 @@ _SHORT_RUN: Final = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:Compile
 
 
 COUNTING: Final = ("-coverage", "10000")
-"""Makes TLC count how often each expression is evaluated; it reports at the end, and at this interval in minutes."""
+"""The options that make TLC count how often it evaluates each expression.
+
+TLC reports the counts at the end, and at the given interval in minutes.
+"""
 
 Place = tuple[str, int, int]
-"""A module, a line and a column, both from 1."""
+"""A position in a spec, as (module name, line, column). Lines and columns count from 1."""
 
 
 @dataclass(frozen=True, slots=True)
 class Tool:
-    """A matching Java and TLC; `patch` corrects it. `community` is the jar of the Community Modules, if any.
+    """A TLC jar and the Java that runs it on this machine. Use `locate` to get one.
 
-    If there is a `resident` TLC, it takes the short runs that fit into it (see `with_resident`).
+    Attributes:
+        origin: Whether the user named the jar, `checker tlc install` downloaded it, or it came with the package.
+        community: The jar of the Community Modules, if there is one.
+        patch: A jar that corrects known bugs of this TLC, if one is needed.
+        resident: A long-lived JVM that takes the short runs which fit into it, if there is one (see `with_resident`).
     """
 
     java: Path
@@ -81,31 +88,40 @@ class Tool:
     resident: ResidentTlc | None = None
 
     def with_resident(self) -> "Tool":
-        """Return a tool that keeps one JVM alive until this process ends, or the same tool if its TLC cannot do so."""
+        """Return a copy of this tool that reuses one JVM for short runs of TLC, until this process ends.
+
+        The tool itself is returned if its release of TLC does not support that.
+        """
         return replace(self, resident=ResidentTlc(self.java, self.jars)) if self.digest == resident.JAR_DIGEST else self
 
     @property
     def jars(self) -> tuple[Path, ...]:
-        """The class path."""
+        """The Java class path for TLC: the jar with our bug fixes, if there is one, and then TLC's own jar."""
         return (self.patch, self.jar) if self.patch else (self.jar,)
 
     @property
     def parser(self) -> sany.Parser:
-        """Its SANY."""
+        """The TLA+ parser, SANY, from the same jar as this TLC."""
         java = (str(self.java), *_SHORT_RUN, *self.java_options, "-Xss64m", "-cp", os.pathsep.join(map(str, self.jars)))
         return sany.Parser(java, self.digest, self.library_texts, self.explained)
 
     def library_texts(self) -> dict[str, str]:
-        """The modules that end every search path: the Community Modules, and our substitutes for some."""
+        """Return the source of the Community Modules, or of our substitutes for them, by the module's name.
+
+        These modules end every search path. Modules that this TLC has built in are left out.
+        """
         texts = module_texts([self.community, COMMUNITY] if self.community else [COMMUNITY])
         return {name: text for name, text in texts.items() if name not in self.features.standard_modules}
 
     def explained(self, error: str) -> str:
-        """An error of TLC or SANY, with the remedy if the spec needs more than this TLC has."""
+        """Return an error message of TLC or SANY, with advice if the spec needs a module or feature that is missing."""
         return self.features.explained(error, has_community=self.community is not None)
 
     def replay(self, module: Path, libraries: Sequence[Path], heap_mb: int, timeout_s: float | None) -> "TlcResult":
-        """See Replayer."""
+        """Run TLC on this machine on a trace module and the .cfg file next to it, and return the result.
+
+        TLC's own errors and a timeout are reported in the result. Raises CannotCheck if TLC cannot be started.
+        """
         config = module.with_suffix(".cfg")
         return run(
             self,
@@ -119,28 +135,40 @@ class Tool:
         )
 
     def stop(self) -> None:
-        """See Replayer."""
+        """Kill all TLC processes that this process has started, and abort any run in this tool's long-lived JVM."""
         stop_all()
         if self.resident:
             self.resident.stop()
 
 
 class Replayer(Protocol):
-    """Runs TLC on traces, here (a Tool) or on a cluster (checker/tla/cluster_tlc.py). Thread-safe."""
+    """The interface for replaying traces with TLC, on this machine (`Tool`) or on a Dask cluster (`ClusterTlc`).
+
+    An implementation must be thread-safe, because callers replay several batches at once.
+    """
 
     def replay(self, module: Path, libraries: Sequence[Path], heap_mb: int, timeout_s: float | None) -> "TlcResult":
-        """Run TLC on a trace module, with the configuration of the same name next to it, and wait for it.
+        """Run TLC on a trace module, wait until it ends, and return the result.
 
-        Modules that are not next to it are in `libraries`. Raises CannotCheck as `run` does.
+        Violations, errors in the spec and a timeout must be reported in the result, and not raised.
+
+        Args:
+            module: The .tla file. Its configuration is the .cfg file of the same name next to it.
+            libraries: The folders and jars to search for modules that are not next to `module`.
+            heap_mb: The limit on the JVM's heap.
+            timeout_s: The time after which TLC is killed, or None for no limit.
+
+        Raises:
+            CannotCheck: A file is missing, the configuration needs a newer TLC, or TLC cannot be started.
         """
 
     def stop(self) -> None:
-        """Kill whatever is running, when the caller is interrupted; the outcomes are then meaningless."""
+        """Abort all replays in progress, for a caller that was interrupted. The caller must ignore their results."""
 
 
 @dataclass(frozen=True, slots=True)
 class Walks:
-    """Random behaviours instead of a search: how many, how long, from which seed."""
+    """The settings for TLC's simulation mode: `count` random behaviours of depth `length`, instead of a full search."""
 
     count: int
     length: int
@@ -153,13 +181,20 @@ class Walks:
 
 @dataclass(frozen=True, slots=True)
 class TlcResult:
-    """The result of one run of TLC.
+    """The result of one run of TLC. If `violated` and `error` are both None, TLC finished and everything held.
 
-    `violated` names the invariant or property that failed, or is DEADLOCK. `error` describes anything else that
-    kept TLC from finishing: a parse error, an exception in the spec, no memory, the time limit. If both are None, the
-    search was complete and everything held. TLC may print the same value more than once: after a violation it starts
-    again from the first state. `evaluated` has the start of each expression that was evaluated, if TLC was asked to
-    count them (COUNTING). `log` has TLC's own messages, and of each state of a counterexample the step that led there.
+    Attributes:
+        distinct: The number of distinct states found.
+        generated: The number of states generated, including duplicates.
+        violated: The name of the invariant or property that failed, or DEADLOCK, or TEMPORAL.
+        printed: The values that the spec printed. A value may be repeated, because TLC starts again from the first
+            state after a violation.
+        error: Anything else that kept TLC from finishing: a parse error, an exception in the spec, a lack of memory, or
+            the time limit.
+        collision: TLC's estimate of the probability that two states had the same fingerprint.
+        behaviour: The text of each state of the counterexample.
+        evaluated: The start of each expression that was evaluated, if TLC ran with the options COUNTING.
+        log: TLC's own messages. For a state of a counterexample, the log has only the step that led to it.
     """
 
     exit_code: int
@@ -178,13 +213,13 @@ class TlcResult:
 
     @property
     def false_formula(self) -> str | None:
-        """The message, if the error is a false ASSUME or POSTCONDITION, or a failed Assert."""
+        """TLC's message if it stopped at a false ASSUME, a false POSTCONDITION or a failed Assert. Otherwise None."""
         found = _FALSE_FORMULA.search(self.error or "")
         return " ".join(found[0].split()) if found else None
 
     @property
     def finished(self) -> bool:
-        """True if TLC searched everything that it was given, or stopped at a violation."""
+        """Whether TLC completed its search or stopped at a violation, instead of failing or timing out."""
         return self.error is None
 
 
@@ -192,9 +227,10 @@ class TlcResult:
 
 
 def locate(jar: Path | None = None) -> Tool:
-    """Find TLC and a Java to run it: the given jar, $TLA2TOOLS_JAR, what `checker tlc install` got, or the bundled one.
+    """Find a TLC jar and a Java to run it.
 
-    Raises CannotCheck if the jar is missing or is not TLC, or if there is no Java.
+    The first choice is `jar`, then $TLA2TOOLS_JAR, then the release that `checker tlc install` has downloaded, and last
+    the bundled one. Raises CannotCheck if the chosen jar is missing or is not TLC, or if there is no Java.
     """
     if named := jar or os.environ.get(JAR_VARIABLE):
         found = Path(named).resolve()
@@ -208,7 +244,7 @@ def locate(jar: Path | None = None) -> Tool:
 
 
 def of_installation(installed: installation.Installation) -> Tool:
-    """The TLC of an installation. Raises CannotCheck if it does not start."""
+    """Return a tool that runs the jars from `checker tlc install`. Raises CannotCheck if that TLC does not start."""
     tool = Tool(_java(), installed.tools.path, "installed", community=installed.community.path)
     return _examined(tool, f"the release {installed.tools.release}")
 
@@ -282,15 +318,24 @@ def run(
     walks: "Walks | None" = None,
     check_deadlock: bool = False,
 ) -> TlcResult:
-    """Run TLC on a module with a configuration, in a scratch directory, and wait for it.
+    """Run TLC on a module with a configuration, wait until it ends, and return the parsed result.
 
-    `is_short` means that parsing is most of the cost, as with up to SHORT_STATES_MAX states. With `walks`, TLC takes
-    random walks instead of searching all states. `check_deadlock` overrides the configuration's CHECK_DEADLOCK. A TLC
-    that can miss violations of liveness with several workers gets only one for such properties.
+    Violations, errors in the spec and a timeout are reported in the result. TLC keeps its files in a scratch directory,
+    and has ended when this function returns or raises.
 
-    `libraries` are further directories and jars with modules; the module's own directory is always searched first, and
-    the tool's own modules last. TLC has ended when this returns or raises. Raises CannotCheck if a file is missing,
-    the configuration needs a newer TLC, or Java cannot start.
+    Args:
+        workers: The number of TLC's threads. A release that can miss violations of liveness with several threads gets
+            only one for such properties.
+        is_short: Whether to tune the JVM for a run in which parsing is most of the cost, as with up to SHORT_STATES_MAX
+            states.
+        timeout_s: The time after which TLC is killed, or None for no limit.
+        libraries: Further folders and jars with modules. They are searched after the module's own folder, and before
+            the tool's modules.
+        walks: The settings for random simulation, or None to search all states.
+        check_deadlock: Whether a deadlock is a violation. This overrides the configuration's CHECK_DEADLOCK.
+
+    Raises:
+        CannotCheck: A file is missing, the configuration needs a newer TLC, or Java cannot start.
     """
     for path in (module, config):
         if not path.is_file():
@@ -334,7 +379,10 @@ def run(
 
 
 def has_liveness(tool: Tool, module: Path, config: str, libraries: Sequence[Path]) -> bool:
-    """May a property in this text of a configuration need TLC's algorithm for liveness?"""
+    """Return whether any PROPERTY in the configuration text `config` may need TLC's algorithm for liveness.
+
+    The result is also true if the module cannot be parsed.
+    """
     try:
         source = tla_source.read(tool.parser, [module.parent, *filter(Path.exists, libraries)], module.stem)
     except sany.SpecError:  # TLC will report it
@@ -445,7 +493,7 @@ _PROGRESS, _FINAL_COUNTS = 2200, 2199
 
 
 def counts(text: str) -> tuple[int, int] | None:
-    """The states that TLC generated, and the distinct ones that it found, by the last message in which it says so."""
+    """Return the last (generated, distinct) numbers of states in TLC's output, or None if it reports none."""
     found = _COUNTS.findall(text)
     return (int(found[-1][0].replace(",", "")), int(found[-1][1].replace(",", ""))) if found else None
 
@@ -499,7 +547,10 @@ def parse(output: str, exit_code: int, seconds: float) -> TlcResult:
 
 
 def _log(messages: list[tuple[int, int, str]]) -> list[str]:
-    """TLC's messages, without states, coverage, and what it reported on the way, unless it was stopped there."""
+    """Return TLC's messages without the values of states, coverage counts and progress reports.
+
+    The last progress report is kept if TLC was stopped before it printed its final counts.
+    """
     codes = [code for code, _, _ in messages]
     last = len(codes) - 1 - codes[::-1].index(_PROGRESS) if _PROGRESS in codes and _FINAL_COUNTS not in codes else None
     return [

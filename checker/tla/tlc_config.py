@@ -17,7 +17,10 @@ _SINGULAR: Final = {"PROPERTIES": "PROPERTY", "ALIAS": "ALIAS"}
 
 
 def sections(config: str) -> Iterator[tuple[str, str]]:
-    """The sections as (keyword in the singular, what follows it), without comments."""
+    """Yield (keyword, following text) for each section in the text of a TLC configuration, without comments.
+
+    Keywords are put into the singular, so INVARIANTS becomes INVARIANT.
+    """
     text = without_comments(config)
     starts = [match for match in _KEYWORD.finditer(text) if match[1]]
     for start, following in zip_longest(starts, starts[1:]):
@@ -26,24 +29,27 @@ def sections(config: str) -> Iterator[tuple[str, str]]:
 
 
 def names(config: str, keyword: str) -> tuple[str, ...]:
-    """The names in all sections with this keyword, which is in the singular."""
+    """Return the names that a TLC configuration lists under a keyword, given in the singular, such as "INVARIANT"."""
     return tuple(name for own, body in sections(config) if own == keyword for name in re.findall(r"[\w!]+", body))
 
 
 def assignments(config: str) -> dict[str, str]:
-    """Return each name that CONSTANTS gives a meaning, with the text of that: `{"Node": "<- Nodes", "N": "= 3"}`."""
+    """Return the assignments under CONSTANTS in a TLC configuration, such as `{"Node": "<- Nodes", "N": "= 3"}`."""
     text = " ".join(body for keyword, body in sections(config) if keyword == "CONSTANT")
     pieces = re.split(r"(\w+)\s*(?=<-|=)", text)
     return {name: " ".join(value.split()) for name, value in zip(pieces[1::2], pieces[2::2], strict=True)}
 
 
 def without(config: str, *keywords: str) -> str:
-    """The configuration without these sections."""
+    """Return the text of a TLC configuration without comments, and without the sections of these singular keywords."""
     return "".join(f"{keyword}{body}\n" for keyword, body in sections(config) if keyword not in keywords)
 
 
 def without_settings(config: str, keywords: Collection[str]) -> str:
-    """The configuration without these keywords and the one word after each. All else stays, for TLC to check."""
+    """Return the text of a TLC configuration without comments, these keywords, and the one word after each keyword.
+
+    All other text is kept, so that TLC still reports any mistakes in it.
+    """
     setting = re.compile(rf"{_KEYWORD.pattern}(?:\s+[\w!]+)?")
     text = without_comments(config)
     for keyword in _KEYWORD.finditer(text):
@@ -53,7 +59,10 @@ def without_settings(config: str, keywords: Collection[str]) -> str:
 
 
 def check_deadlock(config: str) -> bool | None:
-    """The value of CHECK_DEADLOCK, or None if there is none. Raises CannotCheck if it is not a Boolean."""
+    """Return the value of CHECK_DEADLOCK in the text of a TLC configuration, or None if it is not set.
+
+    Raises CannotCheck if the value is anything but a single TRUE or FALSE.
+    """
     given = " ".join(names(config, "CHECK_DEADLOCK"))
     if given not in ("", "TRUE", "FALSE"):
         raise CannotCheck(f"CHECK_DEADLOCK is {given!r}; write TRUE or FALSE, once")

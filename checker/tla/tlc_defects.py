@@ -40,11 +40,23 @@ _CACHE_FORMAT: Final = 1  # raise it when the examples or the patch change
 _RELEASE, _PATCH = "release.json", "forced-evaluation.jar"
 
 RunTlc = Callable[[Path, Path | None], str]
-"""Runs the jar on a module, with a patch before it on the class path if one is given, and returns all its output."""
+"""A function that runs TLC on a module and returns all output.
+
+The second argument is a patch jar to put first on the class path, or None.
+"""
 
 
 def examine(jar: Path, digest: str, cache_dir: Path, run: RunTlc) -> tuple[Release, Path | None]:
-    """The release of a jar, and the patch to put before it, if any. Raises CannotCheck if TLC does not start."""
+    """Determine the version and the known bugs of a TLC jar, by running it on small examples.
+
+    The result is cached under the jar's `digest` in `cache_dir`, or for this process only if that is not writable.
+
+    Returns:
+        The release, and a patch jar to put before TLC on the class path. The patch is None if it would correct nothing.
+
+    Raises:
+        CannotCheck: TLC does not start.
+    """
     name = f"tlc-{_CACHE_FORMAT}-{digest}"
     try:
         return _cached(jar, cache_dir / name, run)

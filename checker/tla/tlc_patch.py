@@ -22,7 +22,10 @@ _IFNULL_SKIP_RETURN: Final = b"\xc6\x00\x0c"
 
 
 def with_forced_evaluation(class_file: bytes) -> bytes:
-    """The class LAZY_FUNCTION with the change; unchanged if its code is not as expected."""
+    """Return TLC's class file FcnLambdaValue, patched to evaluate a lazy function before it applies EXCEPT.
+
+    The bytes are returned unchanged if they do not have the expected instructions.
+    """
     members = _members(class_file)
     indices = {member: index for index, member in members.items()}
     field, method = indices.get((LAZY_FUNCTION, "fcnRcd")), indices.get((LAZY_FUNCTION, "toFcnRcd"))
@@ -37,7 +40,7 @@ def with_forced_evaluation(class_file: bytes) -> bytes:
 
 
 def _members(class_file: bytes) -> dict[bytes, tuple[str, str]]:
-    """The class and the name of each field and method in the constant pool, by its index as instructions have it."""
+    """Return (class, name) for each field and method in a Java class's constant pool, by its two-byte index."""
     pool: dict[bytes, bytes] = {}
     references = []
     index, at = 1, 10

@@ -1,4 +1,4 @@
-"""Where the checker keeps what it has downloaded or computed: $AMBERIO_CACHE_DIR, or `amberio` in the user's cache."""
+"""Locates the directory in which the checker caches what it has downloaded or computed."""
 
 import atexit
 import os
@@ -12,7 +12,11 @@ VARIABLE: Final = "AMBERIO_CACHE_DIR"
 
 
 def user_cache() -> Path:
-    """The directory, which need not exist or be writable."""
+    """Return the checker's cache directory, which need not exist or be writable.
+
+    The directory is $AMBERIO_CACHE_DIR, or else `amberio` in $XDG_CACHE_HOME or ~/.cache. A user without a home
+    directory gets a temporary one.
+    """
     if named := os.environ.get(VARIABLE):
         return Path(named).resolve()
     try:
@@ -23,7 +27,7 @@ def user_cache() -> Path:
 
 @cache
 def process_cache() -> Path:
-    """A directory that lasts as long as this process."""
+    """Return a temporary directory that is created on the first call, and deleted when this process exits."""
     folder = tempfile.mkdtemp(prefix="tlc-")
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
     return Path(folder)

@@ -1,10 +1,10 @@
-"""From a run to the sequences of events that TLC replays: one behaviour for each key, cut into segments at snapshots.
+"""Splits a run into the sequences of events that TLC replays: one behaviour for each key, cut into segments.
 
 Keys are independent, so the cost grows linearly with the run.
 
-A snapshot is an event with the value of every variable. It ends one segment, where it is compared with the state, and
-begins the next, whose initial state it is. So a behaviour is accepted if and only if all its segments are, and they can
-be replayed in parallel.
+Behaviours are cut at snapshots, which are events with the value of every variable. A snapshot ends one segment, where
+it is compared with the state, and gives the initial state of the next segment. A behaviour is therefore accepted if and
+only if all its segments are, and the segments can be replayed in parallel.
 """
 
 from array import array
@@ -26,7 +26,11 @@ from checker.trace.slots import slot_of
 
 @dataclass(frozen=True, slots=True)
 class Segment:
-    """The events of a key's behaviour from position `offset` (from 0) to the next cut. Most behaviours are just one."""
+    """A contiguous part of one key's events that TLC can replay by itself. Most keys have a single segment.
+
+    `offset` is the position, from 0, of the segment's first event among the key's events. `indices` identifies the
+    events in `Traces`.
+    """
 
     key: int
     offset: int
@@ -34,14 +38,21 @@ class Segment:
 
 
 def read_traces(run: Path, manifest: Manifest, more_dirs: Sequence[Path] = ()) -> Traces:
-    """The events of a run, from its traces or its logs. Raises CannotCheck if they are malformed."""
+    """Load all events of a run from its trace files or, if the manifest has a [log] section, from its logs.
+
+    `more_dirs` has further folders with trace files. Raises CannotCheck if the files are missing or malformed.
+    """
     traces = load(run, manifest, more_dirs) if manifest.log is None else load_logs(run, manifest)
     traces.notes.extend(_never_logged(traces, manifest))
     return traces
 
 
 def behaviours_of(traces: Traces, manifest: Manifest, seed: int | None = None) -> list["array[int]"]:
-    """For each key, the indices of its events in the manifest's order. Raises CannotCheck if there is no such order."""
+    """Return, for each key in `traces.keys`, the indices of its events in the order in which to replay them.
+
+    The manifest defines the order. A `seed` selects a random order among those that respect causality. Raises
+    CannotCheck if the events cannot be ordered, for example because their causes form a cycle.
+    """
     behaviours = by_key(traces, ordered(traces, manifest.order, seed))
     if manifest.spec is None or not manifest.spec.initial:
         return behaviours
@@ -49,7 +60,10 @@ def behaviours_of(traces: Traces, manifest: Manifest, seed: int | None = None) -
 
 
 def only_since(traces: Traces, behaviours: list["array[int]"], since_ms: int) -> list["array[int]"]:
-    """The behaviours in which some node's last event is at `since_ms` or later, whole; the others become empty."""
+    """Return the keys' sequences of events, with those emptied that have had no activity since the time `since_ms`.
+
+    A sequence is kept whole if the last event of any of its nodes has a `time_ms` of at least `since_ms`.
+    """
 
     def is_recent(behaviour: "array[int]") -> bool:
         last = {traces.source[index]: index for index in behaviour}
@@ -59,7 +73,11 @@ def only_since(traces: Traces, behaviours: list["array[int]"], since_ms: int) ->
 
 
 def segments_of(traces: Traces, manifest: Manifest, key: int, behaviour: "array[int]") -> Iterator[Segment]:
-    """Cut a behaviour at snapshots. Neighbouring segments share the snapshot between them."""
+    """Yield a key's events in segments that TLC can replay independently, cut at snapshots of the whole state.
+
+    Neighbouring segments share the snapshot event between them. Cuts are at least `spec.segment_events` events apart.
+    There is only one segment if the manifest has no [spec], or has properties to check.
+    """
     begin = 0
     if manifest.spec is not None and not manifest.spec.properties:  # a property may have an initial predicate
         length, initial = manifest.spec.segment_events, initial_events(traces, manifest, behaviour)
@@ -71,7 +89,7 @@ def segments_of(traces: Traces, manifest: Manifest, key: int, behaviour: "array[
 
 
 def initial_events(traces: Traces, manifest: Manifest, behaviour: "array[int]") -> int:
-    """How many events at the start of a behaviour describe its initial state."""
+    """Return the number of events at the start of a behaviour that describe its initial state and are not steps."""
     kinds = manifest.spec.initial if manifest.spec else ()
     return next((place for place, index in enumerate(behaviour) if traces.kind_of(index) not in kinds), len(behaviour))
 
@@ -90,7 +108,10 @@ def _initial_first(traces: Traces, kinds: tuple[str, ...], behaviour: "array[int
 
 
 def _never_logged(traces: Traces, manifest: Manifest) -> Iterator[str]:
-    """A misspelt path of a field that may be missing would silently switch its check off."""
+    """Yield a note for each optional or defaulted field that no event has.
+
+    Without the note, a misspelt path in the manifest would silently switch off the check of such a field.
+    """
     paths = {
         kind.name: {
             each.path or name for name, each in kind.sources.items() if each.optional or each.default is not None
@@ -105,11 +126,14 @@ def _never_logged(traces: Traces, manifest: Manifest) -> Iterator[str]:
 
 
 def by_key(traces: Traces, order: Iterable[int]) -> list["array[int]"]:
-    """For each key, numbered by its place in `traces.keys`, the indices of its events in the given order.
+    """Group events by key: return, for each key in `traces.keys`, the indices of its events in the given order.
 
-    An event of every key goes into all behaviours, or only into those of the slots that it lists. Raises CannotCheck if
-    its list of slots is malformed. It is left out where no event names the trace's constants, such as its replicas:
-    with their defaults, it would be checked for nodes that have nothing to do with the key.
+    An event that applies to all keys is added to every group or, if it lists slots, to the groups of the keys in those
+    slots. Such an event is left out of a group in which no event gives the trace's constants, such as its replicas.
+    With the default constants, the event would be checked for nodes that have nothing to do with the key.
+
+    Raises:
+        CannotCheck: An event's list of slots is malformed.
     """
     behaviours = [array("l") for _ in traces.keys]
     appends = [behaviour.append for behaviour in behaviours]
@@ -135,7 +159,7 @@ def by_key(traces: Traces, order: Iterable[int]) -> list["array[int]"]:
 
 
 def _concerned(traces: Traces, index: int, appends: list[Callable[[int], None]]) -> Iterable[Callable[[int], None]]:
-    """The behaviours that an event of every key belongs to."""
+    """Return the entries of `appends` for the keys in the slots that an event lists, or all if it has no list."""
     fields = traces.everywhere[traces.kinds[traces.kind[index]]]
     record = msgspec.json.decode(traces.line(index))
     slots, total = record.get(fields.slots), record.get(fields.total)

@@ -23,7 +23,11 @@ Getter = Callable[[Record], Any]
 
 @dataclass(frozen=True, slots=True)
 class BrokenRule:
-    """A broken rule, and the position (from 0) in its trace of the event that broke it."""
+    """A violation by one event of an invariant, a property, or one of the manifest's rules on causes.
+
+    `position` is the event's position in its key's trace, from 0. `rule` is "causes", "carries", "begins", "invariant"
+    or "property", and `text` is the explanation for the user.
+    """
 
     position: int
     rule: str
@@ -31,7 +35,10 @@ class BrokenRule:
 
 
 class CauseRules:
-    """The manifest's rules, compiled once and applied to one trace after another."""
+    """A checker for the manifest's rules on which events may cause which, and on the fields that must match in both.
+
+    The rules are compiled once, and then applied to the trace of each key with `first_broken`. TLC is not involved.
+    """
 
     def __init__(self, manifest: Manifest, traces: Traces) -> None:
         self._traces = traces
@@ -76,7 +83,14 @@ class CauseRules:
     def first_broken(
         self, indices: "array[int]", records: Sequence[Record], earlier: Mapping[int, Record] | None = None
     ) -> BrokenRule | None:
-        """The first event of a trace that breaks a rule, or None. Its events may also name `earlier` ones, by index."""
+        """Return the earliest violation of the manifest's rules on causes in one key's trace, or None if there is none.
+
+        Args:
+            indices: The indices of the key's events, in the order of the replay.
+            records: The decoded events, in the same order.
+            earlier: Decoded events from before a checkpoint, by index. They may be named as causes, but are not
+                checked.
+        """
         broken = self._first_miscaused(indices, records, earlier or {})
         begun = self._first_unopened(indices) if self._opened and not self._traces.is_piece else None
         if broken is None or (begun is not None and begun.position < broken.position):
@@ -132,11 +146,15 @@ class CauseRules:
         return None
 
     def _wanted(self, number: int, record: Record) -> list[frozenset[int]]:
-        """For each cause that this event must have, the kinds it may be of."""
+        """Return the set of allowed kinds for each cause that an event of the kind `number` must have."""
         return [kinds for kinds, condition in self._parts[number] if condition is None or condition(record)]
 
     def _first_unopened(self, indices: "array[int]") -> BrokenRule | None:
-        """The first event that breaks `begins`: it lacks its opening event, or is an opening event out of place."""
+        """Return the first violation of the rule `begins`, or None if there is none.
+
+        After a restart, an opening event, which reports the recovered state, must precede the kinds that it opens. An
+        opening event must not be repeated, nor occur in a node's first incarnation.
+        """
         traces, kinds, opened, later = self._traces, self._traces.kind, self._opened, self._later
         openers = frozenset(opened.values())
         open_files: set[tuple[int, int]] = set()

@@ -1,8 +1,9 @@
-"""A checkpoint: what the check of one piece of a run leaves for the next, so that the piece can be deleted.
+"""Saves the state of a check between the pieces of a long run, so that a checked piece can be deleted.
 
-For each key it has the spec's state, and the latest events, which later ones may name as causes. Its size is bounded:
-older events are dropped, with the entries of the state that only they name (`checkpoint.prune` in the manifest), and
-so are the keys that were idle longest. A later event that needs what was dropped is not checked (`piece.py`).
+For each key, a checkpoint has the spec's state and the latest events, which later events may name as causes. The size
+of a checkpoint is bounded. Older events are dropped, together with the entries of the state that only they name
+(`checkpoint.prune` in the manifest). The keys that were idle longest are dropped too. A later event that needs anything
+that was dropped is not checked (`piece.py`).
 """
 
 from collections.abc import Iterable
@@ -16,13 +17,17 @@ from checker.tla.tla_value import Shape
 from checker.trace.states import State, with_nodes
 
 BYTES_MAX: Final = 32 * 2**20
-"""Of the states and events of all keys."""
+"""The maximum total size of the states and events of all keys in a checkpoint."""
 
 
 class Followed(msgspec.Struct, frozen=True, array_like=True):
-    """A key. `state` is None before its first replay. Of its lines, `replayed` led there and `pending` are next.
+    """A checkpoint's record of one key, from which the check of that key continues in the next piece of the run.
 
-    If it `is_whole`, it has certainly been followed since its first event.
+    Attributes:
+        is_whole: Whether the key has certainly been followed since its first event.
+        state: The spec's state after the last replay, or None before the first.
+        replayed: The JSON lines of the latest events that led to `state`.
+        pending: The JSON lines of events that have yet to be replayed.
     """
 
     is_whole: bool
@@ -32,7 +37,10 @@ class Followed(msgspec.Struct, frozen=True, array_like=True):
 
 
 class End(msgspec.Struct):
-    """A node's last event, and the `numbers` of the last durable events of its disks."""
+    """The position of the last event that has been read from a node's trace.
+
+    `numbers` maps each of the node's disks to the number of its last durable event.
+    """
 
     incarnation: int
     seq: int
@@ -40,10 +48,14 @@ class End(msgspec.Struct):
 
 
 class Checkpoint(msgspec.Struct, kw_only=True):
-    """`keys` are in the order of their last use. `everywhere` has the lines of all events that belong to every key.
+    """The saved state from which the check of a long run continues with the next piece of its traces.
 
-    While it `is_whole`, a key that it lacks has had no event since the system's first start. `agreed` has the fields
-    that must be the same at every start.
+    Attributes:
+        is_whole: Whether a key that is missing from `keys` has certainly had no event since the system first started.
+        agreed: The fields of the start event that must have the same value at every start of every node.
+        ends: The position of each node's last event, by the node's name.
+        everywhere: The JSON lines of the events that apply to all keys.
+        keys: The state and latest events of each key, least recently used first.
     """
 
     version: Literal[1] = 1
@@ -56,14 +68,17 @@ class Checkpoint(msgspec.Struct, kw_only=True):
 
     @classmethod
     def read(cls, file: Path) -> Self:
-        """Raises CannotCheck."""
+        """Read a checkpoint from a JSON file. Raises CannotCheck if the file is unreadable or malformed."""
         try:
             return msgspec.json.decode(file.read_bytes(), type=cls)
         except (OSError, msgspec.DecodeError) as error:
             raise CannotCheck(f"{file}: is no checkpoint: {error}") from error
 
     def write(self, file: Path) -> None:
-        """Write it, without the keys that exceed BYTES_MAX. Raises OSError."""
+        """Write the checkpoint to a JSON file. Raises OSError if the write fails.
+
+        If the keys exceed BYTES_MAX, the least recently used ones are first removed, also from this object.
+        """
         size_bytes = 0
         for key in reversed(list(self.keys)):
             size_bytes += len(key) + len(msgspec.json.encode(self.keys[key]))
@@ -72,7 +87,11 @@ class Checkpoint(msgspec.Struct, kw_only=True):
         file.write_bytes(msgspec.json.encode(self))
 
     def admit(self, nodes: Iterable[str], shape: Shape) -> None:
-        """Add the nodes that are new. Ordinals follow the order of names, so this may renumber those in each state."""
+        """Add to the checkpoint any of these nodes that it does not yet have.
+
+        TLC numbers nodes in the order of their names, so the nodes in each saved state may have to be renumbered.
+        `shape` says which numbers in a state are nodes.
+        """
         before, self.nodes = self.nodes, tuple(sorted({*self.nodes, *nodes}))
         if self.nodes[: len(before)] == before:
             return
@@ -82,6 +101,6 @@ class Checkpoint(msgspec.Struct, kw_only=True):
                 self.keys[key] = msgspec.structs.replace(followed, state=with_nodes(followed.state, shape, ordinals))
 
     def forget(self, key: str) -> None:
-        """Stop following a key."""
+        """Drop a key's state and events, and record that the checkpoint no longer covers all keys."""
         self.keys.pop(key, None)
         self.is_whole = False

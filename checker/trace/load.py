@@ -27,7 +27,7 @@ from checker.trace.states import State
 NO_KEY: Final = -1
 EVERY_KEY: Final = -2
 ONLY_KEY: Final = "all events"
-"""The key of the one behaviour that there is without split_by."""
+"""The name of the single key to which all events belong if the manifest has no `split_by`."""
 CHUNK_BYTES: Final = 1 << 20
 COMMON_FIELDS: Final = frozenset(("node", "incarnation", "seq", "time_ms", "event", "cause"))
 _View = TypeVar("_View")
@@ -36,7 +36,15 @@ _FILE_NAME = re.compile(r"^(?P<node>.+)\.(?P<incarnation>[0-9]+)\.ndjson$")
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """One line of a trace. `fields` has what is specific to its kind; `key` is the value of the split_by field."""
+    """A fully decoded event, which is one line of a node's trace.
+
+    Attributes:
+        incarnation: The number of the node's process, which is 1 until the first restart.
+        seq: The event's number within that process, from 1.
+        key: The value of the manifest's `split_by` field, or "" if the event belongs to no single key.
+        cause: The ids of the events that led to this one.
+        fields: The fields that are specific to the event's kind.
+    """
 
     node: str
     incarnation: int
@@ -53,7 +61,11 @@ class Event:
 
 @dataclass(slots=True)
 class TraceFile:
-    """The file of one incarnation: its lines are the events `first` to `first + count - 1`, seq 1 to `count`."""
+    """The trace file of one incarnation of a node, which is one run of the node's process.
+
+    Once the file is loaded, its lines have the sequence numbers 1 to `count`, and the indices `first` to `first + count
+    - 1` in `Traces`. `has_stop` says whether the file ends with the event of a clean shutdown.
+    """
 
     path: Path
     node: str
@@ -83,12 +95,16 @@ class _Head(Protocol):
 
 
 class Traces:
-    """All events of a run, as parallel arrays by event index. `keys` are the values of the split_by field.
+    """The events of all nodes of a run, stored in parallel arrays. An event is identified by its index in them.
 
-    `everywhere` has the kinds of events that have no key because they belong to every key, `with_params` those
-    that name a constant of their trace, and `mapped` those whose lines do not simply have their fields. `node_names`
-    are the `nodes` as logged, which may be integers. In a piece of a run (`piece.py`), a key may begin in one of the
-    `states`, and its events may name `earlier` ones, which are not replayed again.
+    Attributes:
+        keys: The distinct values of the manifest's `split_by` field. Each key is replayed separately.
+        node_names: The entries of `nodes` as they were logged, which may be as integers.
+        everywhere: The kinds of events that have no key, because they apply to all keys.
+        with_params: The kinds of events that give a constant of their trace.
+        mapped: The kinds of events whose fields need the manifest's paths or defaults to be read.
+        states: The state in which each key resumes, by the key's number, if the run is checked in pieces (`piece.py`).
+        earlier: The indices of each key's events from earlier pieces. They may be causes, but are not replayed again.
     """
 
     is_piece = False
@@ -127,7 +143,7 @@ class Traces:
         return f"{file.node}.{file.incarnation}.{index - file.first + 1}"
 
     def place(self, index: int) -> str:
-        """The file and line of an event, for messages."""
+        """Return the location of an event as "file:line", for messages."""
         file = self.file_of(index)
         return f"{file.path}:{index - file.first + 1}"
 
@@ -145,19 +161,23 @@ class Traces:
         return self.kinds[self.kind[index]]
 
     def of_kinds(self, kinds: Collection[str]) -> list[int]:
-        """The indices of the events of these kinds."""
+        """Return the indices of all events whose kind is one of `kinds`, in ascending order."""
         numbers = {number for number in set(self.kind) if self.kinds[number] in kinds}
         return [index for index, number in enumerate(self.kind) if number in numbers] if numbers else []
 
     def position(self, index: int) -> int:
-        """Where an event is among all lines, as they were read."""
+        """Return a number that sorts an event by the order in which the lines of all files were read."""
         return index
 
     def record(self, index: int) -> dict[str, Any]:
         return cast(dict[str, Any], msgspec.json.decode(self.line(index)))
 
     def mapped_fields(self, index: int) -> dict[str, object]:
-        """The fields of an event of a `mapped` kind, else none. Raises CannotCheck if one is missing."""
+        """Return an event's fields by name, as extracted with the paths and defaults that the manifest gives.
+
+        The result is empty if the event's kind needs no such mapping. Raises CannotCheck if a required field is
+        missing.
+        """
         sources = self.mapped.get(self.kind_of(index))
         try:
             return extract(self.record(index), sources) if sources else {}
@@ -165,7 +185,7 @@ class Traces:
             raise CannotCheck(f"{self.place(index)}: {self.kind_of(index)} {error}") from error
 
     def event(self, index: int) -> Event:
-        """Decode the whole event."""
+        """Decode the event with this index, and return it with all its fields, its causes and its location."""
         file = self.file_of(index)
         seq = index - file.first + 1
         record = self.record(index)
@@ -187,12 +207,12 @@ class Traces:
         )
 
     def events(self) -> Iterator[Event]:
-        """Every event, in the order of the files."""
+        """Return an iterator over all decoded events, file by file and line by line."""
         return map(self.event, range(len(self)))
 
 
 def spelled(value: object) -> str:
-    """A value from a trace, formatted for messages."""
+    """Format a value from a trace for a message. For example, None becomes "none", and (3, "n1") becomes "[3, n1]"."""
     match value:
         case None:
             return "none"
@@ -245,7 +265,10 @@ def files_in(directories: Iterable[Path]) -> list[TraceFile]:
 
 
 def trace_files(folder: Path) -> list[TraceFile]:
-    """The files in a folder of traces, by node and incarnation; not loaded. Raises CannotCheck for a wrong name."""
+    """List the trace files in a folder, sorted by node and incarnation, without reading them.
+
+    Raises CannotCheck if an .ndjson file is not named `<node>.<incarnation>.ndjson`.
+    """
     files = []
     for path in folder.glob("*.ndjson"):
         named = _FILE_NAME.match(path.name)
@@ -256,7 +279,11 @@ def trace_files(folder: Path) -> list[TraceFile]:
 
 
 def select_events(file: Path, kinds: Iterable[str], view: type[_View]) -> Iterator[_View]:
-    """The events of these kinds in a file's whole lines, without loading the others. Raises CannotCheck."""
+    """Yield the events of the given kinds from a trace file, each decoded as the type `view`.
+
+    Other lines are not decoded, and a last line without a newline is skipped. Raises CannotCheck if a selected line is
+    malformed or does not fit the type.
+    """
     text, decode = file.read_bytes(), msgspec.json.Decoder(view).decode
     # a pattern that begins with a literal is several times faster than one that matches from the start of each line
     for found in re.finditer(rf'"event": ?"(?:{"|".join(map(re.escape, kinds))})".*\n'.encode(), text):
@@ -269,7 +296,11 @@ def select_events(file: Path, kinds: Iterable[str], view: type[_View]) -> Iterat
 
 
 def run_events(folder: Path, kinds: Collection[str], view: type[_View]) -> Iterator[_View]:
-    """The same for all files in a folder of traces."""
+    """Yield the events of the given kinds from all trace files in a folder, each decoded as the type `view`.
+
+    The files are read in the order of node and incarnation. Raises CannotCheck if a file is misnamed, or if a selected
+    line is malformed or does not fit the type.
+    """
     for file in trace_files(folder):
         yield from select_events(file.path, kinds, view)
 
@@ -286,7 +317,7 @@ def _files(run_dir: Path) -> list[TraceFile]:
 
 
 def _nodes(run_dir: Path, manifest: Manifest, files: Sequence[TraceFile]) -> list[str]:
-    """All nodes, sorted: those with a file, and those named in run.json or in the first line of the first file."""
+    """Return the sorted names of the nodes that have a trace, or are listed in run.json or in the first start event."""
     nodes = {file.node for file in files}
     description = run_dir / "run.json"
     if description.is_file():
@@ -317,7 +348,7 @@ def first_line(path: Path) -> dict[str, object]:
 
 
 class _Reader:
-    """Reads the fields that ordering needs, one file after another, into the arrays."""
+    """A reader that appends the kind, key and causes of each event to the arrays of a `Traces`, file by file."""
 
     def __init__(
         self, traces: Traces, manifest: Manifest, numbers: Mapping[tuple[str, int], int], pending: "array[int]"
@@ -380,7 +411,7 @@ class _Reader:
         file.offsets.append(last)
 
     def _check_ends(self, file: TraceFile) -> None:
-        """A process starts once and stops once, so these events may only be at the ends of its file."""
+        """Raise CannotCheck if a file has a start event after its first line, or a stop event before its last."""
         own = self._traces.kind[file.first : file.first + file.count]
         start = self._manifest.start
         if start is not None and own.count(self._kind_numbers[start.event]) > 1:

@@ -24,14 +24,14 @@ from checker.trace.order import Instant, are_vector_clocks, instant
 from checker.untrusted import is_truncated
 
 ONLY_NODE: Final = "system"
-"""The node of all events, if the log names none."""
+"""The node name that all events get if a log does not say which node wrote them."""
 
 NODES_MAX: Final = 2**16 - 1
 
 
 @dataclass(slots=True, eq=False)
 class _Entry:
-    """One record of a log. If it is not an event of the spec, it has no `kind`, but still passes causality on."""
+    """A record of a log. `kind` is None if it is not an event of the spec, but it can still link a chain of causes."""
 
     path: Path
     line: int
@@ -45,7 +45,10 @@ class _Entry:
         return f"{self.path}:{self.line}"
 
     def name_at(self, path: str, key: str) -> str | int:
-        """The string or integer at a path, which the manifest gives as `key`."""
+        """Return the string or integer at a dotted path in the record.
+
+        Raises CannotCheck if there is none. The message names `key`, the manifest's setting that gave the path.
+        """
         value = lookup(self.record, path)
         if not isinstance(value, str | int):
             raise CannotCheck(f"{self.place}: has no string or integer at {path!r}; correct {key} or log.where")
@@ -109,7 +112,11 @@ class _LogTraces(Traces):
 
 
 def load_logs(run: Path, manifest: Manifest) -> Traces:
-    """Load one log, or those in a directory. Raises CannotCheck, with file and line, if they do not fit."""
+    """Load the events from a log file, or from a directory of logs, as the manifest's [log] section describes them.
+
+    Raises CannotCheck if there is no log or, with the file and line, if a record is malformed or does not fit the
+    manifest.
+    """
     log = manifest.log
     assert log is not None
     notes: list[str] = []
@@ -159,7 +166,10 @@ def _entries(path: Path, log: Log, notes: list[str]) -> Iterator[_Entry]:
 
 
 def _link(entries: Sequence[_Entry], log: Log, notes: list[str]) -> None:
-    """Find each record's causes. A span's parent may well be in a service that was not recorded."""
+    """Resolve the ids of each record's causes to records. Raises CannotCheck for a duplicate or unknown id.
+
+    An unknown id in OTLP only adds a note, because a span's parent may be in a service that was not recorded.
+    """
     if not log.id or not log.cause:
         return
     by_id: dict[str, _Entry] = {}
@@ -202,7 +212,7 @@ def _name(entry: _Entry, log: Log) -> str:
 
 
 def _sorted(entries: Sequence[_Entry], path: str) -> list[_Entry]:
-    """Sort by a field. Where it is equal, causes come first, and otherwise the order of the lines stays."""
+    """Return the records sorted by the field at `path`. Among ties, causes come first, and then earlier lines."""
     import networkx as nx  # slow to import
 
     instants: list[Instant] = [instant(entry.record, path, entry.place) for entry in entries]
@@ -218,7 +228,10 @@ def _sorted(entries: Sequence[_Entry], path: str) -> list[_Entry]:
 
 
 def _join(entries: Sequence[_Entry], manifest: Manifest, log: Log, notes: list[str]) -> None:
-    """Put into each event that `joins` earlier records these records, each under its name."""
+    """Copy into each event the earlier records that its kind lists in `joins`, each under the record's name.
+
+    Raises CannotCheck if such a record is missing.
+    """
     join_by = {name: kind.selector.join_by for kind in manifest.kinds.values() for name in kind.selector.joins}
 
     def group(entry: _Entry, name: str) -> tuple[str, str | int]:
@@ -242,7 +255,7 @@ def _join(entries: Sequence[_Entry], manifest: Manifest, log: Log, notes: list[s
 
 
 def _nodes_of(entry: _Entry, manifest: Manifest) -> Iterator[str | int]:
-    """An event's node, and those that its fields name: these may have logged nothing themselves."""
+    """Yield an event's own node, and the nodes that its fields name, which may have logged nothing themselves."""
     if entry.kind is None:
         return
     yield entry.node

@@ -31,17 +31,25 @@ _NAME: Final = re.compile(r"[A-Za-z][A-Za-z0-9_]*")
 
 
 class Domain(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """How the values of a field become TLA+ values.
+    """The type of an event's field, which decides how logged values become TLA+ values.
 
-    symbol: any text, numbered separately in each trace (None is 0; with `sorted`, in the order of the texts). int:
-    itself, from 0. rank: an integer, as its rank among the trace's values (None is 0). pair: [round, node], ordered by
-    round and then by node (None is 0; round 0 of node i is i). enum: one of `values`, a string in TLA+. set: a set of
-    nodes. list: a sequence of integers from 0. bool. node. value: any JSON as it is (checker/tla/literals.py); with
-    `sets`, its arrays are sets.
+    `type` is one of:
 
-    With a `period`, an int or an item of a list is q * period + r, and becomes q * 10**7 + r to fit into 32 bits.
-    An int that `saturates` becomes the largest that fits if it is too large. That suits a number which a client chose,
-    and which the spec only compares with numbers that do fit.
+    - symbol: Any text, numbered separately in each trace. Null is 0. If `sorted` is true, the numbers follow the order
+      of the texts.
+    - int: A non-negative integer, unchanged.
+    - rank: An integer, replaced by its rank among the trace's values. Null is 0.
+    - pair: [round, node], as a number that is ordered by round and then by node. Null is 0, and round 0 of node i is i.
+    - enum: One of the strings in `values`.
+    - set: A set of nodes.
+    - list: A sequence of non-negative integers.
+    - bool: A Boolean.
+    - node: A node.
+    - value: Any JSON value (checker/tla/literals.py). If `sets` is true, arrays become sets.
+
+    Two options make large integers fit into TLC's 32 bits. If `period` is set, an int or an item of a list that equals
+    q * period + r becomes q * 10**7 + r. If `saturates` is true, an int that is too large becomes the largest that
+    fits. Saturation suits a number that a client chose, and that the spec only compares with numbers that do fit.
     """
 
     type: DomainType
@@ -63,24 +71,32 @@ BUILT_IN: Mapping[str, Domain] = {
 
 
 class Canary(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A field that a correct spec checks: a trace with any other value there must be refused."""
+    """A field of one kind of event that the checker corrupts on purpose, to show that the spec refuses wrong traces.
+
+    Choose a field for which any value other than the logged one must be refused.
+    """
 
     event: str
     field: str
 
 
 class Param(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A constant of one trace, from its first event with a field of this name, else the default over all nodes."""
+    """A constant that has its own value in the trace of each key, such as the key's replicas.
+
+    The value comes from the trace's first event that has a field of the same name. If there is no such event, `default`
+    selects all nodes, the first node, the size of a majority, or null.
+    """
 
     domain: str
     default: ParamDefault
 
 
 class StartEvent(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The event on the first line of every file, and its fields for the format's version and the nodes.
+    """The event that must be on the first line of every trace file.
 
-    The fields in `agreed` must be the same in all files. If they differ, the traces are from several systems, or from
-    nodes that disagree about which system they belong to.
+    The event's field `version_field` must have the value `version`. Its field `nodes_field`, if given, lists the
+    system's nodes. The fields in `agreed` must be the same in all files. If they differ, the traces are from several
+    systems, or from nodes that disagree about which system they belong to.
     """
 
     event: str
@@ -91,7 +107,11 @@ class StartEvent(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Enabled(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What else the node `n` of a refused event could have done in that state, as the TLA+ expression `of`."""
+    """An expression that shows, in the explanation of a refused event, what the node could have done instead.
+
+    `of` is TLA+, and is evaluated in the state before the event, with `n` as the event's node. `shape` describes the
+    type of the result, so that its numbers can be shown as logged values.
+    """
 
     of: str
     shape: str
@@ -99,14 +119,19 @@ class Enabled(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 @dataclass(frozen=True, slots=True)
 class Causes:
-    """What may cause an event: `count` events, or one on each of the nodes in the set field `each`.
+    """The rules on which earlier events one kind of event must or may name as its causes.
 
-    With `parts`, there is one cause for each part instead, of one of its kinds. A part with a field in `when` needs a
-    cause only if that field is set. Causes of a kind in `own` must be on the same node.
-
-    `carries` maps each kind of cause to what must be equal: a field of the event -> a field of the cause. `by_kind`
-    gives, for a field of the event, the value that it must have for each kind of cause. With `once`, no two events of
-    this kind may name the same cause. With `any_kind`, causes of kinds not in `carries` are allowed too.
+    Attributes:
+        carries: The allowed kinds of causes. Each maps fields of the event to the fields of the cause that they must
+            equal.
+        by_kind: The value that a field of the event must have, by the field's name and then by the kind of cause.
+        count: The allowed numbers of causes, unless `each` or `parts` is given.
+        each: A field with a set of nodes. The event must have exactly one cause on each of these nodes.
+        once: Whether two events of this kind are forbidden to name the same cause.
+        parts: Named groups of kinds. The event must have exactly one cause from each group.
+        when: A field of the event for some of the groups. Such a group has a cause only if its field is set.
+        own: The kinds of causes that must be on the event's own node.
+        any_kind: Whether kinds that are not in `carries` are allowed as causes too.
     """
 
     carries: Mapping[str, Mapping[str, str]]
@@ -121,11 +146,13 @@ class Causes:
 
 
 class Everywhere(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """An event that belongs to all keys or, if its field `slots` is not null, only to those in the slots listed there.
+    """The settings for a kind of event that applies to many keys, and is replayed in the trace of each of them.
 
-    The slot of a key is the `hash` of its UTF-8 bytes modulo the number in the event's field `total`. With
-    `replaces_params`, the replay takes from these events what it would otherwise take from `[param]`. If the
+    `slots` names the event's field that lists the affected slots. If that field is null, the event applies to all keys.
+    The slot of a key is the `hash` of its UTF-8 bytes, modulo the number in the field that `total` names. If the
     regular expression `hash_tag` is found in a key, only its group is hashed.
+
+    If `replaces_params` is true, these events supply the values that the replay would otherwise take from `[param]`.
     """
 
     slots: str
@@ -143,12 +170,16 @@ class Everywhere(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 @dataclass(frozen=True, slots=True)
 class EventKind:
-    """One kind of event: the operator that replays it, its fields with their domains, and what may cause it.
+    """A manifest's description of one kind of event: how to read it, how to replay it, and what may cause it.
 
-    `branches` are the enum and bool fields that distinguish the branches of its action, for coverage. `opens` are kinds
-    that, in any incarnation of a node after its first, may occur for a key only after an event of this kind. An event
-    with `everywhere` has no key, and belongs to every key. One with `opens_as` can stand in for the kind that it names.
-    `sources` says where a record has each field.
+    Attributes:
+        replay: The name of the TLA+ operator that replays such an event.
+        fields: The name of each field's domain, by the field's name.
+        branches: The enum and bool fields that distinguish the branches of the action, for coverage.
+        sources: The location of each field in a logged record.
+        opens: The kinds that, after a node's restart, may occur for a key only after an event of this kind.
+        everywhere: The settings for an event that has no key and applies to all keys, or None for an ordinary event.
+        opens_as: Another kind, which this kind can replace as the opening event after a restart.
     """
 
     name: str
@@ -165,16 +196,20 @@ class EventKind:
 
 
 class Durable(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """How each disk numbers its durable events: 1, 2, 3… in the field `number`; `by` identifies the disk."""
+    """The fields that number the durable events of each disk, so that a missing or duplicated event is detected.
+
+    `number` names the field that counts 1, 2, 3 and so on. `by` names the field that identifies the disk.
+    """
 
     number: str
     by: str
 
 
 class SetBy(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A field is null, 0 or false until its key has had an event of these `kinds`; with `own`, on the same node.
+    """A rule that a field is null, 0 or false until its key has had an event of one of the given `kinds`.
 
-    The rule does not apply to the kinds of events in `exempt`.
+    If a run is checked in pieces, a field that is set earlier reveals that part of the key's past is unknown. If `own`
+    is true, the setting event must be on the same node. The rule does not apply to the kinds of events in `exempt`.
     """
 
     kinds: tuple[str, ...]
@@ -183,11 +218,16 @@ class SetBy(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Checkpointing(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """How a run is checked in pieces (checker/trace/piece.py).
+    """The settings for checking a long run in consecutive pieces, with a checkpoint after each piece.
 
-    `prune` are variables that grow with a key's history: functions whose entry is read only by events that have its
-    index in a field, as do their causes or another variable. `set_by` shows whether a key has an unknown past.
-    If `reads_ahead` is true, the trace module may need later events to accept one, so it replays no part of a piece.
+    `prune` names the variables that grow with a key's history, and whose old entries may be dropped. Each must be a
+    function. An entry may be read only by events that have its index in a field, and that index must also occur in the
+    event's causes or in another variable.
+
+    `set_by` has a rule for each field that can reveal that part of a key's past is unknown.
+
+    Set `reads_ahead` if the trace module may need later events to accept an earlier one. A key's events in a piece are
+    then replayed either completely or not at all. See checker/trace/piece.py.
     """
 
     prune: tuple[str, ...] = ()
@@ -196,13 +236,15 @@ class Checkpointing(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Refinement(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Why the behaviours of a trace module are behaviours of `specification`, whose Next the replay does not evaluate.
+    """The evidence that a hand-written trace module allows only behaviours of `specification`.
 
-    `model` is the path of a configuration, relative to the manifest. That model applies the operator `init` and each of
-    `actions` to all arguments, and has `specification` as a PROPERTY. The checker makes sure that the trace module
-    begins with `init`, and changes the variables of `specification` only by `actions`.
+    The evidence is needed because the replay does not evaluate the specification's Next. The checker makes sure that
+    the trace module begins with the operator `init`, and changes the specification's variables only by the operators in
+    `actions`.
 
-    Without a `model`, the operators are those that Init and Next allow with any arguments, so they are not listed.
+    `model` is the path of a TLC configuration, relative to the manifest. That model applies `init` and each of
+    `actions` to all arguments, and has `specification` as a PROPERTY. If `model` is omitted, `init` and `actions` must
+    be omitted too. The operators are then those that Init and Next allow with any arguments.
     """
 
     specification: str
@@ -217,15 +259,26 @@ class Refinement(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """A manifest that has been read and validated.
+    """A validated manifest: the file that maps the events of a system's traces to the actions of a TLA+ spec.
 
-    `history` names the model of the clients' histories, if any, which alone reads `history_options`. `explore` is the
-    module that searches on from the ends of traces, if any (checker/replay/explore.py). `state` has the shapes of the
-    spec's variables, and `shapes` the named shapes that they refer to (checker/tla/tla_value.py); like `enabled`, they
-    serve explanations, and a `checkpoint`. With `branching`, a trace may fit several behaviours of the spec. With
-    `named_nodes`, TLC sees the nodes' names instead of 1, 2, 3… `also` has the manifests of other specs that check the
-    same traces. With `vary_fields`, an accepted run is replayed with other values, to find fields without effect
-    (checker/replay/variation.py). `tlc_jar` has the parser that reads its modules, if that is not the default one.
+    docs/reference/manifests.md describes all keys of the file.
+
+    Attributes:
+        split_by: The field whose values, the keys, split a run into independent traces. None if there is only one
+            trace.
+        history: The name of the consistency model for the clients' history, if any. Only that model reads
+            `history_options`.
+        explore: The module that searches onward from the ends of traces, if any (checker/replay/explore.py).
+        state: The shape, or type, of each variable of the spec (checker/tla/tla_value.py), for explanations and
+            checkpoints.
+        shapes: The named shapes that other shapes may refer to.
+        enabled: The expressions that show in an explanation what a node could have done instead.
+        named_nodes: Whether TLC sees the nodes' names instead of the numbers 1, 2, 3 and so on.
+        branching: Whether a trace may fit several behaviours of the spec.
+        vary_fields: Whether an accepted run is replayed with altered values, to find fields without effect
+            (checker/replay/variation.py).
+        tlc_jar: The jar whose parser reads the modules, or None for the default.
+        also: The manifests of other specs that check the same traces.
     """
 
     path: Path
@@ -265,7 +318,7 @@ class Manifest:
 
     @property
     def has_values(self) -> bool:
-        """Whether TLC gets JSON values, and so needs a constant for null."""
+        """Whether events may pass arbitrary JSON values to TLC, which then needs a constant for null."""
         used = (self.domains[name] for kind in self.kinds.values() for name in kind.fields.values())
         return self.spec is not None or any(domain.type == "value" for domain in used)
 
@@ -278,7 +331,10 @@ class Manifest:
         return self.file(f"{self.trace_module}.cfg")
 
     def file(self, name: str) -> Path:
-        """The first module or configuration of this name on the search path; where it belongs if there is none."""
+        """Return the path of the first file called `name`, such as "Spec.tla", on the manifest's search path.
+
+        If there is no such file, the result is the path that it would have in the manifest's folder of modules.
+        """
         return next((folder / name for folder in self.search_path if (folder / name).is_file()), self.modules / name)
 
 
@@ -339,13 +395,20 @@ class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def in_folder(specs: Path) -> list[Path]:
-    """The manifests in a directory of specs."""
+    """Return the sorted paths of the manifests in a directory of specs: `*.toml` and `*/manifest.toml`.
+
+    The files mutants.toml and survivors.toml are left out.
+    """
     beside = (path for path in specs.glob("*.toml") if path.stem not in ("mutants", "survivors"))
     return sorted((*beside, *specs.glob("*/manifest.toml")))
 
 
 def find() -> Path:
-    """The manifest to use if neither the command line nor the run names one: the default or only one in ./spec."""
+    """Return the path of the only manifest in ./spec or, if there are several, of the one marked as the default.
+
+    This manifest is used if neither the command line nor the run names one. Raises CannotCheck if there is no manifest,
+    or if the choice is ambiguous.
+    """
     found = in_folder(Path("spec"))
     if len(found) > 1:
         found = [path for path in found if path.is_file() and _tree(path).get("default")] or found
@@ -397,7 +460,7 @@ def _tree(path: Path) -> Mapping[str, object]:
 
 
 def _merged(base: Mapping[str, object], own: Mapping[str, object]) -> dict[str, object]:
-    """Tables are merged key by key; any other value replaces that of `base`."""
+    """Return `base` overridden by `own`. Nested tables are merged key by key, and any other value is replaced."""
     merged = dict(base)
     for key, value in own.items():
         before = base.get(key)
@@ -406,9 +469,14 @@ def _merged(base: Mapping[str, object], own: Mapping[str, object]) -> dict[str, 
 
 
 def read(path: Path, libraries: Sequence[Path] = (), tlc_jar: Path | None = None) -> Manifest:
-    """Read and validate a manifest. `libraries` are searched before those that it names.
+    """Read and validate a manifest file, including the manifests that it names in `extends` and `also`.
 
-    Raises CannotCheck, with a line for each key that is wrong.
+    Args:
+        libraries: Folders and jars to search for TLA+ modules before the manifest's own libraries.
+        tlc_jar: The jar whose parser is to read the modules, or None for the default.
+
+    Raises:
+        CannotCheck: The file is unreadable or invalid. The message has a line for each key that is wrong.
     """
     tree = _tree(path)
     if isinstance(base := tree.get("extends"), str):
@@ -458,7 +526,7 @@ def read(path: Path, libraries: Sequence[Path] = (), tlc_jar: Path | None = None
 
 
 def _beside(main: Manifest, others: Sequence[Manifest]) -> Manifest:
-    """Return `main` with its `also`. Manifests that read the same files ignore each other's events."""
+    """Return `main` with `others` attached as `also`. Manifests that read the same files ignore each other's events."""
     separate = [each for each in others if each.log != main.log]
     others = [each for each in others if each.log == main.log]
     kinds = main.ignored.union(main.kinds, *(other.kinds for other in others))
@@ -467,7 +535,7 @@ def _beside(main: Manifest, others: Sequence[Manifest]) -> Manifest:
 
 
 def json_schema() -> dict[str, Any]:
-    """The format of a manifest, for editors."""
+    """Return the JSON Schema of a manifest file, with which editors can complete and validate manifests."""
     schema = msgspec.json.schema(_File)
     for definition in schema["$defs"].values():
         if "description" in definition:  # a docstring, which keeps its indentation before Python 3.13
@@ -481,7 +549,10 @@ def _raise_any(path: Path, errors: Iterable[str]) -> None:
 
 
 def _type_errors(tree: Mapping[str, object]) -> Iterator[str]:
-    """msgspec stops at the first error, so each key, and each entry of a table of tables, is converted by itself."""
+    """Yield a message for each missing, unknown or mistyped key of a manifest.
+
+    msgspec stops at the first error, so each key, and each entry of a table of tables, is converted separately.
+    """
     fields = {field.name: field for field in msgspec.structs.fields(_File)}
     yield from (f"missing required field `{key}`" for key, each in fields.items() if each.required and key not in tree)
     for key, value in tree.items():
@@ -542,7 +613,10 @@ def _kind(name: str, kind: _KindFile, file: _File, errors: list[str]) -> EventKi
 
 
 def _count(value: object) -> range:
-    """The numbers that `count` allows; none if it is malformed."""
+    """Convert a `count` setting, a number or [least, most], to a range.
+
+    The range is empty if the setting is invalid.
+    """
     match value:
         case int():
             return range(value, value + 1)
@@ -591,7 +665,7 @@ def _causes(name: str, given: _CausesFile, errors: list[str]) -> Causes:
 
 
 def _errors_of(manifest: Manifest) -> Iterator[str]:
-    """What types cannot express: names that must exist elsewhere, and keys that need each other. One line each."""
+    """Yield a message for each error that types cannot catch, such as an undefined name or conflicting keys."""
     yield from _name_errors(manifest)
     yield from _log_errors(manifest)
     yield from _spec_errors(manifest)

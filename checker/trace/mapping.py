@@ -13,7 +13,7 @@ from msgspec import UNSET
 
 Scalar = str | int | bool
 Where = dict[str, Scalar | list[Scalar]]
-"""For each path, the value or one of the values that a record must have there."""
+"""A filter on log records, which maps dotted paths to the required value or to a list of allowed values."""
 
 Conjuncts = str | tuple[str, ...]
 """A TLA+ formula, or several that must all hold."""
@@ -23,10 +23,11 @@ Positive = Annotated[int, msgspec.Meta(ge=1)]
 
 
 class Field(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A field of an event: its domain, and the path that it is read `from` (by default, its name).
+    """The declaration of an event's field: its domain, and where to find its value in a logged record.
 
-    If the record has nothing there, the field has its `default`; without one, an `optional` field is absent. A logged
-    null is a value like any other.
+    The manifest's key `from` gives a dotted path, which defaults to the field's name. If a record has nothing at that
+    path, the field gets the value `default`. If there is no default, the field is absent if `optional` is true, and
+    otherwise the record is an error. A logged null is a value like any other.
     """
 
     domain: str = "value"
@@ -36,9 +37,11 @@ class Field(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Log(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Logs that are not in the checker's own format: which files, which records, and the paths of what all events have.
+    """A manifest's [log] section, which describes logs that are not in the checker's own trace format.
 
-    `cause` leads to the `id` of another record, or to a list of them. Without `node`, all events are of one node.
+    `files` is a glob pattern relative to the run, and `where` selects the records to use. `event`, `node`, `id` and
+    `cause` are dotted paths within a record. The value at `cause` is the id of another record, or a list of such ids.
+    If an NDJSON log has no `node`, all events belong to one node.
     """
 
     format: Literal["ndjson", "otlp"] = "ndjson"
@@ -53,8 +56,13 @@ class Log(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class Order(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The order in which events are replayed. No event ever precedes its causes.
 
-    line: as the log has them. field: sorted by `field`. cause: any order that keeps each node's own. clock: like cause,
-    but of the events that could come next, the one with the earliest `field`; a vector clock also orders a node's own.
+    `by` is one of:
+
+    - line: The order of the lines in the log.
+    - field: Ascending order of the value at the path `field`.
+    - cause: Any order that preserves the order of each node's own events.
+    - clock: Like cause, but among the events that could come next, the one with the earliest `field` is taken. A vector
+      clock also decides the order of a node's own events.
     """
 
     by: Literal["line", "field", "cause", "clock"]
@@ -62,15 +70,20 @@ class Order(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Spec(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A spec for which the checker generates the trace module. All values are TLA+.
+    """A manifest's [spec] section, from which the checker generates the TLA+ module that replays traces.
 
-    `observe` gives, for a field of events, the expression that it must be equal to. Each node's first events are not
-    steps while their kinds are in `initial`; `init` can read them. A behaviour is cut at the first snapshot after every
-    `segment_events` events.
+    Formulas and the values of constants are written in TLA+.
 
-    `specification` has the initial predicate, which `init` replaces, and the next-state relation, which each step must
-    satisfy. If `check_next` is false, TLC does not evaluate that relation, and it counts as checked only if it follows
-    from the events' formulas. The strings in `model_values` stand for the model values of these names.
+    - `specification` is the formula with the initial predicate and the next-state relation, which each step must
+      satisfy.
+    - `init`, if given, replaces the initial predicate.
+    - `check_next` says whether TLC evaluates the next-state relation. If not, the relation counts as checked only if it
+      follows from the events' formulas.
+    - `model_values` lists the strings that stand for TLC's model values of the same names.
+    - `observe` maps a field of events to the expression that the field must equal.
+    - `initial` lists the kinds of events that describe the initial state. At the start of a node's trace, such events
+      are not steps, and `init` can read them.
+    - `segment_events` is the number of events after which a trace is cut at the next snapshot, for parallel replay.
     """
 
     module: str
@@ -88,7 +101,10 @@ class Spec(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One of the steps that an event stands for: taken once or, with `repeat`, from zero to that many times."""
+    """A step of the spec, for an event that may stand for several steps in sequence.
+
+    The TLA+ `action` is taken exactly once or, if `repeat` is given, from zero to `repeat` times.
+    """
 
     action: Conjuncts
     repeat: Positive | None = None
@@ -96,7 +112,14 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 @dataclass(frozen=True, slots=True)
 class Transition:
-    """What a kind of event is in the spec. Without `steps` it changes nothing; a `snapshot` gives every variable."""
+    """The meaning of one kind of event in the spec.
+
+    Attributes:
+        steps: The spec's steps that the event stands for. If there are none, the event changes nothing.
+        observed: Whether the event's observed fields are compared with the state before the steps, after them, or
+            never.
+        snapshot: The TLA+ value of each variable, if the event logs the whole state. Otherwise empty.
+    """
 
     steps: tuple[Step, ...]
     observed: Observed
@@ -105,10 +128,11 @@ class Transition:
 
 @dataclass(frozen=True, slots=True)
 class Selector:
-    """The records of a log that are one kind of event.
+    """The rule that selects the records of a log that are one kind of event.
 
-    `joins` names earlier records that are part of the event: the latest of each name with the same value at `join_by`,
-    or else from the same node.
+    A record is selected if its name is in `names` and it passes the filter `where`. `joins` names earlier records that
+    become part of the event. For each name, the latest record with the same value at the path `join_by` is used or, if
+    `join_by` is None, the latest from the same node.
     """
 
     names: tuple[str, ...]
@@ -118,12 +142,15 @@ class Selector:
 
 
 def listed(conjuncts: Conjuncts) -> tuple[str, ...]:
-    """The formulas, be they one or several."""
+    """Return a tuple of TLA+ formulas, given either such a tuple or a single formula."""
     return (conjuncts,) if isinstance(conjuncts, str) else conjuncts
 
 
 def lookup(record: object, path: str) -> Any:
-    """The value at a path such as `state.peers.0`, or UNSET. Keys may themselves contain dots."""
+    """Return the value at a dotted path such as `state.peers.0` in JSON data, or UNSET if there is none.
+
+    A number indexes a list. The keys of objects may themselves contain dots.
+    """
     if isinstance(record, list):
         first, _, rest = path.partition(".")
         if not first.isdecimal() or int(first) >= len(record):
@@ -141,12 +168,16 @@ def lookup(record: object, path: str) -> Any:
 
 
 def matches(record: object, where: Where) -> bool:
-    """Does the record have one of the wanted values at every path?"""
+    """Return whether a record has the required value, or one of the listed values, at every dotted path in `where`."""
     return all(lookup(record, path) in (one if isinstance(one, list) else [one]) for path, one in where.items())
 
 
 def extract(record: object, fields: Mapping[str, Field]) -> dict[str, object]:
-    """The value of each field in a record, or UNSET. Raises ValueError if one is missing that must be there."""
+    """Return the values of the declared fields in a logged record, by the field's name.
+
+    A missing field gets its default or, if it is optional and has no default, UNSET. Raises ValueError if any other
+    field is missing.
+    """
     values = {}
     for name, field in fields.items():
         value = lookup(record, field.path or name)

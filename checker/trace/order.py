@@ -23,12 +23,20 @@ Instant = int | float | Decimal
 _FRACTION = re.compile(r"\.[0-9]+")
 
 STEPS_DOUBLED_MAX = 6
-"""A random linear extension continues with one node for up to 1, 2, 4 … events, each limit equally likely. So a node
-may stop at any event, and another may run far ahead of it."""
+"""The base-2 logarithm of the most events that a random causal order takes from one node in one turn.
+
+The limit of each turn is drawn uniformly from 1, 2, 4 and so on. A node may therefore stop at any event, and another
+node may run far ahead of it.
+"""
 
 
 def ordered(traces: Traces, order: Order, seed: int | None = None) -> "array[int]":
-    """The indices of all events in a manifest's order. Raises CannotCheck if the events contradict it."""
+    """Return the indices of all events, sorted in the replay order that a manifest's [order] section defines.
+
+    A `seed` selects a random order among those that respect causality, and is allowed only with ordering by cause.
+    Raises CannotCheck if the seed is not allowed, if an event lacks the ordering field, or if the causes contradict the
+    order.
+    """
     if order.by == "cause":
         return linear_extension(traces, seed)
     if seed is not None:
@@ -51,14 +59,19 @@ def ordered(traces: Traces, order: Order, seed: int | None = None) -> "array[int
 
 
 def are_vector_clocks(records: Iterable[object], path: str) -> bool:
-    """Do all have a vector clock there? Unlike a time it never runs backwards, so it overrules the order of lines."""
+    """Return whether every record has a vector clock, meaning a JSON object or array, at the dotted path.
+
+    Unlike a timestamp, a vector clock never runs backwards, so callers let it overrule the order of the lines.
+    """
     return all(isinstance(lookup(record, path), dict | list) for record in records)
 
 
 def instant(record: object, path: str, place: str) -> Instant:
-    """A record's number, RFC 3339 time or vector clock. Raises CannotCheck, naming `place`, if it has none.
+    """Return a sortable number for the number, RFC 3339 time or vector clock at a dotted path in a record.
 
-    A vector clock counts as the sum of its entries, which is larger than that of every clock before it.
+    A time becomes seconds since 1970. A vector clock becomes the sum of its entries, which is larger than the sum of
+    every earlier clock. Raises CannotCheck if the record has no such value. `place` is the record's file and line, for
+    that message.
     """
     value = lookup(record, path)
     entries = list(value.values()) if isinstance(value, dict) else value
@@ -73,10 +86,13 @@ def instant(record: object, path: str, place: str) -> Instant:
 
 
 def linear_extension(traces: Traces, seed: int | None = None) -> "array[int]":
-    """The indices of all events, each after everything that it depends on.
+    """Return the indices of all events, ordered so that each follows its causes and its node's earlier events.
 
-    Raises CannotCheck, naming the events of a cycle, if there is one. No system can produce such traces, so the
-    instrumentation is wrong.
+    A `seed` selects a random such order, and None selects a fixed one.
+
+    Raises:
+        CannotCheck: The dependencies form a cycle, which the message lists. No system can produce such traces, so the
+            instrumentation is wrong.
     """
     chains = _chains(traces)
     emitted = bytearray(len(traces))
@@ -109,14 +125,14 @@ def linear_extension(traces: Traces, seed: int | None = None) -> "array[int]":
 
 
 def _seconds(text: str) -> Decimal:
-    """A time since 1970, with the nanoseconds that datetime would drop."""
+    """Convert an RFC 3339 time to seconds since 1970, keeping the nanoseconds that `datetime` would drop."""
     time, fraction = datetime.fromisoformat(text), _FRACTION.search(text)
     whole = time.replace(microsecond=0, tzinfo=time.tzinfo or UTC).timestamp()
     return int(whole) + Decimal(fraction[0] if fraction else time.microsecond / 1e6)
 
 
 def _earliest_first(traces: Traces, instants: Sequence[Instant], chains: list[list[int]]) -> "array[int]":
-    """The linear extension that always continues with the earliest event whose causes have been emitted."""
+    """Return all event indices in causal order, always taking the earliest event whose causes have been taken."""
     emitted, order = bytearray(len(traces)), array("l")
     ready: list[tuple[Instant, int, list[int]]] = []
     waiting: dict[int, list[list[int]]] = {}
@@ -141,7 +157,7 @@ def _earliest_first(traces: Traces, instants: Sequence[Instant], chains: list[li
 
 
 def _chains(traces: Traces) -> list[list[int]]:
-    """[first event, past its last] for each node: the files of its incarnations are adjacent."""
+    """Return [first index, last index + 1] for each node's events. The files of one node have adjacent indices."""
     chains = []
     for _, files in groupby(traces.files, key=lambda file: file.node):
         own = list(files)

@@ -1,7 +1,7 @@
-"""Ordinals: the values of a trace as small numbers, domain by domain.
+"""Encodes the values in a trace as small integers for TLC, called ordinals, with one numbering for each domain.
 
-Texts and pairs are numbered separately in each trace, which keeps the numbers small. Any order in which a spec compares
-them is kept. `checker/trace/manifest.py` explains the types of domains.
+Texts and pairs are numbered separately in each trace, which keeps the numbers small. The numbering preserves any order
+in which a spec compares the values. `checker/trace/manifest.py` explains the types of domains.
 """
 
 from collections.abc import Mapping, Sequence
@@ -13,13 +13,13 @@ from checker.trace.manifest import Domain, Manifest
 from checker.trace.states import Symbols
 
 FIELD_MAX: Final = 2**30
-"""TLC's integers have 32 bits; this leaves room for the sign and the canary."""
+"""The exclusive upper bound on an integer field. It leaves room in TLC's 32 bits for the sign and for corruption."""
 SHORT_PERIOD: Final = 10**7
-"""What the `period` of a domain becomes in TLC."""
+"""The period that replaces a domain's own, so that q * period + r fits into TLC's integers as q * SHORT_PERIOD + r."""
 
 
 class _Symbols(dict[object, int]):
-    """Numbers from 1, in order of first appearance; None is 0."""
+    """A table that numbers values from 1 in order of first lookup, once None has been entered as 0."""
 
     def __missing__(self, value: object) -> int:
         self[value] = number = len(self)
@@ -27,7 +27,7 @@ class _Symbols(dict[object, int]):
 
 
 class _Integers(dict[object, int]):
-    """Integers map to themselves. A dict only so that it can be looked up like the other tables."""
+    """A table that maps each integer in range to itself. It is a dict so that it can be used like the other tables."""
 
     def __missing__(self, value: object) -> int:
         if not isinstance(value, int) or not 0 <= value < FIELD_MAX:
@@ -37,7 +37,7 @@ class _Integers(dict[object, int]):
 
 
 class _Sets(dict[object, int]):
-    """Sets of nodes, numbered in order of first appearance across all traces."""
+    """A table that numbers sets of nodes in order of first appearance across all traces."""
 
     def __init__(self, nodes: Mapping[object, int]) -> None:
         super().__init__()
@@ -56,7 +56,7 @@ class _Sets(dict[object, int]):
 
 
 class _Lists(dict[object, int]):
-    """Lists of integers, numbered in order of first appearance across all traces."""
+    """A table that numbers lists of integers in order of first appearance across all traces."""
 
     def __missing__(self, value: object) -> int:
         assert isinstance(value, tuple)
@@ -67,7 +67,7 @@ class _Lists(dict[object, int]):
 
 
 class _Periodic(dict[object, int]):
-    """Integers, or lists of them, that are looked up in another table with their period shortened."""
+    """A table that converts each integer q * period + r to q * SHORT_PERIOD + r, and then consults another table."""
 
     def __init__(self, table: dict[object, int], period: int) -> None:
         super().__init__()
@@ -86,7 +86,7 @@ class _Periodic(dict[object, int]):
 
 
 class _Saturating(dict[object, int]):
-    """Integers that are looked up in another table. One that is too large for it counts as the nearest that fits."""
+    """A table that reduces an oversized integer to the nearest that fits, and then consults another table."""
 
     def __init__(self, table: dict[object, int], period: int) -> None:
         super().__init__()
@@ -104,7 +104,11 @@ class _Saturating(dict[object, int]):
 
 
 class Literals(dict[object, int]):
-    """JSON values, numbered in order of first appearance across all traces. The keys are their TLA+ literals."""
+    """A table that numbers JSON values from 0, in order of first lookup across all traces.
+
+    Index the table with a JSON value to get its number. The stored keys are the values' TLA+ literals. A lookup raises
+    KeyError if TLC cannot represent the value.
+    """
 
     def __init__(self, *, sets: bool, model_values: Sequence[str]) -> None:
         super().__init__()
@@ -125,7 +129,11 @@ class Literals(dict[object, int]):
 
 
 class Ordinals:
-    """The ordinals of every domain's values, one trace at a time: `begin` a trace, then look up its values."""
+    """The tables that encode logged values as small integers for TLC, called ordinals, with one table for each domain.
+
+    Some domains are numbered anew in each trace. Call `begin` for a trace, and then look up its values as
+    `tables[domain][value]`.
+    """
 
     def __init__(self, manifest: Manifest, nodes: Sequence[str]) -> None:
         self.nodes: dict[object, int] = {node: number for number, node in enumerate(nodes, start=1)}
@@ -141,10 +149,13 @@ class Ordinals:
         self.known_first = frozenset(
             name for name in self._own if manifest.domains[name].type != "symbol" or manifest.domains[name].sorted
         )
-        """The domains whose ordinals depend on all values in a trace."""
+        """The names of the domains that are numbered in sorted order, so that `begin` needs all of a trace's values."""
 
     def begin(self, values: Mapping[str, set[Any]]) -> None:
-        """Start a new trace. `values` has the trace's values for each domain in `known_first`."""
+        """Reset the numbering of symbols, ranks and pairs for a new trace.
+
+        `values` must have all of the trace's values for each domain that is numbered in sorted order (`known_first`).
+        """
         for name in self._own:
             table = self.tables[name]
             table.clear()
@@ -154,12 +165,19 @@ class Ordinals:
                 self._rank(self._domains[name], table, known - {None})
 
     def symbols(self) -> Symbols:
-        """What the ordinals of the current trace stand for."""
+        """Return the logged value of each non-zero number in the current trace, by domain and then by number.
+
+        Only the domains that are numbered anew in each trace are included.
+        """
         tables: dict[str, dict[Any, int]] = {name: self.tables[name] for name in self._own}
         return {name: {at: value for value, at in table.items() if at} for name, table in tables.items()}
 
     def another(self, name: str, ordinal: int) -> int:
-        """A different ordinal of the domain; if it has no other value, one that no event has."""
+        """Return the number that encodes a different value of the domain `name`, for corrupting a field.
+
+        The value need not occur in any event. An enum or a node wraps around, so the result equals `ordinal` if such a
+        domain has only one value.
+        """
         domain, table = self._domains[name], self.tables[name]
         if isinstance(table, Literals):
             return table.another(ordinal)

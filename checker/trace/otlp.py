@@ -11,7 +11,7 @@ from typing import Any, Final
 import msgspec
 
 PATHS: Final = {"event": "name", "node": "resource.service.name", "id": "id", "cause": "causes"}
-"""The defaults of the manifest's [log]."""
+"""The default paths of an event's name, node, id and causes, for a manifest whose [log] has the format OTLP."""
 
 
 class _Value(msgspec.Struct, rename="camel"):
@@ -69,7 +69,10 @@ class _Export(msgspec.Struct, rename="camel"):
 
 
 def spans(export: object) -> Iterator[dict[str, Any]]:
-    """The spans of one line. Raises msgspec.ValidationError if it is not OTLP."""
+    """Yield each span of a decoded line of an OpenTelemetry (OTLP) JSON export as a flat record.
+
+    Raises msgspec.ValidationError if the line does not have OTLP's structure.
+    """
     # not strict, because integers of 64 bits are written as strings
     for group in msgspec.convert(export, _Export, strict=False).resource_spans:
         resource = _plain(group.resource.attributes)

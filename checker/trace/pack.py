@@ -32,22 +32,28 @@ FIELD_TYPES: Final[Mapping[str, Any]] = {
 }
 
 Record = Any
-"""A decoded line: a struct with the attribute `node` and the fields that the manifest names for its kind."""
+"""A decoded event: a struct with the attribute `node`, and the fields that the manifest declares for its kind."""
 
 PackedEvent = list[int]
-"""One event's ordinals: its kind's number, its node's, and those of its fields in the manifest's order."""
+"""An event encoded as integers: the numbers of its kind, of its node, and of its fields in the manifest's order."""
 
 
 def kind_of(record: Record) -> str:
-    """The kind of a decoded event."""
+    """Return the name of a decoded event's kind, such as "Vote"."""
     return type(record).__name__
 
 
 @dataclass(slots=True)
 class PackedTrace:
-    """One key's behaviour as ordinals. `params` are this trace's constants, by name.
+    """The events of one key, encoded as integers for TLC.
 
-    The first `initial` events are not steps: they describe the initial state. Or `resumed` does, as a TLA+ record.
+    Attributes:
+        key: The key's index in `Traces.keys`.
+        indices: The indices of the events in `Traces`, in the order of the replay.
+        rows: The encoded events, in the same order.
+        params: The encoded constants of this trace, by name.
+        initial: The number of leading events that describe the initial state, and are not steps.
+        resumed: The initial state as a TLA+ record, if the trace continues from a checkpoint. Otherwise "".
     """
 
     key: int
@@ -59,7 +65,7 @@ class PackedTrace:
 
 
 class Packer:
-    """Decodes the lines of a trace and packs them."""
+    """An encoder that parses the logged events of a run (`records`), and converts them to integers for TLC (`pack`)."""
 
     def __init__(self, manifest: Manifest, traces: Traces) -> None:
         self.manifest = manifest
@@ -67,7 +73,7 @@ class Packer:
         self.ordinals = Ordinals(manifest, traces.nodes)
         first = len(traces.kinds) - len(manifest.kinds)
         self.numbers = {kind: number - first + 1 for number, kind in enumerate(traces.kinds) if number >= first}
-        """The number of each kind of event in TLC, from 1."""
+        """The integer, from 1, that represents each kind of event in TLC, by the kind's name."""
         self._shape = shape_of_state(manifest) if traces.states else None
         self._decode: dict[int, Callable[[bytes], Record]] = {}
         self._structs: dict[int, type] = {}
@@ -93,7 +99,10 @@ class Packer:
         self._params[number] = [field for field in kind.fields if field in self.manifest.params]
 
     def records(self, indices: "array[int]") -> list[Record]:
-        """Decode the events' fields. Raises CannotCheck, with file and line, if one is missing or mistyped."""
+        """Return the events with these indices, each decoded as a struct with its node and its declared fields.
+
+        Raises CannotCheck, with the file and line, if a field is missing or has the wrong type.
+        """
         traces, kinds, decode = self.traces, self.traces.kind, self._decode
         line, is_mapped = traces.line, bool(traces.mapped)
         records = []
@@ -115,7 +124,11 @@ class Packer:
         return msgspec.convert(fields, self._structs[traces.kind[index]])
 
     def pack(self, key: int, indices: "array[int]", records: Sequence[Record]) -> PackedTrace:
-        """The trace as ordinals. Raises CannotCheck, with file and line, for a value outside its domain."""
+        """Encode the events of one key as integers for TLC, replacing the numbering of the previously packed trace.
+
+        `records` has the decoded events for `indices`. Raises CannotCheck, with the file and line, if a value is
+        outside its field's domain.
+        """
         kinds, fields, tables = self.traces.kind, self._fields, self._tables
         ignored = len(self.traces.kinds) - len(self.manifest.kinds) - 1
         rows: list[PackedEvent] = []
@@ -172,7 +185,10 @@ class Packer:
         return params
 
     def _error(self, indices: "array[int]", records: Sequence[Record], place: int, error: Exception) -> CannotCheck:
-        """Find the event and the field at fault again: the fast path does not track them."""
+        """Return an error that names the event and field which could not be packed.
+
+        The fast path does not track them.
+        """
         tables = self.ordinals.tables
         for index, record in list(zip(indices, records, strict=True))[place:] or []:
             kind = self.manifest.kinds[self.traces.kinds[self.traces.kind[index]]]

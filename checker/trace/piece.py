@@ -26,17 +26,22 @@ from checker.trace.slots import in_slots
 from checker.trace.states import State, pruned, shape_of_state
 
 KEY_EVENTS_MAX: Final = 10_000
-"""A key's further events in a piece are skipped: a state grows with each event, and with it the cost of the next."""
+"""The maximum number of one key's events that are replayed in one piece of a run. Further events are skipped.
+
+The spec's state grows with each event, and so does the cost of the next event.
+"""
 
 KEPT_MIN: Final = 4
+"""The number of a key's latest events of each kind and node that a checkpoint keeps regardless of their age."""
 KEPT_MAX: Final = 256
+"""The maximum number of a key's recent events of each kind and node that a checkpoint keeps."""
 RECENT_MS: Final = 10_000
-"""Of each kind and node, a key keeps its last KEPT_MIN events; up to KEPT_MAX if they are this close to the cut."""
+"""The age, at the end of a piece, up to which an event is recent. A checkpoint keeps more of the recent events."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Line:
-    """An event. `key` is None if it belongs to every key. `place` is its file and line."""
+    """A line of a trace with its common fields parsed. `key` is None if the event applies to all keys."""
 
     text: str
     id: str
@@ -52,10 +57,17 @@ class _Line:
 
 
 class Piece(Traces):
-    """The `behaviours` to replay, each from its key's state. An event of every key is there once for each key.
+    """The events of a long run since the last checkpoint, loaded so that each key resumes from its saved state.
 
-    `nodes` are those of the system; any that the checkpoint lacks have joined since. Raises CannotCheck if the files
-    are malformed, or do not continue the checkpoint.
+    The attribute `behaviours` has the event indices to replay for each key. An event that applies to all keys is copied
+    for each key. `skipped` counts the events that cannot be checked.
+
+    Args:
+        nodes: The system's nodes. Any that the checkpoint lacks have joined since.
+        before: The previous checkpoint, which is modified, or None for the first piece.
+
+    Raises:
+        CannotCheck: The manifest has no [checkpoint], or the files are malformed or do not continue the checkpoint.
     """
 
     is_piece = True
@@ -82,7 +94,11 @@ class Piece(Traces):
         self._add_all(list(_ordered(chains)))
 
     def advance(self, ends: Mapping[int, State]) -> Checkpoint:
-        """The checkpoint after this piece. `ends` has the state of each accepted key; the others are not followed."""
+        """Update the checkpoint to the end of this piece of the run, and return it.
+
+        `ends` has the final state of each accepted key, by the key's number. Any other replayed key is dropped from the
+        checkpoint.
+        """
         shape = shape_of_state(self._manifest)
         for key, (name, behaviour) in enumerate(zip(self.keys, self.behaviours, strict=True)):
             if key not in ends or name not in self.checkpoint.keys:
@@ -127,7 +143,7 @@ class Piece(Traces):
     # -- reading
 
     def _read(self, file: TraceFile) -> Iterator[_Line]:
-        """The events of a file that the manifest does not ignore."""
+        """Yield the events of a file that the manifest does not ignore. Raises CannotCheck for an invalid line."""
         with file.path.open("rb") as opened:
             for number, text in enumerate(opened, start=1):
                 try:
@@ -141,7 +157,10 @@ class Piece(Traces):
                     raise CannotCheck(f"{file.path}:{number}: {error}") from error
 
     def _continue(self, file: TraceFile, record: Mapping[str, Any]) -> None:
-        """Move the node's end to this event. Raises ValueError unless it is the next."""
+        """Record an event as its node's latest in the checkpoint.
+
+        Raises ValueError if it does not continue the trace.
+        """
         ends, seq, durable = self.checkpoint.ends, record["seq"], self._manifest.durable
         if (record["node"], record["incarnation"]) != (file.node, file.incarnation):
             raise ValueError("is an event of another node or incarnation")
@@ -225,7 +244,10 @@ class Piece(Traces):
     def _parts(
         self, key: str, everywhere: list[_Line], new: list[_Line], is_whole: bool
     ) -> tuple[State | None, list[_Line], list[_Line]]:
-        """A key's state, the known events that led there, and those to replay. It is forgotten if any are skipped."""
+        """Return a key's saved state, the known events that led to that state, and the events to replay.
+
+        If any of the key's events must be skipped, the key is dropped from the checkpoint.
+        """
         if (followed := self.checkpoint.keys.pop(key, None)) is None:
             followed = Followed(is_whole, pending=tuple(line.text for line in everywhere))
         self.checkpoint.keys[key] = followed
@@ -246,7 +268,10 @@ class Piece(Traces):
         return followed.state, earlier, steps
 
     def _fits(self, line: _Line, seen: set[tuple[str, str | None]]) -> bool:
-        """Can the known events have led to what this one found? `seen` are their kinds, with a node and with None."""
+        """Return whether the known events of a key can account for the state that an event reports.
+
+        `seen` has both (kind, node) and (kind, None) for each known event.
+        """
         kind, record = self._manifest.kinds[line.kind], line.record()
         if kind.causes.each and not any((cause, None) in seen for cause in kind.causes.carries):
             return False
@@ -295,7 +320,7 @@ class Piece(Traces):
         return kept[::-1]
 
     def _named(self, lines: Sequence[_Line]) -> dict[str, set[object]]:
-        """The values that these events have, by domain."""
+        """Return the values in the fields of these events, grouped by domain."""
         named: dict[str, set[object]] = {domain: set() for domain in self._manifest.domains}
         for line in lines:
             record = line.record()
@@ -305,7 +330,10 @@ class Piece(Traces):
 
 
 def _complete(lines: Sequence[_Line]) -> list[_Line]:
-    """Without the events that a chain of causes connects to an unknown one: no new key could be followed past them."""
+    """Return the events that no chain of causes connects to an unknown event.
+
+    The other events are dropped because no new key could be followed past them.
+    """
     known = {line.id for line in lines}
     doubtful = {cause for line in lines for cause in line.causes} - known
     while found := [line for line in lines if line.id in known and not doubtful.isdisjoint((line.id, *line.causes))]:
@@ -315,7 +343,10 @@ def _complete(lines: Sequence[_Line]) -> list[_Line]:
 
 
 def _ordered(chains: Mapping[str, deque[_Line]]) -> Iterator[_Line]:
-    """A linear extension of each node's order and of the causes within the piece. Raises CannotCheck."""
+    """Yield the events so that each follows its causes and its node's earlier events.
+
+    Raises CannotCheck for a cycle.
+    """
     waiting = {line.id for chain in chains.values() for line in chain}
     while left := len(waiting):
         for chain in chains.values():

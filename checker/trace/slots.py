@@ -18,9 +18,9 @@ HASHES: Final[Mapping[HashName, Callable[[bytes], int]]] = {
 
 
 def slot_of(key: str, total: int, hash_name: HashName, hash_tag: str = "") -> int:
-    """The slot of a key, from 0: the hash of its UTF-8 bytes, modulo `total`.
+    """Return the slot, or shard, of a key: the hash of the key's UTF-8 bytes, modulo the number of slots `total`.
 
-    If the regular expression `hash_tag` is found in the key, only its group is hashed.
+    If the regular expression `hash_tag` is found in the key, only the text of its group is hashed.
     """
     if hash_tag and (found := re.search(hash_tag, key, re.DOTALL)):
         key = found[found.lastindex or 0]
@@ -30,6 +30,6 @@ def slot_of(key: str, total: int, hash_name: HashName, hash_tag: str = "") -> in
 def in_slots(
     keys: Iterable[str], slots: Collection[int] | None, total: int, hash_name: HashName, hash_tag: str
 ) -> list[str]:
-    """The keys in these slots, or all if `slots` is None."""
+    """Return the keys that hash to one of `slots`, out of `total` slots, or all keys if `slots` is None."""
     wanted = frozenset(slots or ())
     return [key for key in keys if slots is None or slot_of(key, total, hash_name, hash_tag) in wanted]

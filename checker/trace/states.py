@@ -1,7 +1,7 @@
-"""The state of a spec between two replays: as TLC printed it at the end of one, and as it begins the next.
+"""Carries the state of a spec from the end of one replay, where TLC prints it, to the start of the next replay.
 
-Each replay numbers its texts and pairs anew (`ordinals.py`). So a state is kept with the values that its ordinals stand
-for, and the shapes in the manifest's `[state]` say where these are.
+Each replay numbers its texts and pairs anew (`ordinals.py`). A state is therefore kept together with the values that
+its numbers stand for. The shapes in the manifest's `[state]` say which numbers belong to which domain.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -15,18 +15,28 @@ from checker.trace.manifest import Manifest
 
 Symbol = int | str | tuple[int, str]
 Symbols = dict[str, dict[int, Symbol]]
-"""For each domain that is numbered trace by trace, the values of its ordinals other than 0."""
+"""A mapping from a domain's name and a non-zero number in TLC's state to the logged value that the number encodes.
+
+Only the domains that are numbered anew in each trace have entries.
+"""
 
 
 class State(msgspec.Struct, frozen=True, array_like=True):
-    """`record` is a TLA+ record of the spec's variables."""
+    """The saved state of a spec for one key, from which a later replay can resume.
+
+    `record` is a TLA+ record of the spec's variables. `symbols` has the logged values that the numbers in it encode.
+    """
 
     record: str
     symbols: Symbols
 
 
 def renumbered(state: State, shape: Shape, tables: Mapping[str, Mapping[object, int]]) -> str:
-    """The record, with the ordinals that `tables` give its values. Raises CannotCheck."""
+    """Return a saved state as a TLA+ record, with its values encoded in the numbering of a new replay.
+
+    `tables` has the new number of each value, by domain. `shape` says which numbers in the state belong to which
+    domain. Raises CannotCheck if the state is malformed or does not fit the shape.
+    """
 
     def ordinal(domain: str, old: int) -> int:
         return tables[domain][_symbol(state, domain, old)] if old and domain in state.symbols else old
@@ -35,13 +45,26 @@ def renumbered(state: State, shape: Shape, tables: Mapping[str, Mapping[object, 
 
 
 def with_nodes(state: State, shape: Shape, ordinals: Mapping[int, int]) -> State:
-    """Return the state with the ordinal of each node replaced by its entry in `ordinals`. Raises CannotCheck."""
+    """Return a copy of a saved state with its nodes renumbered. `ordinals` maps each old number to the new one.
+
+    `shape` says which numbers are nodes. Raises CannotCheck if the state is not a TLA+ record.
+    """
     record = _written(_parsed(state), shape, lambda domain, old: ordinals[old] if domain == "node" else old)
     return State(record, state.symbols)
 
 
 def pruned(state: State, shape: Shape, variables: Collection[str], named: Mapping[str, Collection[Any]]) -> State:
-    """Remove the entries of these variables whose index is neither `named` in its domain, nor in another variable."""
+    """Return a copy of a saved state without the entries of some TLA+ functions that are no longer referenced.
+
+    Args:
+        variables: The names of the variables to prune, whose values are functions.
+        named: The values that the retained events mention, by domain. An entry is kept if its index is among these
+            values, or occurs in a variable that is not pruned.
+
+    Raises:
+        CannotCheck: One of the variables is not a function of a symbol, rank or pair, or the state does not fit
+            `shape`.
+    """
     symbols: Symbols = {domain: {} for domain in state.symbols}
 
     def note(domain: str, ordinal: int) -> int:
@@ -64,7 +87,7 @@ def pruned(state: State, shape: Shape, variables: Collection[str], named: Mappin
 
 
 def shape_of_state(manifest: Manifest) -> Shape:
-    """The shape of the record of all variables."""
+    """Return the shape, or type, of a record of the spec's variables, as the manifest's [state] section declares it."""
     return Shape(fields={name: parse_shape(text, manifest.shapes) for name, text in manifest.state.items()})
 
 
@@ -81,7 +104,7 @@ def _symbol(state: State, domain: str, ordinal: int) -> Symbol:
 
 
 def _written(value: Value, shape: Shape | None, convert: Callable[[str, int], int]) -> str:
-    """A value as TLA+. Each number that has a domain is converted."""
+    """Return a value as TLA+ text, applying `convert(domain, number)` to each number whose domain `shape` gives."""
     match value:
         case bool():
             return "TRUE" if value else "FALSE"

@@ -1,1 +1,1 @@
-"""Benchmarks. Each prints a table that includes a baseline measured in the same run. Nothing here is a test."""
+"""Benchmarks, each of which prints a table that includes a baseline from the same run. Nothing here is a test."""

@@ -1,4 +1,4 @@
-"""`python -m ci.bench [name...]` runs benchmarks one after the other; without a name, all of BENCHMARKS."""
+"""`python -m ci.bench [name...]` runs the named benchmarks in turn, or all of `BENCHMARKS` if none is named."""
 
 import pkgutil
 import sys

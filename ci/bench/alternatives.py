@@ -1,6 +1,6 @@
-"""What a pack file for small bodies would gain at best.
+"""A benchmark of the best-case gain from storing small bodies in a pack file instead of in SQLite rows.
 
-The node has none, so it is measured without its costs: it has no checksums, and is never compacted.
+Nodes have no pack file. The one measured here avoids the real costs: it has no checksums, and is never compacted.
 """
 
 import os
@@ -22,7 +22,7 @@ from impl.storage.sqlite.rows import PUT
 
 BODY = os.urandom(4 * KIB)
 GROUP = 8
-"""Writes in one commit, as with 16 clients."""
+"""The number of writes in one commit, which matches a load of 16 clients."""
 COMMITS = 2000
 PAIRS = 5
 
@@ -30,7 +30,7 @@ Commit = Callable[[list[str]], None]
 
 
 def main() -> None:
-    """Print the comparison."""
+    """Print the CPU time and elapsed time of storing a 4 KiB body in a SQLite row and in a pack file."""
     with tempfile.TemporaryDirectory() as home:
         _bodies(Path(home))
 
@@ -62,7 +62,7 @@ def _commit(connection: apsw.Connection, body: bytes, paths: list[str]) -> None:
 
 
 def _cost_us(commit: Commit, paths: Iterator[str]) -> tuple[float, float]:
-    """CPU time and time by the clock, for one object."""
+    """Run `COMMITS` commits, and return the mean CPU time and the mean elapsed time for one object."""
     cpu_s, began_s = time.process_time(), time.perf_counter()
     for _ in range(COMMITS):
         commit(list(islice(paths, GROUP)))

@@ -1,4 +1,8 @@
-"""The Iceberg catalog on one node: commits vs. PostgreSQL's, many appenders, many tables, many snapshots."""
+"""A benchmark of the Iceberg catalog on one node.
+
+The benchmark covers many concurrent appends, many snapshots and many tables, and compares the latency of commits with
+that of a catalog in PostgreSQL.
+"""
 
 import json
 import os
@@ -46,7 +50,7 @@ class _Node(Nodes):
 
 
 def main() -> None:
-    """Print the figures."""
+    """Run all benchmarks of the Iceberg catalog on one node, and print their results."""
     with tempfile.TemporaryDirectory() as directory, running(node := _Node(Path(directory), 1)):
         node.send("PUT", "/lake")
         node.send("POST", DB.removesuffix("/db"), {"namespace": ["db"]})
@@ -59,7 +63,7 @@ def main() -> None:
 
 
 def _race(node: _Node, writers: int, properties: dict[str, str]) -> None:
-    """All start from the same snapshot, and commit at once."""
+    """Commit appends concurrently, all based on the same table state, and print the CPU time and HTTP statuses."""
     name = f"{writers}-{'rebased' if properties else 'plain'}"
     metadata = node.create(name, properties)["metadata"]
     made = [appends.append(metadata, [], number + 1, 1) for number in range(writers)]
@@ -100,7 +104,10 @@ def _many_tables(node: _Node) -> None:
 
 
 def _beside_postgresql(node: _Node) -> None:
-    """Both catalogs keep their metadata in the node's bucket, and take turns."""
+    """Print the latency of pyiceberg's commits to the node's catalog and to a catalog in PostgreSQL.
+
+    The commits alternate, and both catalogs keep their metadata files in the node's bucket.
+    """
     if not (programs := max(Path("/usr/lib/postgresql").glob("*/bin"), default=None)):
         print("not compared with PostgreSQL: Debian's package postgresql is not installed")
         return

@@ -1,7 +1,7 @@
-"""How fast the checker is: whole `checker verify` processes on synthetic valid traces of three sizes.
+"""A benchmark of whole `checker verify` processes on synthetic valid traces of three sizes.
 
-`python -m ci.bench.checker` prints a table; seconds are from start to exit, memory is the most that the process and its
-JVMs held together. On other machines, or beside other work, read the figures as ratios.
+`python -m ci.bench.checker` prints a table. Times run from the start of the process to its exit. Memory is the peak of
+the process and its JVMs together. On other machines, or on a busy one, compare only the ratios of the figures.
 """
 
 import subprocess
@@ -40,7 +40,7 @@ class Measured:
 
 
 def measure(run_dir: Path, arguments: list[str]) -> Measured:
-    """Run one process, and measure it from outside."""
+    """Run `checker verify` on a run directory, and return its elapsed time, CPU time, peak memory and verdict."""
     before = _children_cpu_s()
     began = time.monotonic()
     command = [sys.executable, "-m", "checker", "verify", str(run_dir), "--json", *arguments]
@@ -64,7 +64,7 @@ def _children_cpu_s() -> float:
 
 
 def _tree_bytes(pid: int) -> int:
-    """Resident memory of a process and its descendants, without shared pages such as those of mapped files."""
+    """Return the resident memory of a process and its descendants, without shared pages such as mapped files."""
     total, waiting = 0, [pid]
     while waiting:
         folder = Path("/proc") / str(waiting.pop())

@@ -1,4 +1,4 @@
-"""How long `tracegen s3` takes for 20,000 requests to one Amberio node: from its start to its reports, with TLC."""
+"""A benchmark of a whole `tracegen s3` run, including TLC and the reports, with 20,000 requests to one node."""
 
 import os
 import subprocess
@@ -15,7 +15,7 @@ ACCESS_KEY, SECRET = "AKIAALICE", presets.KEYS["AKIAALICE"]
 
 
 def main() -> None:
-    """Print seconds by the clock, and seconds of CPU of the command and of the store."""
+    """Run `tracegen s3` against one node, and print the elapsed time and the CPU time of the command and the node."""
     with temporary(1, preset=presets.S3) as nodes:
         _measure(nodes, str(nodes.root))
 

@@ -1,9 +1,9 @@
-"""CPU time of small S3 requests on one node, relative to another checkout.
+"""A benchmark that compares one node's CPU time for small S3 requests with that of another checkout.
 
-Both servers are under load at the same time and on the same core, so other work on the machine slows them alike.
+Both servers are under load at the same time and on the same core, so other work on the machine slows them equally.
 
-git worktree add build/earlier COMMIT
-python -m ci.bench.earlier build/earlier
+    git worktree add build/earlier COMMIT
+    python -m ci.bench.earlier build/earlier
 """
 
 import os

@@ -1,4 +1,4 @@
-"""The storage engines compared, each in one node: requests a second, and CPU time for one."""
+"""A benchmark of the storage engines, each in a single node: requests per second, and CPU time per request."""
 
 import tempfile
 from dataclasses import replace
@@ -21,7 +21,7 @@ CASES = {
 
 
 def main() -> None:
-    """Print a table in Markdown."""
+    """Print a Markdown table of each storage engine's throughput, also relative to SQLite, and its CPU time."""
     rows = {engine: _measured(engine) for engine in ENGINES}
     print(f"| request | {' | '.join(rows)} |\n|---|{'--:|' * len(rows)}")
     for case in CASES:

@@ -1,8 +1,8 @@
-"""Erasure coding: its libraries, 64 MiB objects as 4+2 shards vs. three copies, and the repair of a lost disk.
+"""Benchmarks of erasure coding: its libraries, 4+2 shards against three copies, and the repair of a lost disk.
 
-`python -m ci.bench erasure`; REPAIR_MIB in the environment sets how much the lost disk held. All nodes share this
-machine, and fsync is on. Bytes on the wire are those of the loopback interface, less the client's own, so nothing
-else may use it meanwhile.
+Run them with `python -m ci.bench erasure`. Objects have 64 MiB, and the environment variable `REPAIR_MIB` sets how much
+the lost disk held. All nodes share this machine, and fsync is on. Network traffic is measured on the loopback
+interface, less the client's own, so nothing else may use that interface during the run.
 """
 
 import os
@@ -58,7 +58,7 @@ class CodedNodes(Nodes):
 
 
 def main() -> None:
-    """Print three tables in Markdown."""
+    """Print Markdown tables of the erasure codecs' speed, the cost of PUT and GET, and the cost of repairing a disk."""
     _libraries()
     _requests()
     _repair()

@@ -1,4 +1,4 @@
-"""What single features cost in CPU time and memory: tracing, encryption, spans, gRPC, and very large objects."""
+"""Benchmarks of the CPU time and memory that tracing, encryption, spans, gRPC and very large objects cost."""
 
 import itertools
 import json
@@ -26,21 +26,22 @@ TRACED_KEYS = 1000
 VERIFY_EVERY_S = 300
 SECONDS = 2
 REQUESTS = {4 * KIB: 500, 32 * MIB: 2}
-"""How many requests a round of `encryption` has, by the size of the object in bytes."""
+"""The number of requests in one round of the `encryption` benchmark, keyed by the object's size in bytes."""
 ROUNDS = 3
 MODES = {"plain": {}, "encrypted": {"x-amz-server-side-encryption": "AES256"}}
 PAIRS = 1000
 BODY = bytes(4 * KIB)
 STREAM_MIB = 512
 NO_COLLECTOR = "http://127.0.0.1:1"
-"""Spans are created and encoded, and then dropped."""
+"""An OpenTelemetry endpoint at which nothing listens, so that spans are created and encoded but then dropped."""
 
 
 def tracing() -> None:
-    """PUT 4 KiB on three nodes in alternating runs: untraced, with all paths traced, and with the default share.
+    """Print the overhead of tracing and of continuous verification, for 4 KiB PUTs on three nodes.
 
-    Prints the ratios of throughput and of CPU time, and what the passes of continuous verification add. Their cost for
-    each event is measured with all paths, as the default share has too few events in so short a time.
+    Runs alternate between no tracing, tracing all paths, and tracing the default share of paths. The output has the
+    ratios of throughput and of CPU time, and the cost of the verification passes. A pass's cost per event is measured
+    with all paths traced, because the default share yields too few events in so short a time.
     """
     load = Load("PUT", keys("traced", TRACED_KEYS), 4 * KIB)
     with (
@@ -67,7 +68,7 @@ def tracing() -> None:
 
 
 def _verifying(home: Path, share: float) -> AbstractContextManager[stores.S3Store]:
-    """Three nodes that run a pass of verification only when a root key asks for it."""
+    """Return a context manager for three nodes that trace `share` of all paths, and verify only on request."""
     file = home.with_suffix(".keys.yaml")
     file.touch(0o600)
     own = {"access_key_id": stores.KEY_ID, "secret": stores.SECRET}
@@ -77,7 +78,7 @@ def _verifying(home: Path, share: float) -> AbstractContextManager[stores.S3Stor
 
 
 def _pass_cpu_s(target: stores.S3Store) -> tuple[float, int]:
-    """The CPU time of a pass, with its checker and TLC, and the events that it has checked."""
+    """Run a verification pass, and return its CPU time, including the checker and TLC, and its number of events."""
     assert target.nodes is not None
     before_s = target.cpu_s()
     verdict = target.nodes.json("verify")
@@ -85,7 +86,7 @@ def _pass_cpu_s(target: stores.S3Store) -> tuple[float, int]:
 
 
 def encryption() -> None:
-    """The CPU time of a PUT and a GET on one node, without encryption and with SSE-S3, in alternating rounds."""
+    """Print one node's CPU time for PUT and GET without encryption and with SSE-S3, measured in alternating rounds."""
     spent_ms: dict[tuple[int, str, str], float] = defaultdict(float)
     with temporary(1, preset=presets.ANONYMOUS_S3) as nodes:
         connection = _with_bucket(nodes)
@@ -101,7 +102,10 @@ def encryption() -> None:
 
 
 def grpc_and_spans() -> None:
-    """One node's CPU time for a PUT and a GET of 4 KiB by S3, with spans, and by gRPC; and its memory for a stream."""
+    """Print one node's CPU time for a 4 KiB PUT and GET over S3, over S3 with OpenTelemetry spans, and over gRPC.
+
+    The last line has the CPU time and peak memory for streaming a large object over gRPC.
+    """
     preset = presets.ANONYMOUS_S3.plus(grpc={"enabled": True})
     for ratio in (0, 0.01, 1):
         spans = {"endpoint": NO_COLLECTOR, "sample_ratio": ratio} if ratio else None
@@ -119,7 +123,7 @@ def grpc_and_spans() -> None:
 
 
 def memory() -> None:
-    """The peak memory of three nodes while an object of 1 GiB is written and read."""
+    """Print the throughput and the nodes' peak memory while three nodes write and read an object of 1 GiB."""
     size_bytes, pieces = 1024 * MIB, itertools.repeat(bytes(range(256)) * 4096, 1024)
     with temporary(3) as nodes:
         print(f"before: peak {nodes.peak_mib()} MiB")

@@ -1,6 +1,6 @@
-"""Anti-entropy on three nodes: how soon a node that was down catches up, and what that costs clients.
+"""Benchmarks of healing (anti-entropy) on three nodes: how soon a node catches up, and what that costs clients.
 
-Everything shares this machine's cores, and fsync is on. Times include the start of the node's process.
+All processes share this machine's cores, and fsync is on. Times include the start of the node's process.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ KEYS = 500
 
 
 def main() -> None:
-    """Print the time to catch up on an idle cluster. The baseline is the time in which the objects were written."""
+    """Print how long a node of an idle cluster takes to catch up on missed writes, and how long the writes took."""
     with temporary(3) as nodes:
         wrote_s = _write_without_n3(nodes, "away")
         began_s = time.perf_counter()
@@ -35,7 +35,7 @@ def main() -> None:
 
 
 def cost() -> None:
-    """Print the throughput of clients at n1 and n2, in rounds that alternate between a healthy and a healing n3."""
+    """Print the clients' throughput at n1 and n2, in rounds in which n3 is alternately healthy and catching up."""
     baseline, healing = [], []
     with temporary(3) as nodes:
         for number in range(ROUNDS):
@@ -60,7 +60,7 @@ def _heal_n3(nodes: Nodes) -> None:
 
 
 async def _throughput(nodes: Nodes, during: Callable[[], None]) -> float:
-    """Requests per second while `during` runs. Each client repeats one write and three reads."""
+    """Return the clients' requests per second while `during` runs. Each client repeats one write and three reads."""
     sent, began_s = count(), time.perf_counter()
     period = asyncio.create_task(asyncio.to_thread(during))
 

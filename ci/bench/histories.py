@@ -1,7 +1,8 @@
-"""How fast are histories checked, and how well is the deadline kept? `python -m ci.bench histories` prints a table.
+"""A benchmark of how fast client histories are checked, and how closely the checks keep their deadline.
 
-Histories come from simulated systems: about ten operations in progress, one object, a tenth of the outcomes unknown.
-A transaction has one to four steps. Reading the file is timed on its own.
+`python -m ci.bench histories` prints a table. The histories come from simulated systems with one object and about ten
+concurrent operations, of which a tenth have an unknown outcome. A transaction has one to four steps. Reading the file
+is timed separately.
 """
 
 import gc
@@ -21,7 +22,7 @@ AMPLE_S = 300
 
 @contextmanager
 def timed(label: str) -> Iterator[list[str]]:
-    """Print a row, with whatever the block adds to the list."""
+    """Print the elapsed time and CPU time of the `with` block, followed by any remarks added to the yielded list."""
     remarks: list[str] = []
     started, cpu_before_s = time.monotonic(), sum(os.times()[:4])
     yield remarks
@@ -29,7 +30,10 @@ def timed(label: str) -> Iterator[list[str]]:
 
 
 def measure(title: str, system: System, count: int, *models: tuple[str, float]) -> None:
-    """Check one history against each model, with its deadline in seconds."""
+    """Simulate a history of `count` operations, and print how long it takes to read it and to check it.
+
+    Each of `models` is a pair of a consistency model's name and the check's deadline in seconds.
+    """
     print(f"{count:,} {title}")
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder, "history.ndjson")

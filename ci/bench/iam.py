@@ -1,4 +1,4 @@
-"""What IAM costs in an account of 10,000 users and 1,000 policies: a start, a change, a decision and a request."""
+"""A benchmark of IAM in an account with 10,000 users and 1,000 policies."""
 
 import http.client
 import os
@@ -30,7 +30,10 @@ CONDITIONAL = allow("s3:*", S3 + "bench/${aws:username}/*", Condition={"IpAddres
 
 
 def main() -> None:
-    """Print the figures. All are CPU time, of one node or of this process."""
+    """Print the CPU time of a policy decision, a node's start, an IAM change and an authorized S3 request.
+
+    Decisions are timed in this process, and everything else in a single node.
+    """
     for name, statement in (("a prefix", PLAIN), ("a variable and a condition", CONDITIONAL)):
         print(f"a decision among 10 policies, by {name}: {_decision_s(statement) * 1e6:.1f} µs")
     with tempfile.TemporaryDirectory() as directory, running(nodes := IamNodes(Path(directory), 1)):
@@ -58,7 +61,10 @@ def _fill(owner: Caller) -> None:
 
 
 def _compare(nodes: IamNodes, method: str, callers: dict[str, Caller]) -> None:
-    """In turns, so that other load on the machine affects all alike."""
+    """Print the node's CPU time per request for each caller, and its difference from that of the first caller.
+
+    The callers take turns, so that other load on the machine affects them equally.
+    """
     senders = [_sender(caller, method) for caller in callers.values()]
     rounds = [[_cost_s(nodes, send) / REQUESTS for send in senders] for _ in range(ROUNDS)]
     for at, name in enumerate(callers):
@@ -105,5 +111,5 @@ def _cost_s(nodes: IamNodes, work: Callable[[], object]) -> float:
 
 
 def _cpu_s(nodes: IamNodes) -> float:
-    """By Linux's CPU clock of the node's process, as /proc counts only hundredths of a second."""
+    """Return the CPU time of n1 from Linux's CPU clock for its process, because /proc resolves only 10 ms."""
     return time.clock_gettime(~nodes.pid("n1") << 3 | 2)

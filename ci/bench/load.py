@@ -19,7 +19,7 @@ from tracegen.clients.signatures import AccessKey, sign_request
 
 KEY_ID = "GK" + "0123456789ab" * 2
 SECRET = "0123456789abcdef" * 4
-"""Every store gets this key; Garage prescribes its form."""
+"""The secret access key that every benchmarked store gets, in the format that Garage requires."""
 REGION = "us-east-1"
 
 _SCRIPT = """
@@ -52,7 +52,7 @@ end
 
 @dataclass(frozen=True)
 class Load:
-    """Requests of one kind, which go through `targets` in turn."""
+    """A description of S3 requests with one method and body size, which cycle through the URL paths in `targets`."""
 
     method: str
     targets: Sequence[str]
@@ -63,7 +63,7 @@ class Load:
 
 @dataclass(frozen=True)
 class Measured:
-    """What wrk saw: requests a second, latencies in milliseconds, failed requests."""
+    """The result of a load test: the request count and rate, latency percentiles, and the failure count."""
 
     requests: int
     per_s: float
@@ -73,7 +73,13 @@ class Measured:
 
 
 def wrk(host: str, load: Load, seconds: int) -> Measured:
-    """Put a server at `host:port` under load. One thread: the other cores are the server's."""
+    """Put the server at `host:port` under load with wrk for `seconds`, and return the measurements.
+
+    wrk runs one thread, which leaves the other cores to the server.
+
+    Raises:
+        SystemExit: wrk is not installed, or printed no result.
+    """
     if shutil.which("wrk") is None:
         raise SystemExit("bench: wrk is not installed; install it (Debian: apt-get install wrk) and try again")
     with tempfile.TemporaryDirectory() as directory:
@@ -91,7 +97,13 @@ def wrk(host: str, load: Load, seconds: int) -> Measured:
 
 
 def send_once(host: str, load: Load) -> Measured:
-    """Send each request exactly once, which wrk cannot do. This client is slower. Any failure ends the benchmark."""
+    """Send exactly one request to each of the load's targets, and return the measurements.
+
+    This client is slower than wrk, which cannot send a fixed set of requests. `load.headers` are not sent.
+
+    Raises:
+        SystemExit: A response had a status of 300 or above.
+    """
 
     bodies = {target: os.urandom(load.body_bytes) for target in load.targets}
 
@@ -119,7 +131,11 @@ def send_once(host: str, load: Load) -> Measured:
 
 
 async def native_client(port: int, requests: Iterable[tuple[str, bytes]]) -> None:
-    """On one connection to the native API, PUT each path that has a body and GET the others. Failed PUTs are fatal."""
+    """Send (path, body) requests to the native API on one connection, as a GET if the body is empty, else a PUT.
+
+    Raises:
+        SystemExit: A PUT failed. The status of a GET is ignored.
+    """
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     with closing(writer):
         for path, body in requests:
@@ -132,7 +148,10 @@ async def native_client(port: int, requests: Iterable[tuple[str, bytes]]) -> Non
 
 
 def put_blobs(ports: Sequence[int], prefix: str, numbers: Iterable[int], body_bytes: int) -> float:
-    """Write the objects `prefix`/number, with one connection for each entry of `ports`. Returns the seconds taken."""
+    """Write an object `prefix/NUMBER` for each number through the native API, and return the elapsed seconds.
+
+    Each entry of `ports` gets one concurrent connection, so a port may be repeated.
+    """
     requests = ((f"{prefix}/{number}", bytes(body_bytes)) for number in numbers)
 
     async def write() -> None:
@@ -144,7 +163,7 @@ def put_blobs(ports: Sequence[int], prefix: str, numbers: Iterable[int], body_by
 
 
 def signed(host: str, method: str, target: str) -> dict[str, str]:
-    """Return the headers of SigV4 with an unsigned payload."""
+    """Return the headers that sign a request with the benchmarks' key, using SigV4 with an unsigned payload."""
     return sign_request(AccessKey(KEY_ID, SECRET), method, target, {"host": host}, time.time(), region=REGION)[1]
 
 

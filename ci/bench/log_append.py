@@ -1,4 +1,7 @@
-"""Appends to the file log and to etcd, through the tier's group commit. etcd has three members, all on this machine."""
+"""A benchmark of appends to the file log and to etcd, through the log tier's group commit.
+
+etcd has three members, all on this machine.
+"""
 
 import asyncio
 import os
@@ -44,7 +47,7 @@ LOADS = {
 
 @contextmanager
 def three_members(root: Path) -> Iterator[tuple[str, ...]]:
-    """Yields their endpoints."""
+    """Run an etcd cluster of three members, and yield their client URLs once the cluster has a leader."""
     clients, peers = (
         {name: Address("127.0.0.1", port) for name, port in zip("abc", free_ports(3), strict=True)} for _ in "cp"
     )
@@ -82,7 +85,7 @@ async def measured(open_log: Callable[[int], OrderedLog], load: Load) -> str:
 
 
 def main() -> None:
-    """Print a table in Markdown."""
+    """Print a Markdown table of the rate and latency of appends, for each load and each log backend."""
     need_servers()
     with tempfile.TemporaryDirectory() as name, three_members(root := Path(name)) as endpoints:
 

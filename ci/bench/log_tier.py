@@ -1,8 +1,10 @@
-"""The log-authoritative tier vs. the SQLite engine and SlateDB, as libraries; and vs. registers, in a node.
+"""Benchmarks of the log tier: as a library against SQLite and SlateDB, and in a node against ordinary buckets.
 
-An append of ours is synced to the file log, and then applied. SlateDB writes to a directory, which it does not sync,
-and it opens after a clean stop; ours and SQLite, after a kill. ENTRIES is the size of the recovery. SLATEDB_PYTHON
-names a Python with slatedb; by default, that of `ci/clients/install engines`.
+The log tier syncs each append to the file log, and then applies it. SlateDB writes to a directory, which it does not
+sync. Recovery is measured after a clean stop for SlateDB, but after a kill for the log tier and SQLite.
+
+The environment variable `ENTRIES` sets the number of entries to recover. `SLATEDB_PYTHON` names a Python that has
+slatedb; the default is the one from `ci/clients/install engines`.
 """
 
 import asyncio
@@ -105,7 +107,7 @@ class Sqlite:
 
 
 def written_bytes() -> int:
-    """By this process, to files."""
+    """Return the number of bytes that this process has passed to write calls so far (`wchar` in /proc/self/io)."""
     return int(Path("/proc/self/io").read_text().split("wchar:")[1].split()[0])
 
 
@@ -146,7 +148,10 @@ def of_slatedb(root: Path) -> Figures:
 
 
 async def shipping(root: Path) -> None:
-    """With the default settings and a directory as the origin: ship parts, and read them on a node without a disk."""
+    """Print the cost of shipping log entries to an origin, compacting them, and reading them on an empty node.
+
+    The origin is the directory `root`. The settings are the defaults, except that shipping and trimming do not wait.
+    """
     clock, random = RealClock(), RealRandom()
     origin_bucket, log = open_directory(root, OriginLimits()), FileLog(RealFiles(root.with_name("log")), clock)
 
@@ -196,7 +201,7 @@ def in_a_node(root: Path) -> None:
 
 
 def main() -> None:
-    """Print a table in Markdown, and some lines."""
+    """Print a Markdown table that compares the log tier with SQLite and SlateDB, then shipping and request costs."""
     with tempfile.TemporaryDirectory() as name:
         roots = {part: Path(name) / part for part in ("ours", "sqlite", "slatedb", "archive", "node")}
         for root in roots.values():

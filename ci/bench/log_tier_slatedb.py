@@ -1,4 +1,7 @@
-"""SlateDB's part of `log_tier.py`, run by the Python that has it: DIRECTORY ENTRIES. Prints JSON."""
+"""A script that times SlateDB's appends, reads and recovery for `log_tier.py`, and prints JSON.
+
+Run it with a Python that has SlateDB, as `log_tier_slatedb.py DIRECTORY ENTRIES`.
+"""
 
 import asyncio
 import json

@@ -1,6 +1,6 @@
-"""What the audit log, rate limits and the sandbox add to each request while no limit is set, in CPU time.
+"""A benchmark of the CPU time that the audit log, rate limits and the sandbox add to each request.
 
-python -m ci.bench.middleware
+No rate limit is set. Run the benchmark with `python -m ci.bench.middleware`.
 """
 
 import asyncio
@@ -35,7 +35,7 @@ async def _cost_us(route: Route, method: str) -> float:
 
 
 async def main() -> None:
-    """Print the difference between the best rounds with and without."""
+    """Print the CPU time that the middleware adds to a GET and to a PUT, from the best rounds with and without it."""
     limits = LimitsAdmin(MagicMock(head=AsyncMock(return_value=None)), MagicMock(), MagicMock(), RealClock())
     bare = Route("/.*", {"GET": Operation("s3_get_object", _handle), "PUT": Operation("s3_put_object", _handle)})
     [wrapped] = Middleware(MagicMock(), limits, audits_objects=False, filters=[sandboxed]).around([bare])

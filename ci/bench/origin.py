@@ -1,8 +1,8 @@
-"""How fast write-back ships objects, compared with a plain client of the same origin.
+"""A benchmark of how fast write-back ships objects to an origin, compared with a plain client of that origin.
 
-`python -m ci.bench origin`. The origin is moto's S3 server, in a process of its own. The baseline in the same run is
-this project's own S3 client, which puts as many objects of the same size with the same concurrency. A shipment is a
-HEAD and a PUT, so the baseline does both, too. All share this machine's cores.
+Run it with `python -m ci.bench origin`. The origin is Moto's S3 server, in its own process. The baseline is this
+project's S3 client, which puts as many objects of the same size with the same concurrency. Shipping an object takes a
+HEAD and a PUT, so the baseline sends both too. All processes share this machine's cores.
 """
 
 import asyncio
@@ -29,7 +29,7 @@ TIMEOUT_S: Final = 300.0
 
 
 def main() -> None:
-    """Print how long the client took, how long the node's clients, and how long until all was shipped."""
+    """Print how long it takes to write objects directly to an origin, to write them to a node, and to ship them."""
     (port,) = free_ports(1)
     url, archive = f"http://127.0.0.1:{port}", {"mode": "write_back", "ship_concurrency": CONCURRENCY}
     moto = [sys.executable, "-m", "tracegen.systems.amberio.origin_bucket.s3_server", "127.0.0.1", str(port), BUCKET]

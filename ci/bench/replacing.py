@@ -1,8 +1,10 @@
-"""How long it takes to replace a dead node of three, and what clients notice.
+"""A benchmark of how long it takes to replace a dead node of three, and how much that slows clients.
 
-`python -m ci.bench replacing`; OBJECTS in the environment sets their number. All nodes share this machine, and fsync is
-on. The time includes verifying all copies. Then the new node is replaced in turn, beside writers that never idle. That
-move is paused and resumed several times, so that other load on the machine affects both alike.
+Run it with `python -m ci.bench replacing`. The environment variable `OBJECTS` sets the number of objects. All nodes
+share this machine, and fsync is on. The time includes verifying all copies.
+
+The new node is then replaced in turn, while writers keep the cluster busy. That move is paused and resumed several
+times, so that other load on the machine affects the paused and the running phases equally.
 """
 
 import os
@@ -25,7 +27,7 @@ TURN_S = 2.0
 
 
 def main() -> None:
-    """Print the time, the nodes' CPU time, the latency of a light client, and the throughput of busy ones."""
+    """Print the duration and CPU time of replacing a node, and its effect on clients' latency and throughput."""
     with temporary(3, preset=presets.ADMINISTERED) as nodes:
         put_blobs([nodes.ports["n1"]] * CONNECTIONS, "kept", range(OBJECTS), 4096)
         _beside_a_light_client(nodes)
@@ -69,7 +71,7 @@ def _beside_busy_clients(nodes: Nodes) -> None:
 
 
 def _copied(nodes: Nodes) -> int:
-    """How many paths the newest member has copied."""
+    """Return the number of paths that the cluster's newest member has copied so far."""
     progress = nodes.request("GET /_admin/v1/membership").json["members"][-1]["progress"]
     return int(progress["paths"]) if progress else 0
 
@@ -82,13 +84,16 @@ def _replace_paused(nodes: Nodes, old: str, new: str) -> None:
 
 
 def _set_paused(nodes: Nodes, *, is_paused: bool) -> None:
-    """Not by the command, whose start would take a core from the nodes."""
+    """Pause or resume the moving of slots through the admin API.
+
+    The `amberio` command is not used, because starting it would take a core from the nodes.
+    """
     reply = nodes.request("PUT /_admin/v1/membership/pace", b'{"is_paused": %s}' % str(is_paused).lower().encode())
     assert reply.status == 200, reply
 
 
 def _write_for(port: int, numbers: Iterator[int]) -> int:
-    """How many objects the writers create in one turn."""
+    """Write objects on `CONNECTIONS` connections for `TURN_S` seconds, and return how many were written."""
     first, end_s = next(numbers), time.monotonic() + TURN_S
 
     def until_the_end() -> Iterator[int]:

@@ -1,4 +1,4 @@
-"""Where the processor time of a simulated seed goes: the simulation, the checks in Python, and TLC.
+"""A benchmark that splits the CPU time of a simulated run into the simulation, the checks in Python, and TLC.
 
 `python -m ci.bench.seed_checks [TARGET [SEEDS]]` runs the first seeds of a target that generates clusters. Each run is
 checked twice: by the resident TLC, as in a search, and with a new JVM for each replay. One more seed runs first and is
@@ -21,7 +21,7 @@ SIMULATION = "simulation"
 
 
 def main(target: str = "cluster", seeds: str = "20") -> None:
-    """Print the mean CPU-seconds of each part of a seed, and their ratio to the simulation."""
+    """Simulate and check `seeds` runs, and print each stage's mean CPU time and its ratio to the simulation's."""
     count, means = int(seeds), defaultdict[str, float](float)
     _measure(target, count + 1)
     for seed in range(1, count + 1):

@@ -1,8 +1,9 @@
-"""S3 throughput, latency, CPU time and memory of one node and of three, beside MinIO, SeaweedFS, Ceph RGW and Garage.
+"""A benchmark that compares one node and three nodes with MinIO, SeaweedFS, Ceph RGW and Garage.
 
-`python -m ci.bench.server --help`. The stores of a group all run, and take turns under each load, in several rounds and
-in changing order. So a change in the machine's speed affects them alike, and each round gives one ratio. The client
-shares the cores with them. A store that is not installed is left out, and the output says so.
+The benchmark measures S3 throughput, latency, CPU time and memory; see `python -m ci.bench.server --help`. All stores
+of a group run at once, and take turns under each load, in several rounds and in changing order. A change in the
+machine's speed therefore affects them equally, and each round gives one ratio. The client shares the cores with the
+stores. A store that is not installed is left out, and the output says so.
 """
 
 import math
@@ -42,17 +43,29 @@ GROUPS: dict[str, dict[str, Start]] = {
         "garage": stores.garage,
     },
 }
-"""The ratios are to the first store of a group."""
+"""The functions that start each store, in groups of comparable stores. A group's first store is its baseline."""
 PROGRAMS = {"minio": "minio", "seaweedfs": "weed", "rgw": "radosgw", "garage": "garage"}
 NEW_KEYS_PER_S = 6000
-"""More small objects than any store writes here. wrk would begin again with the first key."""
+"""The number of new keys to prepare for each second of a PUT benchmark.
+
+The number exceeds the rate of every store here, because wrk would otherwise begin again with the first key.
+"""
 BUSY_CORES_MIN = 0.5
-"""A store that uses less CPU than this waits for something else, such as a timer, and its rate says little."""
+"""The CPU usage, in cores, below which a store's result is marked as unrepresentative.
+
+Such a store mostly waits for something else, such as a timer, so its rate says little.
+"""
 
 
 @dataclass(frozen=True)
 class Case:
-    """A load, given the number of its round, and the objects that it needs."""
+    """A kind of request on which the stores are compared.
+
+    Attributes:
+        load: A function that returns the requests to measure, given the number of the round.
+        needs: The PUTs to send first, which create the objects that the case reads.
+        is_for_clusters: Whether the case also runs on the stores with three nodes.
+    """
 
     name: str
     load: Callable[[int], Load]
@@ -62,7 +75,13 @@ class Case:
 
 @dataclass(frozen=True)
 class CaseResult:
-    """`cpu_us` and `commits` are those of all the store's processes, per request; `peak_mib` is their sum so far."""
+    """The result of one load on one store.
+
+    Attributes:
+        cpu_us: The CPU time of all the store's processes, per request.
+        commits: The database commits on all nodes per request, or None if the store is not Amberio.
+        peak_mib: The sum of the peak memory of the store's processes since they started.
+    """
 
     store: str
     measured: Measured
@@ -73,7 +92,7 @@ class CaseResult:
 
 Rounds = Sequence[CaseResult]
 Table = dict[str, list[Rounds]]
-"""By case, the rounds of each store."""
+"""The benchmark's results, indexed by the case's name, then by the store's position, and then by round."""
 
 
 def keys(folder: str, count: int) -> list[str]:
@@ -81,9 +100,10 @@ def keys(folder: str, count: int) -> list[str]:
 
 
 def cases(seconds: int) -> Iterator[Case]:
-    """Reads come first, so that no store is still busy with what was written.
+    """Yield the GET, LIST and PUT cases of the benchmark, with enough new keys for runs of `seconds`.
 
-    "Cold" objects are more than our memory for them holds, and are read in turn. All stores have the page cache.
+    Reads come first, so that no store is still busy with earlier writes. The "cold" cases cycle through more objects
+    than Amberio's memory cache holds. All stores can use the operating system's page cache.
     """
     sizes = {
         "4 KiB": (4 * KIB, 1000, 16),
@@ -135,7 +155,7 @@ def main(
 
 
 def compare(targets: Sequence[stores.S3Store], wanted: Iterable[Case], seconds: int, rounds: int) -> Table:
-    """Run each case on each store, in rounds that begin with a different one each."""
+    """Run each case on each store in several rounds, rotating the stores' order, and return the results."""
     table: Table = {}
     written: list[Load] = []
     for case in wanted:
@@ -154,7 +174,11 @@ def compare(targets: Sequence[stores.S3Store], wanted: Iterable[Case], seconds: 
 
 
 def measure(target: stores.S3Store, load: Load, seconds: int) -> CaseResult:
-    """Run one load. Objects can be deleted only once, and wrk is slow to make large bodies: these are sent once."""
+    """Put a store under a load for `seconds`, and return its throughput, latency and resource use.
+
+    DELETEs and bodies above 1 MiB are instead sent once for each target, because an object can be deleted only once and
+    wrk is slow to build large bodies.
+    """
     commits, cpu_s = target.commits(), target.cpu_s()
     is_once = load.method == "DELETE" or load.body_bytes > MIB
     measured = send_once(target.host, load) if is_once else wrk(target.host, load, seconds)
@@ -165,17 +189,20 @@ def measure(target: stores.S3Store, load: Load, seconds: int) -> CaseResult:
 
 
 def ratios(ones: Rounds, others: Rounds) -> list[float]:
-    """The rate of one store by that of another in each round, in ascending order."""
+    """Return each round's request rate in `ones` divided by that in `others`, sorted in ascending order."""
     return sorted(one.measured.per_s / max(other.measured.per_s, 0.01) for one, other in zip(ones, others, strict=True))
 
 
 def spread(values: Sequence[float], form: str) -> str:
-    """The median, and in brackets the least and the most."""
+    """Format values as "median (minimum–maximum)", using the format specification `form` for each number."""
     return f"{statistics.median(values):{form}} ({min(values):{form}}–{max(values):{form}})"
 
 
 def print_table(table: Table) -> None:
-    """Medians, with each store's ratio to the first. A store that mostly waited is marked with †."""
+    """Print the median results as a Markdown table, with each store's rate relative to that of the first store.
+
+    A store that was mostly idle is marked with †.
+    """
     print("| request | store | per second | ratio | p99 ms | CPU µs | peak MiB |")
     print("|---|---|" + "--:|" * 5)
     for case, by_store in table.items():
@@ -198,7 +225,10 @@ def _reading(name: str, written: Load, **fields: object) -> Case:
 
 
 def _with_new_keys(load: Load, count: int, number: int) -> Load:
-    """Stores that free an overwritten object only later would have an advantage otherwise."""
+    """Return the load with `count` keys that only the round `number` uses.
+
+    Overwriting keys would favour the stores that defer freeing an overwritten object.
+    """
     return replace(load, targets=keys(f"new/{load.body_bytes}/{number}", count))
 
 
@@ -215,7 +245,10 @@ def _is_installed(name: str) -> bool:
 
 
 def _until_quiet(targets: Sequence[stores.S3Store], step_s: float = 0.2, steps_max: int = 25) -> None:
-    """Wait for what the last load has left: replicas that no quorum has waited for, compactions, unwritten pages."""
+    """Sync the disks, and wait for at most `steps_max` steps until the stores use almost no CPU.
+
+    This lets the previous load's background work finish: slow replicas, compactions and unwritten pages.
+    """
     os.sync()
     for _ in range(steps_max):
         before_s = sum(target.cpu_s() for target in targets)

@@ -1,7 +1,7 @@
-"""How small does a failing run become, and how soon? Each deliberate bug, in the first seed that shows it.
+"""A benchmark of how far and how fast the simulator shrinks a failing run.
 
-`python -m ci.bench.shrinking` prints a table. Seconds are of a clock; CPU seconds are what counts where others work on
-the same machine.
+`python -m ci.bench.shrinking` prints a row for each mutant (deliberate bug), from the first seed that exposes it. The
+column "seconds" is elapsed time. On a busy machine, compare the CPU seconds instead.
 """
 
 import shutil
@@ -58,7 +58,10 @@ class ShrinkResult:
 
 
 def measure(mutant: str, seeds: int) -> ShrinkResult:
-    """Find the first seed that shows the mutant, and shrink it."""
+    """Find the first of the seeds 1 to `seeds` that exposes a mutant (deliberate bug), and shrink that run.
+
+    If no run can be found or shrunk, the result's `shrunk` is None and its `why` has the reason.
+    """
     directory = Path(tempfile.mkdtemp(prefix="amberio-bench-"))
     try:
         for seed in range(1, seeds + 1):

@@ -1,6 +1,7 @@
-"""What simulated time costs: an idle cluster, and whole runs of about 200 operations on both cores.
+"""A benchmark of the simulator's speed, for an idle cluster and for whole runs of about 200 operations.
 
-`python -m ci.bench.simulator`. In an idle second, nodes only check whether the others are alive.
+Run it with `python -m ci.bench.simulator`. Idle nodes only check whether the others are alive. The whole runs use all
+cores.
 """
 
 import os
@@ -21,7 +22,7 @@ SEEDS = range(1, 501)
 
 
 def main() -> None:
-    """Print the cost of idle seconds for some sizes, then the runs that fit into a minute."""
+    """Print the CPU time to simulate idle clusters of several sizes, and the number of whole runs per minute."""
     for count in NODES:
         print(f"{IDLE_S:g} simulated seconds, {count} idle nodes: {idle(count):.3f} s")
     jobs = os.cpu_count() or 1
@@ -36,7 +37,7 @@ def main() -> None:
 
 
 def idle(count: int) -> float:
-    """CPU seconds needed to simulate IDLE_S seconds of a cluster of this size without clients."""
+    """Return the CPU seconds that it takes to simulate `IDLE_S` seconds of `count` nodes without clients."""
     with tempfile.TemporaryDirectory() as directory, simulation(0) as sim:
         run_paths = RunPaths(Path(directory) / "run")
         run_paths.make()

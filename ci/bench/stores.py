@@ -1,7 +1,7 @@
-"""Starts S3 stores for a comparison, each with the same key and an empty bucket.
+"""Context managers that run S3 stores for comparison, each with the same access key and an empty bucket.
 
-docs/internals/performance.md says what each syncs. Their programs are taken from the PATH; `make bench-peers`
-installs them.
+docs/internals/performance.md says what each store syncs to disk. The stores' programs are taken from the PATH; `make
+bench-peers` installs them.
 """
 
 import os
@@ -62,7 +62,10 @@ rgw frontends = beast endpoint=127.0.0.1:{s3} tcp_nodelay=1
 
 @dataclass
 class S3Store:
-    """A running store. `nodes` is its cluster, if it is ours."""
+    """A running S3 store to benchmark.
+
+    `pids` returns the ids of the store's processes. `nodes` is the cluster if the store is Amberio, and otherwise None.
+    """
 
     name: str
     url: str
@@ -74,21 +77,21 @@ class S3Store:
         return self.url.removeprefix("http://")
 
     def cpu_s(self) -> float:
-        """The CPU time of all its processes so far."""
+        """Return the total CPU time that the store's processes have used so far."""
         return sum(map(cpu_s, self.pids()))
 
     def peak_mib(self) -> float:
-        """The sum of the peak memory of all its processes."""
+        """Return the sum of the peak resident memory of the store's processes."""
         return sum(peak_mib(each) for pid in self.pids() for each in (pid, *children_of(pid)))
 
     def commits(self) -> float:
-        """COMMITs so far on all nodes; 0 for other stores."""
+        """Return the number of database commits on all nodes so far, or 0 if the store is not Amberio."""
         return self.nodes.total("commit_seconds_count") if self.nodes else 0
 
 
 @contextmanager
 def amberio(home: Path, nodes: int, **fields: Any) -> Iterator[S3Store]:
-    """A cluster with these fields of `Nodes`."""
+    """Run an Amberio cluster with an empty bucket, and yield it. `fields` are passed to `Nodes`."""
     key = {"access_key_id": KEY_ID, "secret": SECRET}
     with running(Nodes(home, nodes, preset=Preset((key,)), **fields)) as cluster:
         name = f"{nodes} node{'s' if nodes > 1 else ''}{' traced' if cluster.trace else ''}"
@@ -98,7 +101,10 @@ def amberio(home: Path, nodes: int, **fields: Any) -> Iterator[S3Store]:
 
 @contextmanager
 def minio(home: Path, nodes: int) -> Iterator[S3Store]:
-    """One drive, or a cluster with one on each node. Three nodes have two data shards and one of parity."""
+    """Run MinIO with one drive on each node and an empty bucket, and yield it.
+
+    Three nodes store each object as two data shards and one parity shard.
+    """
     before = set(children_of(os.getpid()))
     with other_stores.minio(home, KEY_ID, SECRET, nodes) as port:
         pids = set(children_of(os.getpid())) - before
@@ -107,14 +113,17 @@ def minio(home: Path, nodes: int) -> Iterator[S3Store]:
 
 @contextmanager
 def seaweedfs(home: Path, copies: int) -> Iterator[S3Store]:
-    """One master, filer and gateway. Bodies have so many copies."""
+    """Run SeaweedFS with `copies` copies of each body, and yield it once its bucket accepts writes.
+
+    There is always one master, one filer and one S3 gateway.
+    """
     before = set(children_of(os.getpid()))
     with other_stores.seaweedfs(home, KEY_ID, SECRET, copies) as (port, _):
         pids = set(children_of(os.getpid())) - before
         target = _with_bucket(S3Store("SeaweedFS", f"http://127.0.0.1:{port}", lambda: pids))
 
         def takes_writes() -> object:
-            """They fail until all volume servers have joined."""
+            """Return a true value if a batch of PUTs succeeds, as it does once all volume servers have joined."""
             with suppress(SystemExit):
                 return send_once(target.host, Load("PUT", [f"{BUCKET}/ready/{number}" for number in range(64)], 4096))
             return False
@@ -125,7 +134,7 @@ def seaweedfs(home: Path, copies: int) -> Iterator[S3Store]:
 
 @contextmanager
 def garage(home: Path) -> Iterator[S3Store]:
-    """Three nodes with three replicas."""
+    """Run a Garage cluster of three nodes, with three replicas and an empty bucket, and yield it."""
     ports = free_ports(6)
     commands = []
     for s3, rpc in zip(ports[:3], ports[3:], strict=True):
@@ -147,7 +156,10 @@ def garage(home: Path) -> Iterator[S3Store]:
 
 @contextmanager
 def rgw(home: Path) -> Iterator[S3Store]:
-    """The smallest Ceph: a monitor, one OSD with BlueStore in a file, and the gateway."""
+    """Run a minimal Ceph cluster with an empty bucket, and yield it.
+
+    The cluster has a monitor, one OSD with BlueStore in a file, and the RADOS gateway.
+    """
     monitor, s3 = free_ports(2)
     url, osd_id, config = f"http://127.0.0.1:{s3}", str(uuid.uuid4()), ("-c", str(home / "ceph.conf"))
     fsid = str(uuid.uuid4())
@@ -168,7 +180,7 @@ def rgw(home: Path) -> Iterator[S3Store]:
 
 @contextmanager
 def daemons(commands: list[list[str]], ready: list[str]) -> Iterator[list[subprocess.Popen[bytes]]]:
-    """Run the servers of another store, and wait until the URLs in `ready` respond."""
+    """Start each command, wait until the URLs in `ready` respond, yield the processes, and kill them on exit."""
     processes = [subprocess.Popen(each, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) for each in commands]
     try:
         for url in ready:
@@ -190,7 +202,11 @@ def _with_bucket(target: S3Store) -> S3Store:
 
 
 def _run(*command: str) -> str:
-    """The output of a command, which is repeated while the servers that it talks to are starting."""
+    """Repeat a command until it succeeds, because its servers may still be starting, and return its output.
+
+    Raises:
+        SystemExit: The command still fails after `START_S`.
+    """
     end_s = time.monotonic() + START_S
     while (ended := subprocess.run(command, capture_output=True, text=True, timeout=2 * START_S)).returncode:
         if time.monotonic() > end_s:

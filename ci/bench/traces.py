@@ -1,8 +1,8 @@
-"""Synthetic valid traces of the register protocol, as a run directory: what the checker's benchmark checks.
+"""A generator of valid synthetic traces of the register protocol, as input for the checker's benchmark.
 
-No server runs here: three nodes act in lockstep, and every event is what spec/register/Register.tla allows. It takes
-the fast path, takeovers by another coordinator, refusals, conditional writes and quorum reads, so a checker that
-accepts it has seen most branches. `python -m ci.bench.traces OUT --events 100000`
+`python -m ci.bench.traces OUT --events 100000` writes a run directory. No server runs: three nodes act in lockstep, and
+spec/register/Register.tla allows every event. The traces include the fast path, takeovers by another coordinator,
+refusals, conditional writes and quorum reads, so they exercise most of the checker's branches.
 """
 
 import hashlib
@@ -33,7 +33,7 @@ _encode = msgspec.json.Encoder().encode
 
 
 class _Lines:
-    """One NDJSON file, written in batches."""
+    """A writer of one NDJSON file, which buffers lines and writes them in batches."""
 
     def __init__(self, path: Path) -> None:
         self._file: BinaryIO = path.open("wb")
@@ -55,7 +55,7 @@ class _Lines:
 
 
 class _Register:
-    """The state of one path on its acceptors; all three act in lockstep, so they have the same."""
+    """The state of one path, which is the same on all three acceptors because they act in lockstep."""
 
     def __init__(self, path: str, replicas: tuple[str, ...]) -> None:
         self.path = path
@@ -76,12 +76,15 @@ class _Register:
 
     @property
     def versions(self) -> list[int]:
-        """The ids of its versions: the null version, if it is there."""
+        """The ids of the object's versions: only the null version, 0, if the object exists, and otherwise none."""
         return [0] if self.live else []
 
 
 class Cluster:
-    """Writes the traces and the history of one run; `events` counts the lines that name a path."""
+    """A model of three nodes that writes the traces and the client history of one valid, synthetic run.
+
+    `events` counts the events written so far that name a path.
+    """
 
     def __init__(self, run_dir: Path, paths: int, seed: int) -> None:
         (run_dir / "traces").mkdir(parents=True, exist_ok=True)
@@ -217,7 +220,7 @@ class Cluster:
         self._acknowledge(node, register, ballot, following, replies, str(change["outcome"]))
 
     def _prepare(self, node: str, register: _Register, found: dict[str, Any]) -> Ballot:
-        """Prepare a new ballot that all acceptors promise, perhaps after one attempt with a ballot that is too low."""
+        """Emit a `Prepare` that all acceptors promise, possibly after a refused attempt, and return its ballot."""
         low: Ballot = [self._rounds[node] + 1, node]
         promised = register.promised
         assert promised is not None
@@ -301,7 +304,7 @@ class Cluster:
         invoked_us: int,
         node: str | None = None,
     ) -> None:
-        """One line of the clients' history: a single client, so it is trivially linearizable."""
+        """Append an operation to the history, which has a single client and so is trivially linearizable."""
         self.operations += 1
         refused = outcome == "refused"
         self.refused += refused
@@ -329,8 +332,9 @@ class Cluster:
 
 
 def generate(run_dir: Path, events: int, paths: int | None = None, seed: int = 1) -> int:
-    """Write a run of at least `events` events over `paths` paths (default: EVENTS_A_PATH each), and return their
-    number.
+    """Write a valid synthetic run with at least `events` events into `run_dir`, and return the actual number.
+
+    `paths` is the number of objects. By default, there is one for every `EVENTS_A_PATH` events, and at least three.
     """
     cluster = Cluster(run_dir, paths or max(3, events // EVENTS_A_PATH), seed)
     cluster.run(events)

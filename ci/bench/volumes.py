@@ -1,12 +1,14 @@
-"""Volumes against other NBD servers, by fio; the cost of snapshots; the size of maps; and with BOOT=1, a guest's boot.
+"""Benchmarks of block volumes: fio against other NBD servers, the cost of snapshots, and the size of extent maps.
 
-All servers run on this machine, and keep their files under TMPDIR, which should be on a real disk. Each job runs
-against one server after the other, ROUNDS times. A ratio is that of two runs of the same round.
+All servers run on this machine, and keep their files under `TMPDIR`, which should be on a real disk. Each fio job runs
+against one server after the other, `ROUNDS` times. Each ratio compares two runs of the same round.
 
 qemu-nbd and nbdkit write one local file through the page cache, and answer a flush after fdatasync. The file is written
-and synced beforehand, so a flush allocates nothing: this is their best case. s3backer stores blocks of 64 KiB in the
-same three nodes as a volume, writes through (its cache ignores flushes), and is exported by nbdkit.
-PEERS=qemu-nbd leaves the other two out, and SNAPSHOTS=0 the snapshots.
+and synced beforehand, so a flush allocates nothing, which is their best case. s3backer stores blocks of 64 KiB on the
+same three nodes as a volume, and is exported by nbdkit. It writes through, because its cache ignores flushes.
+
+In the environment, `PEERS=qemu-nbd` leaves out the other two servers, `SNAPSHOTS=0` leaves out the snapshots, and
+`BOOT=1` also times the boot of a Linux guest.
 """
 
 import asyncio
@@ -37,7 +39,7 @@ SIZE_BYTES = 64 * MIB
 JOB_S = int(os.environ.get("JOB_S", "2"))
 ROUNDS = int(os.environ.get("ROUNDS", "5"))
 PEERS = os.environ.get("PEERS", "qemu-nbd,nbdkit,s3backer").split(",")
-"""The first is the one that ratios refer to."""
+"""The other NBD servers to compare with. The first is the baseline for the ratios."""
 QEMU_FLAGS = "--format=raw --cache=writeback --aio=threads"
 SNAPSHOTS = int(os.environ.get("SNAPSHOTS", "2000"))
 JOBS = {
@@ -61,24 +63,24 @@ def started(command: str) -> Iterator[None]:
 
 
 def written_file(file: Path) -> Path:
-    """A file of SIZE_BYTES, all of whose blocks are on the disk."""
+    """Fill a file with `SIZE_BYTES` random bytes, sync it so that all its blocks are allocated, and return it."""
     run("dd", "if=/dev/urandom", f"of={file}", "bs=1M", f"count={SIZE_BYTES // MIB}", "conv=fsync")
     return file
 
 
 def s3backer_file(nodes: BlockNodes, stack: ExitStack) -> Path:
-    """Mount a bucket of these nodes as a file."""
+    """Create a bucket on the nodes, mount it with s3backer, and return the path of the file that it backs."""
     nodes.do("buckets create blocks")
     (mount := nodes.root / "mount").mkdir()
     store = f"--baseURL=http://127.0.0.1:{nodes.ports['n1']}/ --accessId=AKIAROOT --accessKey=AKIAROOT-secret"
     tuning = "--blockSize=64k --blockCacheSync --blockCacheWriteDelay=0 --md5CacheSize=0 --md5CacheTime=0"
     stack.enter_context(started(f"s3backer -f {store} {tuning} --minWriteDelay=0 --size=64m blocks {mount}"))
-    wait_until((mount / "file").exists, 20)
+    wait_until((mount / "file").exists, timeout_s=20)
     return mount / "file"
 
 
 def start_peer(name: str, nodes: BlockNodes, stack: ExitStack) -> str:
-    """Start one of the other servers; returns its URI."""
+    """Start "qemu-nbd", "nbdkit" or "s3backer" as an NBD server until `stack` closes, and return its URI."""
     need("qemu-nbd=qemu-utils" if name == "qemu-nbd" else "nbdkit", *(["s3backer"] if name == "s3backer" else []))
     file = s3backer_file(nodes, stack) if name == "s3backer" else written_file(nodes.root / name)
     server = f"qemu-nbd -t {QEMU_FLAGS} -b 127.0.0.1" if name == "qemu-nbd" else "nbdkit -f -i 127.0.0.1 file"
@@ -90,7 +92,7 @@ def start_peer(name: str, nodes: BlockNodes, stack: ExitStack) -> str:
 
 
 def fio(uri: str, job: str) -> tuple[float, int]:
-    """Requests a second, and in all."""
+    """Run fio with the options `job` against an NBD URI, and return the requests per second and in total."""
     options = f"--name=job --ioengine=nbd --uri={uri} --time_based --runtime={JOB_S} --refill_buffers"
     output = run("fio", "--output-format=json", *options.split(), *job.split())
     (result,) = json.JSONDecoder().raw_decode(output, output.index("{"))[0]["jobs"]
@@ -103,7 +105,11 @@ def spread(values: Sequence[float]) -> str:
 
 
 def compare(clusters: Mapping[str, BlockNodes], uris: Mapping[str, str]) -> None:
-    """Print a table of median requests per second. For volumes, it also has the CPU ms of all nodes for a request."""
+    """Run each fio job against each NBD server, and print a table of the median requests per second.
+
+    `uris` maps the servers' names to their URIs. For the servers that are also in `clusters`, the table adds the ratio
+    to the baseline, and the CPU time of all nodes per request.
+    """
     columns = [*uris, *(f"{PEERS[0]} ÷ {name}" for name in clusters), *(f"CPU ms, {name}" for name in clusters)]
     print("| requests per second |", " | ".join(columns), f"|\n|---|{'--:|' * len(columns)}")
     for title, job in JOBS.items():
@@ -135,7 +141,10 @@ def snapshots(nodes: BlockNodes) -> None:
 
 
 async def map_size(run_bytes: int, sample_bytes: int) -> None:
-    """Extrapolates from a sample in which no two runs are from the same extent."""
+    """Print the stored and in-memory size of the extent map of a 1 TiB volume written in runs of `run_bytes`.
+
+    The sizes are extrapolated from a sample of `sample_bytes`, in which no two runs are from the same extent.
+    """
     rig = Rig(cache_bytes=1 << 40)
     home, backing = (await rig.operations.create("v", 1 << 40)).home, rig.catalog.backing
     ids = {start: backing.new_id() for start in range(0, sample_bytes, run_bytes)}

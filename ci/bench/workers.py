@@ -1,8 +1,8 @@
-"""What `--workers` gains, and what limits it: `python -m ci.bench workers`.
+"""A benchmark of how much `--workers` raises a node's throughput, and of what limits the gain.
 
-A request takes CPU time in a worker, and in the node's process, of which there is one. Both are measured, so that the
-rate on more cores than this machine has can be estimated. The other way to use cores is measured, too: several nodes on
-one machine, each with its own share of the slots.
+Run it with `python -m ci.bench workers`. A request takes CPU time both in a worker and in the node's single main
+process. Both are measured, so that the rate can be estimated for more cores than this machine has. The other way to use
+several cores is also measured: several nodes on one machine, each with its own share of the slots.
 """
 
 import os
@@ -29,7 +29,10 @@ CORES = 16
 
 @dataclass(frozen=True)
 class _Round:
-    """`cpu_us` is the CPU time of a request; `loop_us` is its share in the busiest event loop of any process."""
+    """The throughput and the CPU time per request in one round.
+
+    `loop_us` is the part of `cpu_us` that was spent in the busiest event loop of any process.
+    """
 
     per_s: float
     cpu_us: float
@@ -37,7 +40,7 @@ class _Round:
 
 
 def main() -> None:
-    """Print a table in Markdown."""
+    """Print a Markdown table of the speedup and CPU time per request, for several numbers of workers and nodes."""
     with tempfile.TemporaryDirectory() as home, ExitStack() as running:
         targets = {}
         for count in COUNTS:
@@ -60,7 +63,7 @@ def main() -> None:
 
 
 def _measure(target: stores.S3Store, load: Load) -> _Round:
-    """The clients are divided among the nodes, and so are the keys."""
+    """Run one round of a load, with the clients and the keys divided among the nodes, and return its results."""
     assert target.nodes is not None
     hosts = list(map(target.nodes.address, target.nodes.names))
 
@@ -84,7 +87,10 @@ def _main_thread_s(pid: int) -> float:
 
 
 def _print_row(case: str, name: str, its: Sequence[_Round], of_one: Sequence[_Round]) -> None:
-    """The estimate is an upper bound: all cores are busy, or one event loop is."""
+    """Print one configuration's row of the table, with its speedup over the single-worker rounds `of_one`.
+
+    The estimated rate on `CORES` cores is an upper bound, at which either all cores or one event loop are saturated.
+    """
     gains = [own.per_s / one.per_s for own, one in zip(its, of_one, strict=True)]
     cpu_us, loop_us = statistics.median(each.cpu_us for each in its), statistics.median(each.loop_us for each in its)
     estimate = 1e6 / max(cpu_us / CORES, loop_us)

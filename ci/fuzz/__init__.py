@@ -1,1 +1,1 @@
-"""Fuzzes every parser of untrusted bytes with a million inputs: `python -m ci.fuzz`, or `make fuzz`."""
+"""A fuzzer that gives every parser of untrusted bytes a million inputs: `python -m ci.fuzz`, or `make fuzz`."""

@@ -1,4 +1,4 @@
-"""`python -m ci.fuzz [TARGET...]`: a line for each target, fed a million inputs; exit code 1 if one crashed."""
+"""`python -m ci.fuzz [TARGET...]` feeds each fuzz target a million inputs, and prints a line of results for each."""
 
 from typing import Annotated
 
@@ -16,7 +16,7 @@ def main(
     seed: Annotated[int, typer.Option(help="The same seed gives the same inputs.")] = 1,
     unguided: Annotated[bool, typer.Option("--unguided", help="Without atheris, even if installed.")] = False,
 ) -> None:
-    """Fuzz the parsers of untrusted input. Ends with 1 if one crashed."""
+    """Fuzz the parsers of untrusted input. The exit code is 1 if a parser crashes or hangs."""
     if unknown := set(targets or ()) - {target.name for target in TARGETS}:
         raise typer.BadParameter(f"there is no target {', '.join(sorted(unknown))}; there are {NAMES}")
     guided = has_atheris() and not unguided

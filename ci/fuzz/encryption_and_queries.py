@@ -1,4 +1,4 @@
-"""What the targets for encryption, websites and S3 Select do with their input, and their seeds."""
+"""The fuzz targets for encryption, websites and S3 Select, with their seed inputs."""
 
 import io
 from contextlib import suppress
@@ -53,7 +53,11 @@ OF_QUERIES: Final = (
 
 
 def encryption(fuzzed: bytes) -> None:
-    """A bucket's default, an envelope from an origin, or the values of the headers, one a line."""
+    """Fuzz the parsers of encryption settings, choosing the parser by the input's first character.
+
+    Input that starts with `<` is a bucket's default encryption, and input that starts with `{` is an object's
+    encryption envelope from an origin. Any other input holds the values of the SSE headers, one on each line.
+    """
     text = fuzzed.decode("latin-1")
     if text.startswith("<"):
         rule = xml.read(fuzzed, ServerSideEncryptionConfiguration).as_rule()
@@ -73,7 +77,10 @@ def encryption(fuzzed: bytes) -> None:
 
 
 def website(fuzzed: bytes) -> None:
-    """A configuration, NUL, and a key."""
+    """Fuzz website redirects with an input of the form: XML configuration, NUL byte, object key.
+
+    Any resulting redirect must be printable ASCII, because it becomes a header.
+    """
     document, _, key = fuzzed.partition(b"\0")
     checked = rule_checks.website(xml.read(document, WebsiteConfiguration))
     if found := checked.redirect(PageUrl("http", "host", key.decode("latin-1")), None):
@@ -81,7 +88,7 @@ def website(fuzzed: bytes) -> None:
 
 
 def query(fuzzed: bytes) -> None:
-    """A request or only its SQL, NUL, and an object."""
+    """Fuzz S3 Select with an input of the form: XML request or bare SQL, NUL byte, body of the queried object."""
     asked, _, body = fuzzed.partition(b"\0")
     usual = _QUERY % (b"<JSON/>", b"") if body.startswith(b"{") else _OF_CSV
     request = xml.read(asked if asked.startswith(b"<") else usual, SelectObjectContentRequest)

@@ -1,6 +1,6 @@
-"""Feeds inputs to a target: guided by coverage if atheris is installed, otherwise at random.
+"""The two ways to feed inputs to a fuzz target: guided by coverage with atheris, or at random without it.
 
-An input that takes longer than SLOWEST_S counts as a hang, and fails like a crash.
+An input that takes longer than `SLOWEST_S` counts as a hang, and fails like a crash.
 """
 
 import importlib.util
@@ -20,20 +20,26 @@ import msgspec
 from ci.fuzz.mutate import INPUT_BYTES_MAX, inputs
 
 SLOWEST_S: Final = 5
-"""Generous, as the machine may be busy: a linear parser needs a thousandth of it for the largest input."""
+"""The time limit for one input, beyond which the target counts as hanging.
+
+The limit is generous because the machine may be busy. A linear parser needs a thousandth of it for the largest input.
+"""
 _DONE: Final = re.compile(r"Done (\d+) runs in")
 _COVERED: Final = re.compile(r"cov: (\d+)")
 
 
 class Hang(Exception):
-    """An input took too long."""
+    """A fuzz target took longer than `SLOWEST_S` on one input."""
 
 
 class Fed(msgspec.Struct, frozen=True):
-    """The result for a target: how many inputs it got, in what time, and how many it accepted (None: not counted).
+    """The result of fuzzing one target.
 
-    `edges` is the number of branches of our code that they covered, if atheris counts them. `crash` is the exception
-    and the input that raised it; None if there was none.
+    Attributes:
+        inputs: The number of inputs that were fed.
+        understood: The number of inputs that the parser accepted, or None if they were not counted.
+        edges: The number of branches of our code that the inputs covered, or None without atheris.
+        crash: The exception and the input that raised it, or None if nothing crashed.
     """
 
     inputs: int
@@ -44,7 +50,13 @@ class Fed(msgspec.Struct, frozen=True):
 
 
 def at_random(read: Callable[[bytes], bool], seeds: tuple[bytes, ...], count: int, seed: int) -> Fed:
-    """Feed `count` random inputs; the same seed gives the same inputs."""
+    """Feed `count` inputs to a fuzz target, stopping at the first crash or hang, and return the result.
+
+    Args:
+        read: The target, which returns whether it accepted an input. Any exception counts as a crash.
+        seeds: The example inputs, which are fed first and then mutated at random.
+        seed: The seed of the random generator. The same seed gives the same inputs.
+    """
     began_s = time.monotonic()
     understood = 0
     earlier = signal.signal(signal.SIGALRM, _hang)
@@ -72,7 +84,11 @@ def has_atheris() -> bool:
 
 
 def by_coverage(target: str, seeds: tuple[bytes, ...], count: int, seed: int) -> Fed:
-    """Feed `count` inputs in a separate process, as libFuzzer terminates its own."""
+    """Feed `count` coverage-guided inputs to the named fuzz target with atheris, and return the result.
+
+    `seeds` are the initial inputs, and `seed` seeds the random generator. The target runs in a separate process,
+    because libFuzzer terminates the process that it runs in.
+    """
     began_s = time.monotonic()
     with tempfile.TemporaryDirectory() as directory:
         corpus = Path(directory) / "corpus"

@@ -1,11 +1,14 @@
-"""One target under atheris: `python -m ci.fuzz.guided TARGET CORPUS [libFuzzer's options]`; started by engine.py."""
+"""The subprocess in which engine.py fuzzes one target under atheris.
+
+The command is `python -m ci.fuzz.guided TARGET CORPUS [libFuzzer's options]`.
+"""
 
 import importlib
 import sys
 
 
 def main() -> None:
-    """Never returns: libFuzzer ends the process."""
+    """Fuzz the target that the command line names. This never returns, because libFuzzer ends the process."""
     atheris = importlib.import_module("atheris")
     with atheris.instrument_imports(include=["impl"]):
         from ci.fuzz.targets import TARGETS

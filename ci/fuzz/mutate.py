@@ -1,4 +1,7 @@
-"""Generates almost valid inputs: seeds with a few random changes. Pure, and deterministic for a given generator."""
+"""A generator of almost valid fuzz inputs, which makes a few random changes to example inputs.
+
+The code does no I/O, and is deterministic for a given random generator.
+"""
 
 from collections.abc import Iterator, Sequence
 from random import Random
@@ -16,7 +19,10 @@ _SPECIAL_BYTES: Final = (
 
 
 def inputs(seeds: Sequence[bytes], random: Random) -> Iterator[bytes]:
-    """Yield the seeds, then mutated ones without end. Slightly mutated inputs may be mutated again."""
+    """Yield the example inputs in `seeds`, followed by an endless stream of random mutations of them.
+
+    A small share of the mutated inputs is kept and mutated further.
+    """
     yield from seeds
     pool = list(seeds)
     while True:

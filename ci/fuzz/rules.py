@@ -1,4 +1,7 @@
-"""The fuzz target for the rules of buckets: what is accepted must be stored, shown and evaluated without an error."""
+"""The fuzz target for bucket rules, such as lifecycle, Object Lock, notifications and replication.
+
+Any document that the server accepts must also be stored, shown and evaluated without an error.
+"""
 
 from collections.abc import Callable
 from typing import Any, Final
@@ -75,7 +78,11 @@ SEEDS: Final = (
 
 
 def read(fuzzed: bytes) -> None:
-    """The input: a byte for the kind of document, and what its root contains; or any other byte, and headers."""
+    """Parse fuzzed bytes as a bucket rule, and assert that an accepted rule survives being stored and shown.
+
+    The first byte selects a kind of document in `_DOCUMENTS`, and the rest is the content of its root element. If the
+    first byte is out of range, the rest holds the values of Object Lock and replication headers, one on each line.
+    """
     if not fuzzed or fuzzed[0] >= len(_DOCUMENTS):
         return _headers(fuzzed[1:].decode("latin-1").split("\n"))
     kind, check, _ = _DOCUMENTS[fuzzed[0]]

@@ -1,4 +1,4 @@
-"""What the target for erasure coding does with its input, and its seeds."""
+"""The fuzz target for erasure coding, with its seed inputs."""
 
 from contextlib import suppress
 from typing import Final
@@ -20,7 +20,14 @@ SEEDS: Final = (b"\0\3\0a body", b"\4\7\1" + bytes(100), b"%s %s" % (_ONE.name.e
 
 
 def decode(data: bytes) -> None:
-    """The input as a name and a file; and as the number of a code, two bytes of lost shards, and a stripe."""
+    """Fuzz the parsing and the rebuilding of erasure-coded shards, by reading the input in two ways.
+
+    First, the input is a shard's name, a space, and the shard's file. Second, it is one byte that selects a code, a
+    two-byte mask of lost shards, and a body to encode. The remaining shards must rebuild the lost ones exactly.
+
+    Raises:
+        InvalidArgument: The mask loses too many shards.
+    """
     name, _, file = data.partition(b" ")
     shard.seal_of(name.decode(errors="replace"), [file])
     with suppress(ChecksumMismatch):

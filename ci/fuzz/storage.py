@@ -1,6 +1,7 @@
-"""The fuzz target for storage engines: any paths and bodies come back as they were stored, whatever the engine.
+"""The fuzz target for storage engines, which must return any paths and bodies exactly as they were stored.
 
-After that, the bytes of one file of the engine `files` are changed. It must not then answer with anything else.
+The target then corrupts one file of the engine `files`. That engine may report the damage, but must never return wrong
+data.
 """
 
 from contextlib import suppress
@@ -26,9 +27,11 @@ _DIRECTORY: Final = Path("/fuzz")
 
 
 def run(fuzzed: bytes) -> None:
-    """The first line: which file to change, where, and to what (nothing: it is removed). Then a step a line.
+    """Run a fuzzed script on the `files` and SQLite engines, compare both with a model, and then corrupt a file.
 
-    `Ppath<tab>body` puts, `Dpath` removes, `Lprefix` lists, and anything else restarts.
+    The first line describes the corruption: a byte that selects the file, a byte for the offset, and the bytes to write
+    there. If there are no bytes to write, the file is removed. Each further line is a step: `Ppath<tab>body` puts,
+    `Dpath` deletes, `Lprefix` lists, and anything else reopens the `files` engine.
     """
     harm, *steps = fuzzed.split(b"\n")
     budget = MemoryQuota(1 << 30)
@@ -84,7 +87,7 @@ def _compare(model: dict[str, Register], prefix: str, *engines: Engine) -> None:
 
 
 def _path(text: bytes) -> str:
-    """The APIs refuse other paths."""
+    """Decode bytes as a path, or raise `InvalidArgument` for invalid UTF-8 or excess length, like the APIs."""
     if len(text) <= PATH_BYTES_MAX:
         with suppress(UnicodeDecodeError):
             return text.decode()

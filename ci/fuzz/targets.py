@@ -37,7 +37,7 @@ from impl.base.errors import AmberioError
 from impl.base.model import Head
 
 PIECE_BYTES: Final = 7
-"""Bodies arrive in pieces of this size, so that input can end in every state of a parser."""
+"""The size of the pieces in which bodies are fed, small enough that a piece can end in any state of a parser."""
 DOMAINS: Final = ("s3.example.org", "example.org")
 _VERIFIER: Final = verifier(simple_keys=True)
 _CHUNKED: Final = [Payload(kind, chain=CHAIN if kind.signed_chunks else None) for kind in PayloadKind if kind.chunked]
@@ -45,14 +45,18 @@ _HEAD: Final = Head(1, False, "etag", 1000, "", 1_369_353_600_000, b"", (), ())
 
 
 class FuzzTarget(msgspec.Struct, frozen=True):
-    """A parser, and the seeds for its inputs."""
+    """A parser to fuzz, wrapped in the function `read`, with the example inputs that the fuzzer mutates."""
 
     name: str
     read: Callable[[bytes], None]
     seeds: tuple[bytes, ...]
 
     def __call__(self, fuzzed: bytes) -> bool:
-        """Whether the parser accepted the input. Raises what the parser must not raise."""
+        """Feed one input to the parser, and return true if it is accepted or false if it is properly refused.
+
+        A proper refusal is an error that a client would get as status 4xx, 304 or 501. Any other exception indicates a
+        bug, and propagates.
+        """
         try:
             self.read(fuzzed)
         except AmberioError as error:
@@ -96,7 +100,11 @@ def _presigned(fuzzed: bytes) -> None:
 
 
 def _chunked(fuzzed: bytes) -> None:
-    """The input: a byte for how the chunks are signed, a line of headers, the body."""
+    """Fuzz the aws-chunked decoder, and assert that an accepted body has its declared size.
+
+    The input has a byte that selects how chunks are signed, a line with the decoded length, a line with the trailer's
+    name, and the body.
+    """
     payload = _CHUNKED[fuzzed[0] % len(_CHUNKED)] if fuzzed else _CHUNKED[0]
     size, _, rest = fuzzed[1:].partition(b"\n")
     trailer, _, body = rest.partition(b"\n")
@@ -122,7 +130,7 @@ _DOCUMENTS: Final[Sequence[Callable[[bytes], object]]] = (
 
 
 def _xml(fuzzed: bytes) -> None:
-    """The input: a byte for which document is expected, and the document."""
+    """Fuzz the XML parsers of S3 requests. The first byte selects the kind of document, and the rest is its text."""
     _DOCUMENTS[fuzzed[0] % len(_DOCUMENTS) if fuzzed else 0](fuzzed[1:])
 
 
@@ -139,7 +147,10 @@ _OF_QUERIES: Final[Sequence[Callable[[list[str]], object]]] = (
 
 
 def _query(fuzzed: bytes) -> None:
-    """The input: a byte for what is parsed, then lines: host and path, query, copy source, range, conditions, tags."""
+    """Fuzz the parsers of hosts and paths, query strings, copy sources, ranges, conditions and tags.
+
+    The first byte selects a parser in `_OF_QUERIES`, and the following lines are its arguments.
+    """
     lines = [line.decode("latin-1") for line in fuzzed[1:].split(b"\n")]
     _OF_QUERIES[fuzzed[0] % len(_OF_QUERIES) if fuzzed else 0]([*lines, "", "", "", ""])
 
@@ -161,7 +172,7 @@ def _range(header: str) -> None:
 
 
 def _form(fuzzed: bytes) -> None:
-    """The input: a line with the content type, then the body."""
+    """Fuzz the parsing and verification of POST forms. The first line is the content type, and the rest the body."""
     kind, _, body = fuzzed.partition(b"\n")
     reader = FormReader(kind)
     for piece in _pieces(body):

@@ -1,1 +1,4 @@
-"""How much of the product the harness reaches: `make reach` prints it, and fails below the required figures."""
+"""A measurement of how much of the server the harness exercises, in behaviours and in statements.
+
+`make reach` prints the figures, and fails if they are below the required levels.
+"""

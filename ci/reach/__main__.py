@@ -1,4 +1,4 @@
-"""`python -m ci.reach`."""
+"""The entry point of `python -m ci.reach`, which measures how much of the server the harness exercises."""
 
 import typer
 

@@ -1,4 +1,8 @@
-"""Runs the first seeds of the harness, and then sequences that are directed at the goals which those have missed."""
+"""The runs with which `make reach` measures the harness's coverage.
+
+The first seeds of several targets run first. Further sequences of operations are then directed at the coverage goals
+that those runs have missed.
+"""
 
 import asyncio
 import gc
@@ -40,18 +44,24 @@ SEEDS: Final = {
     "log-tier": 1,
     "volumes": 1,
 }
-"""How many seeds of each target come first."""
+"""The number of seeds of each simulator target that run before any directed runs."""
 OTHER_APIS: Final = [
     Setup.named(seed, 1, features)
     for features in ("sharing,users,sessions", "administration", "origins,large_bodies")
     for seed in (1, 2, 3)
 ]
-"""Iceberg, Delta Sharing, the internal API and shared buckets have no goals. These runs try all their operations."""
+"""The setups of the runs that try every operation of the APIs that have no coverage goals.
+
+These are Iceberg, Delta Sharing, the internal API and shared buckets.
+"""
 ON_PROCESSES: Final[Mapping[str, tuple[Callable[[Path], Any], Mapping[str, str]]]] = {
     "etcd": (etcd_server, {"nodes": "3", "features": "log_tier,grpc,notifications,administration", "steps": "150"}),
     "redis": (redis_server, {"nodes": "1", "features": "select,disk_backups,restarts,key_rotation", "steps": "200"}),
 }
-"""For what the simulator replaces: sockets, files, commands, worker processes, and each registry."""
+"""The runs on real processes, keyed by registry: a function that runs the registry's server, and the run's options.
+
+These runs cover the code that the simulator replaces: sockets, files, commands, worker processes and each registry.
+"""
 MEASURED_ROUNDS: Final = 2
 """The number of directed sequences on one node that also count statements, which triples their time."""
 SHARE_MIN: Final = 0.8
@@ -60,7 +70,7 @@ SHOWN_MAX: Final = 30
 
 
 class Tally(NamedTuple):
-    """The goals that some runs have reached, their failures, and their processor time."""
+    """The combined result of some runs: the coverage goals that they reached, their failures and their CPU time."""
 
     reached: frozenset[Goal] = frozenset()
     failures: tuple[str, ...] = ()
@@ -71,7 +81,10 @@ class Tally(NamedTuple):
 
 
 def main(jobs: int = 2, max_runs: int = 120) -> None:
-    """Print what the harness reaches. Exits with 1 if that is less than required, or if a run fails."""
+    """Measure and print how many of the coverage goals and of the server's statements the harness reaches.
+
+    The exit code is 1 if the coverage is less than required, or if a run fails.
+    """
     shutil.rmtree(OUTPUT, ignore_errors=True)
     OUTPUT.mkdir(parents=True)
     wanted = set().union(*all_goals().values()).difference(*EXCEPTIONS.values())
@@ -136,7 +149,10 @@ def _every_operation(setup: Setup) -> Tally:
 
 
 def _sequence(setup: Setup, generator: Generator) -> Tally:
-    """One that fails is written as a test."""
+    """Run a generated sequence of operations, and return the goals that it reached or its failure.
+
+    A failing sequence is saved in `OUTPUT` as a test module.
+    """
     if not (result := run_sequence(setup, generator)).failure:
         return Tally(frozenset(reached_by(result, generator.used)))
     (file := OUTPUT / f"test_{setup.seed}_on_{setup.nodes}.py").write_text(result.as_test(), encoding="utf-8")

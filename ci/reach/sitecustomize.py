@@ -1,4 +1,7 @@
-"""Measures a node's worker processes: they inherit only the module path, and are killed before they could save."""
+"""A startup hook that measures statement coverage in a node's job processes, and saves it every second.
+
+These processes inherit only the module path, and are killed before they could save their coverage at exit.
+"""
 
 import sys
 import threading

@@ -1,4 +1,7 @@
-"""Which statements in the server's functions have run, by coverage.py. Those of modules and classes run on import."""
+"""Statement coverage of the server's functions, measured with coverage.py.
+
+Statements at the level of modules and classes are not counted, because they run on import.
+"""
 
 import ast
 import os
@@ -32,7 +35,7 @@ LEFT_OUT: Final = (
 
 @contextmanager
 def measuring(directory: Path) -> Iterator[None]:
-    """Measure all Python processes that are started in this context, such as real nodes."""
+    """Record coverage of the server's code into `directory`, for all Python processes started in the `with` block."""
     settings = directory / "coveragerc"
     settings.write_text(
         f"[run]\nparallel = true\ninclude = {SOURCES}/*\ndata_file = {directory}/lines\npatch = _exit, execv\n"
@@ -45,7 +48,10 @@ def measuring(directory: Path) -> Iterator[None]:
 
 
 def by_package(directory: Path) -> dict[str, tuple[int, int]]:
-    """How many statements have run, and how many there are, in each package down to the second level."""
+    """Return (statements executed, statements in total) for each package, from the coverage data in `directory`.
+
+    Only statements in functions count. A package more than two levels below `impl` is counted with its ancestor.
+    """
     measured = coverage.Coverage(data_file=str(directory / "lines"), config_file=False)
     measured.combine([str(directory)], keep=True)
     ran, there = Counter[str](), Counter[str]()

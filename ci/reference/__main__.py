@@ -4,7 +4,7 @@ from ci.reference import GENERATED, ROOT
 
 
 def main() -> None:
-    """Write what differs."""
+    """Rewrite each generated file that is missing or out of date, and print its name."""
     for name, text in GENERATED.items():
         file, wanted = ROOT / name, text()
         if not file.exists() or file.read_text(encoding="utf-8") != wanted:

@@ -1,4 +1,4 @@
-"""docs/reference/admin-api.md: the operations of the admin API, from their declarations."""
+"""The generator of docs/reference/admin-api.md, which lists the admin API's operations from their declarations."""
 
 from typing import Final
 
@@ -10,17 +10,21 @@ _BEGIN: Final = """\
 
 <!-- written by `make reference` -->
 
-Each node serves these under `/_admin/v1`, in JSON; `amberio cluster openapi` prints all their inputs and results.
-Sign requests as for S3, or send a bearer token. [Errors](errors.md#native-api) are those of the native API. Any node
-forwards an operation to the `{node}` that it names. See also [administration](../operate/admin.md).
+This page lists the operations with which a program can administer a cluster. For work by hand, use the
+[`amberio` command](../operate/admin.md), which calls the same operations.
 
-| operation | policy action | what it does |
+Every node serves this JSON API under `/_admin/v1`. If a path names a `{node}`, any node forwards the request there.
+Sign requests as for S3, or send a bearer token. The caller's policy must allow the action in the second column.
+[Errors](errors.md#native-api) are the same as in the native API. `amberio cluster openapi` prints the inputs and
+results of all operations.
+
+| Operation | Policy action | What it does |
 |---|---|---|
 """
 
 
 def document() -> str:
-    """The page."""
+    """Return the Markdown page that lists each operation of the admin API, with its policy actions and summary."""
     return _BEGIN + "".join(
         f"| `{each.method} {each.path}` | {', '.join(each.needs) or 'any key'} | {summary(each)} |\n"
         for each in ADMIN_ENDPOINTS

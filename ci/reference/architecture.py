@@ -1,4 +1,4 @@
-"""The diagram in docs/internals/architecture.md, from the layers that import-linter enforces."""
+"""The generator of the diagram in docs/internals/architecture.md, from the layers that import-linter enforces."""
 
 import re
 from configparser import ConfigParser
@@ -13,14 +13,14 @@ _GAP: Final = " " * 5
 
 
 def layers(root: Path, package: str) -> list[list[str]]:
-    """The names in each layer of a package, from the top."""
+    """Return the module names in each import layer of a package, top layer first, from `root/.importlinter`."""
     contracts = ConfigParser()
     contracts.read(root / ".importlinter", encoding="utf-8")
     return [line.split(" | ") for line in contracts[f"importlinter:contract:{package}"]["layers"].strip().splitlines()]
 
 
 def document(root: Path) -> str:
-    """The page, with a current diagram."""
+    """Return the text of docs/internals/architecture.md with its diagram of layers regenerated."""
     boxes = [_box(package, layers(root, package)) for package in PACKAGES]
     rows = [
         [cell.ljust(len(box[0])) for cell, box in zip(row, boxes, strict=True)]

@@ -1,4 +1,4 @@
-"""docs/reference/condition-keys.md: the condition keys of policies, from the table that the server itself uses."""
+"""The generator of docs/reference/condition-keys.md, from the server's own table of policy condition keys."""
 
 from collections.abc import Iterable
 from itertools import groupby
@@ -11,35 +11,44 @@ _PAGE: Final = """\
 
 <!-- written by `make reference` -->
 
-Policies see the same keys through every API. A key gets a value only from a parameter that the operation uses, and only
-for the actions listed here. `UploadPart`, `UploadPartCopy` and `CompleteMultipartUpload` take the keys marked † from
-their upload.
+This page lists the keys that you can test in the `Condition` of a bucket policy or an [IAM policy](../operate/iam.md).
+The keys are the same through every API.
 
-A policy is refused with `MalformedPolicy` (IAM: `MalformedPolicyDocument`) if
+A key has a value only for the actions in its row, and only if the operation uses the parameter from which the value
+comes. For example, adding `?prefix` to a GetObject request does not set `s3:prefix`.
 
-- a key is unknown, or applies to none of its statement's actions;
-- an operator does not fit its key (`Null` fits every key);
-- a `Deny` needs a key that never has a value for its actions, unless the policy also denies requests without that key.
+The server refuses a policy with `MalformedPolicy` (in IAM, `MalformedPolicyDocument`) in these cases:
+
+- A key is unknown, or applies to none of its statement's actions.
+- An operator does not fit the key's type. `Null` fits every key.
+- A `Deny` could never apply, because it needs a key that never has a value for its actions. Such a statement is
+  accepted if the policy also denies requests without that key.
 
 Trust policies can test any claim of an OpenID token as `ISSUER:CLAIM`. Other policies can test
 {claims}.
 
-| key | operators | actions | value |
+## Keys that have a value
+
+Where the last column has only a name, the value is that header or parameter of the request. For `UploadPart`,
+`UploadPartCopy` and `CompleteMultipartUpload`, the keys marked † come from the request that began the upload.
+
+| Key | Operators | Actions | Value |
 |---|---|---|---|
 {with_values}
 
 ## Keys that never have a value
 
-These are evaluated as AWS does for a request without them. So "deny unless `aws:SourceVpce` is ours" denies everybody.
+These keys describe features of AWS that Amberio does not have. A condition on one of them is evaluated as AWS evaluates
+it for a request without the key. For example, "deny unless `aws:SourceVpce` is ours" denies everybody.
 
-| keys | why |
+| Keys | Reason |
 |---|---|
 {without}
 """
 
 
 def document() -> str:
-    """The page."""
+    """Return the Markdown page that lists the condition keys of access policies."""
     unset = groupby((key for key in KEYS if not key.set_for), lambda key: key.meaning)
     return _PAGE.format(
         claims=_code(SESSION_CLAIMS),

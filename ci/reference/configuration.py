@@ -1,4 +1,4 @@
-"""docs/reference/configuration.md and the configuration's JSON schema, from the declarations of settings."""
+"""The generator of docs/reference/configuration.md and of the JSON Schema, from the declarations of settings."""
 
 import ast
 import functools
@@ -18,11 +18,14 @@ _INTRODUCTION: Final = """\
 
 <!-- written by `make reference` -->
 
-A configuration is a YAML file; if it contains a secret, it must be private (`chmod 600`). `${NAME}` in a text is
-taken from the environment. Relative paths begin at the file's own directory. All nodes of a cluster can be given the
-same file. An unknown key is refused. `SIGHUP` reloads the file ([`restarts.md`](../operate/restarts.md)).
-Times are in seconds, and sizes in bytes. An *agreed* setting must be
-[the same on all nodes](../tutorial/cluster.md#agreed-settings).
+This page lists every setting of a node. For a first configuration, see [Run three nodes](../tutorial/cluster.md).
+
+- The configuration is a YAML file, and all nodes of a cluster can use the same file. An unknown key is refused.
+- A file that contains a secret must be private (`chmod 600`).
+- `${NAME}` in a string is replaced by the environment variable `NAME`.
+- Times are in seconds, and sizes in bytes. Relative paths begin at the file's own directory.
+- `SIGHUP` reloads the file. [Restarts](../operate/restarts.md) says which changes then take effect.
+- A setting that is marked *agreed* must be [the same on all nodes](../tutorial/cluster.md#agreed-settings).
 
 For completion and checks in your editor, point it to the [JSON schema](configuration.schema.json), for example with the
 first line `# yaml-language-server: $schema=docs/reference/configuration.schema.json`. The schema knows keys, types and
@@ -31,7 +34,11 @@ ranges. Required keys, and rules that involve several keys, are checked when a n
 
 
 class DocumentedKey(NamedTuple):
-    """A key of the file. `name` has `[]` for each position in a list."""
+    """A key of the configuration file, with its declaration and its description.
+
+    `name` is the full dotted name, with `[]` after each list, as in `initial_cluster.nodes[].node_id`. `is_agreed` is
+    true if all nodes must have the same value.
+    """
 
     name: str
     setting: Setting
@@ -40,7 +47,13 @@ class DocumentedKey(NamedTuple):
 
 
 def keys(section: type[Section] = ServerSettings, parent: str = "", is_agreed: bool = False) -> Iterator[DocumentedKey]:
-    """All keys below a section, aliases included. Raises KeyError for a setting that has no docstring."""
+    """Yield every configuration key in a section and its subsections, including aliases.
+
+    `parent` is the section's dotted name, and `is_agreed` says whether the whole section must be equal on all nodes.
+
+    Raises:
+        KeyError: A setting has no docstring.
+    """
     for setting in settings_in(section):
         name, *aliases = (full_key(parent, key) for key in setting.keys)
         agreed = is_agreed or setting.marker(Agreed) is not None
@@ -53,7 +66,7 @@ def keys(section: type[Section] = ServerSettings, parent: str = "", is_agreed: b
 
 
 def document() -> str:
-    """The page: a table for each section, and one for the keys at the top level."""
+    """Return the Markdown page of all settings, with a table for each section and one for the top-level keys."""
     summaries = {each.keys[0]: inspect.getdoc(each.kind) for each in settings_in(ServerSettings) if each.is_section}
     tables: dict[str, list[str]] = {}
     for name, setting, description, is_agreed in keys():
@@ -69,7 +82,7 @@ def document() -> str:
 
 
 def json_schema() -> dict[str, Any]:
-    """The keys with their types, ranges and descriptions, for editors."""
+    """Return the JSON Schema of the configuration file, which gives editors each key's type, range and description."""
     root = _mapping()
     for name, setting, description, _ in keys():
         *sections, key = name.split(".")
@@ -88,7 +101,7 @@ def json_schema() -> dict[str, Any]:
 
 @functools.cache
 def _docstrings(section: type) -> dict[str, str]:
-    """The docstrings of a section's fields. Python discards them, so they are read from the source."""
+    """Return the docstrings of a section's fields by name, read from the source because Python discards them."""
     if section is ServerSettings:  # a generated class, which adds only sections
         return _docstrings(Settings)
     found = {} if section is Section else dict(_docstrings(section.__bases__[0]))

@@ -1,4 +1,4 @@
-"""The Grafana dashboards in examples/deploy/monitoring/dashboards, a row for each panel.
+"""The definitions from which the Grafana dashboards in examples/deploy/monitoring/dashboards are generated.
 
 `integration/admin/test_monitoring.py` runs each query on a Prometheus that has scraped a cluster.
 """
@@ -22,17 +22,17 @@ def _stat(title: str, unit: str, query: str) -> Panel:
 
 
 def _by(labels: str, query: Callable[[Any, str, str], str], family: m.Family, where: str = "") -> dict[str, str]:
-    """A line for each combination of these labels."""
+    """Return a panel's {legend: PromQL} that draws a line for each combination of the comma-separated `labels`."""
     return {" ".join("{{" + label + "}}" for label in labels.split(",")): query(family, labels, where)}
 
 
 def _most(family: m.Family, by: str = "", where: str = "") -> str:
-    """The highest value of a gauge; also for one that each node reports of the whole cluster."""
+    """Return PromQL for the maximum of a gauge, which also suits a cluster-wide gauge that every node reports."""
     return f"max by ({by}) ({series(family.name, where)})"
 
 
 def _rates(**families: m.Counter | m.Histogram) -> dict[str, str]:
-    """A line for each family."""
+    """Return a panel's {legend: PromQL} with the rate of each metric, using the argument names as legends."""
     return {legend.replace("_", " "): rate(family) for legend, family in families.items()}
 
 

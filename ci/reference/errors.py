@@ -1,4 +1,4 @@
-"""errors.md: the errors of each API, from their classes, and the exit codes of all commands, from their tables."""
+"""The generator of docs/reference/errors.md, from each API's error classes and each command's table of exit codes."""
 
 import inspect
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -17,54 +17,60 @@ from impl.components.logtier import errors as log_errors
 from impl.components.volumes import errors as volume_errors
 
 OF_COMMANDS: Final = (ConfigError, RegistryUnavailable)
-"""Errors that end a command, and that no client gets."""
+"""The errors that only end a command and never reach a client, so the tables of API errors leave them out."""
 _BEGIN: Final = """\
 # Errors and exit codes
 
 <!-- written by `make reference` -->
 
-Match on the code of an error, not on its message. Where waiting helps, the answer has the header `Retry-After`. Where a
-write may be in doubt, the header `x-amberio-outcome` says what became of it: `failed`, nothing was written; `unknown`,
-it may have taken effect, or still may.
+This page lists the errors of each API, with their causes and remedies, and the [exit codes](#exit-codes) of all
+commands. Programs should test an error's code, because its message may change. If waiting helps, the response has the
+header `Retry-After`.
+
+An error does not always mean that a write had no effect. Where there is doubt, look at the header `x-amberio-outcome`:
+
+- `failed` means that nothing was written.
+- `unknown` means that the write may have taken effect, or still may. See
+  [how to retry safely](native-api.md#after-an-unknown-outcome).
 """
 _S3: Final = """
 ## S3
 
-Errors of access control have these codes in the other APIs, too.
+The other APIs also use these codes for errors of authentication and permissions.
 """
 _NATIVE: Final = """
 ## Native API
 
-The body has the code, a message and the request's id: `{"error": {"code": …, "message": …, "request_id": …}}`. S3 has
-other codes for the same errors.
+The body has the code, a message and the request's id: `{"error": {"code": …, "message": …, "request_id": …}}`. The
+column "In S3" has the code that an S3 client gets for the same error.
 """
 _IAM: Final = """
 ## IAM and STS
 
-Beside these, the errors of S3 for signatures, denials and an unavailable cluster.
+IAM and STS also return [the errors of S3](#s3) for a wrong signature, a denied request or an unavailable cluster.
 """
 _ICEBERG: Final = """
 ## Iceberg catalog
 
-The type is in the body. Other errors have the code of the native API as their type. `CommitStateUnknownException` (500)
-is an unknown outcome: load the table to see whether the commit was applied.
+The response's body has the error's type. An error that is not listed here has its [native code](#native-api) as its
+type. After `CommitStateUnknownException` (500), load the table to see whether the commit was applied.
 """
 _EXIT: Final = """
 ## Exit codes
 
-Whatever ends with 2 says on standard error what was wrong, and what to do. That includes wrong arguments.
+A command that exits with 2, for example because of a wrong argument, prints the problem and a remedy on standard error.
 The row `amberio` is for all commands that [administer a cluster](../operate/admin.md).
 """
 
 
 def document() -> str:
-    """The page."""
-    lines = [_BEGIN, _S3.lstrip(), *_table(("code", "status", "cause", "what to do"), _of_s3())]
-    lines += [_NATIVE, *_table(("code", "status", "in S3", "cause", "what to do"), _of_the_native_api())]
+    """Return the Markdown page that lists the errors of each API and the exit codes of each command."""
+    lines = [_BEGIN, _S3.lstrip(), *_table(("Code", "Status", "Cause", "What to do"), _of_s3())]
+    lines += [_NATIVE, *_table(("Code", "Status", "In S3", "Cause", "What to do"), _of_the_native_api())]
     of_iam = [(f"`{kind.code}`", str(kind.status), *_why(kind)) for kind in _defined_in(iam_errors)]
-    lines += [_IAM, *_table(("code", "status", "cause", "what to do"), of_iam)]
-    lines += [_ICEBERG, *_table(("type", "status", "cause", "what to do"), _of_iceberg()), _EXIT]
-    lines += _table(("command", "0", "1", "2"), _of_commands())
+    lines += [_IAM, *_table(("Code", "Status", "Cause", "What to do"), of_iam)]
+    lines += [_ICEBERG, *_table(("Type", "Status", "Cause", "What to do"), _of_iceberg()), _EXIT]
+    lines += _table(("Command", "0", "1", "2"), _of_commands())
     return "\n".join(lines) + "\n"
 
 
@@ -77,7 +83,7 @@ def _of_s3() -> list[Sequence[str]]:
             others.setdefault((code, status), []).append(InternalError if kind is AmberioError else kind)
     for (code, status), same in others.items():
         named = ", ".join(f"`{kind.code}`" for kind in same)
-        why = _why(same[0]) if len(same) == 1 else (f"In the native API: {named}.", "See there; mostly, try again.")
+        why = _why(same[0]) if len(same) == 1 else (f"In the native API: {named}.", "Usually, retry. See below.")
         rows.append((code, str(status), *why))
     return [(f"`{code}`", *rest) for code, *rest in sorted(rows)]
 
@@ -107,14 +113,14 @@ def _of_commands() -> Iterator[Sequence[str]]:
 
 
 def _defined_in(module: ModuleType) -> list[type[AmberioError]]:
-    """The errors of a module that clients can get, and that have a code of their own."""
+    """Return the error classes that a module defines, that have their own code, and that clients can receive."""
     classes = [value for value in vars(module).values() if isinstance(value, type) and issubclass(value, AmberioError)]
     own = [kind for kind in classes if kind.__module__ == module.__name__ and "code" in vars(kind)]
     return [kind for kind in own if kind not in (AmberioError, *OF_COMMANDS)]
 
 
 def _why(kind: type[AmberioError]) -> tuple[str, str]:
-    """The cause of an error, and what to do about it."""
+    """Return an error's cause, from the first paragraph of its docstring or from its message, and its remedy."""
     description = vars(kind).get("__doc__") or vars(kind).get("message")
     assert description and kind.remedy, f"{kind.__name__}: say its cause in the docstring, and set `remedy`"
     cause = " ".join(inspect.cleandoc(description).split("\n\n")[0].split())

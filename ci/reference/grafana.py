@@ -1,4 +1,4 @@
-"""Writes PromQL for a metric family, and a list of panels in Grafana's JSON model. `dashboards.py` has the content."""
+"""Builders of PromQL queries and of Grafana's dashboard JSON. `dashboards.py` defines the dashboards' contents."""
 
 import json
 from collections.abc import Mapping, Sequence
@@ -12,7 +12,13 @@ _SOURCE: Final = {"type": "prometheus", "uid": "${datasource}"}
 
 
 class Panel(NamedTuple):
-    """`queries` maps each legend to its PromQL, and `unit` is one of Grafana's. A `stat` shows only the last value."""
+    """A panel of a Grafana dashboard.
+
+    Attributes:
+        unit: The id of a Grafana unit, such as "bytes" or "reqps".
+        queries: The PromQL queries, keyed by their legends.
+        type: "timeseries" for a graph, or "stat" for only the latest value.
+    """
 
     title: str
     unit: str
@@ -21,7 +27,7 @@ class Panel(NamedTuple):
 
 
 class Dashboard(NamedTuple):
-    """`probe` is a metric whose jobs and instances a viewer can choose from."""
+    """A Grafana dashboard. A viewer can choose among the Prometheus jobs that have the metric named `probe`."""
 
     title: str
     probe: str
@@ -29,22 +35,31 @@ class Dashboard(NamedTuple):
 
 
 def series(name: str, where: str = "") -> str:
-    """The series of the chosen job and instances."""
+    """Return a PromQL selector for a metric, limited to the job and instances chosen on the dashboard.
+
+    `where` holds additional label matchers, such as `status="403"`.
+    """
     return name + '{job="$job",instance=~"$instance"' + (f",{where}" if where else "") + "}"
 
 
 def value(family: Family, by: str = "", where: str = "") -> str:
-    """The present value of a gauge, summed over all labels but `by`."""
+    """Return PromQL for the sum of a gauge, grouped by the labels `by` and filtered by the matchers `where`."""
     return f"sum by ({by}) ({series(family.name, where)})"
 
 
 def rate(family: Counter | Histogram, by: str = "", where: str = "") -> str:
-    """How much a counter grows in a second, or how many durations a histogram gets."""
+    """Return PromQL for the per-second rate of a counter, or of a histogram's observations.
+
+    The rate is summed by the comma-separated labels `by`, over the series that the label matchers `where` select.
+    """
     return _rate(family.name + ("_total" if isinstance(family, Counter) else "_count"), by, where)
 
 
 def quantile(share: float, family: Histogram, by: str = "", where: str = "") -> str:
-    """The duration that this share stays below."""
+    """Return PromQL for a quantile of a histogram, such as the 99th percentile if `share` is 0.99.
+
+    The result is grouped by the comma-separated labels `by`, over the series that the label matchers `where` select.
+    """
     return f"histogram_quantile({share}, {_rate(f'{family.name}_bucket', f'le,{by}'.rstrip(','), where)})"
 
 
@@ -53,7 +68,7 @@ def _rate(name: str, by: str, where: str) -> str:
 
 
 def document(uid: str, dashboard: Dashboard) -> str:
-    """The JSON file, with one line for each panel."""
+    """Return the text of a dashboard's JSON file for Grafana, with each panel on one line."""
     variables = [
         {"name": "datasource", "label": "Data source", "type": "datasource", "query": "prometheus"},
         _variable("job", dashboard.probe),
@@ -84,7 +99,7 @@ def _variable(label: str, of: str) -> dict[str, object]:
 
 
 def _positions(panels: Sequence[Panel]) -> list[dict[str, int]]:
-    """Rows of four stats, or of three graphs."""
+    """Return each panel's position on Grafana's grid, in rows of up to four stats or three graphs."""
     positions: list[dict[str, int]] = []
     x = y = 0
     for panel in panels:

@@ -1,4 +1,4 @@
-"""docs/reference/iam-actions.md: every action of IAM and STS that boto3 has, and whether it is answered or refused."""
+"""The generator of docs/reference/iam-actions.md, which says which of boto3's IAM and STS actions are supported."""
 
 import textwrap
 from collections.abc import Iterable
@@ -14,21 +14,22 @@ _BEGIN: Final = """\
 
 <!-- written by `make reference` -->
 
-Every action that boto3 knows is here. Refused ones get `InvalidAction`: there are no passwords, MFA devices, SAML
-providers, certificates, instance profiles, service-linked roles or organisations, and no record of when a key was last
-used. A parameter that is not supported gets `ValidationError`. [Users, roles and
-tenants](../operate/iam.md) has the differences
-from AWS."""
+This page lists every action of AWS's IAM and STS APIs that boto3 knows, and says whether Amberio supports it.
+[Users, roles and tenants](../operate/iam.md) explains how to use these APIs, and how they differ from AWS.
+
+An unsupported action returns `InvalidAction`, and an unsupported parameter returns `ValidationError`. Amberio has no
+passwords, MFA devices, SAML providers, certificates, instance profiles, service-linked roles or organisations. It does
+not record when a key was last used."""
 
 
 def document() -> str:
-    """The page."""
+    """Return the Markdown page that lists the supported and refused IAM and STS actions, and the built-in policies."""
     parts = [_BEGIN]
     for service in ("iam", "sts"):
         known = set(botocore.session.get_session().get_service_model(service).operation_names)
-        parts += _section(f"{service.upper()}: answered", known & SERVICES.keys())
-        parts += _section(f"{service.upper()}: refused", known - SERVICES.keys())
-    parts += _section("Our own", (name for name, service in SERVICES.items() if service == "admin"))
+        parts += _section(f"{service.upper()}: supported", known & SERVICES.keys())
+        parts += _section(f"{service.upper()}: not supported", known - SERVICES.keys())
+    parts += _section("Amberio's own actions", (name for name, service in SERVICES.items() if service == "admin"))
     parts += _section("Built-in policies", BUILT_IN)
     return "\n\n".join(parts) + "\n"
 

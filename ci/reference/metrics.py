@@ -1,4 +1,4 @@
-"""docs/reference/metrics.md: all metric families, from their rows in `impl/base/metrics.py`."""
+"""The generator of docs/reference/metrics.md, from the metric families in `impl/base/metrics.py`."""
 
 from typing import Final
 
@@ -10,31 +10,39 @@ SECTIONS: Final = {
     metrics.COMMIT_SECONDS: "Registers: the database of heads",
     metrics.DISK_UP: "Disks, and the parts of large bodies",
     metrics.SLOTS_WITHOUT_QUORUM: "Between nodes",
-    metrics.HEALING_BEHIND: "Healing",
-    metrics.LIFECYCLE_STEPS: "The rules of buckets",
+    metrics.HEALING_BEHIND: "Healing, membership and erasure coding",
+    metrics.LIFECYCLE_STEPS: "Lifecycle rules, notifications, replication and access logs",
     metrics.CACHE_READS: "The cache",
     metrics.ORIGIN_UP: "Requests to origins",
     metrics.SHIPPING_UP: "Exclusive origins",
     metrics.ICEBERG_CHANGES: "Tables and sharing",
-    metrics.CHECKPOINTS: "The loss of the site",
+    metrics.TRACE_BYTES: "Continuous verification",
+    metrics.CHECKPOINTS: "Recovery of a lost site",
     metrics.MASTER_KEYS_MISSING: "Encryption",
+    metrics.VOLUME_REQUEST_SECONDS: "Block volumes",
+    metrics.LOG_LWM: "The log tier",
 }
-"""Each title, by the first family below it."""
-_HEADER: Final = ("| metric | type | labels | unit | meaning |", "|---|---|---|---|---|")
+"""The titles of the metrics page's sections, each keyed by the first metric family in its section."""
+_HEADER: Final = ("| Metric | Type | Labels | Unit | Meaning |", "|---|---|---|---|---|")
 _BEGIN: Final = """\
 # Metrics
 
 <!-- written by `make reference` -->
 
-Each node serves its metrics at `/_metrics`, in the text format of Prometheus. That needs a root key, or
-`monitoring: {anonymous: [healthz, metrics]}` on a trusted network
-([access](../operate/access.md)). Counters begin at 0 when the
-process starts. A metric without a unit counts things.
+This page lists every metric, for operators who write queries, dashboards or alerts.
+[Monitoring](../operate/monitoring.md) explains the setup, and the [glossary](glossary.md) defines terms such as head,
+part, register and slot.
+
+Each node serves its own metrics at `/_metrics`, in the text format of Prometheus. Reading them needs a
+[root key](../operate/access.md). On a trusted network, you can open them to everybody with
+`monitoring: {anonymous: [healthz, metrics]}`.
+
+Counters begin at 0 when the process starts. A metric without a unit is a count, unless its row says otherwise.
 """
 
 
 def document() -> str:
-    """The page."""
+    """Return the Markdown page that lists each metric with its type, labels, unit and meaning."""
     lines = [_BEGIN.rstrip()]
     for family in metrics.FAMILIES:
         if family in SECTIONS:

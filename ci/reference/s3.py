@@ -1,4 +1,4 @@
-"""docs/reference/s3.md: the supported S3 operations, from the rows that the server itself uses."""
+"""The generator of docs/reference/s3.md, from the server's own table of supported S3 operations."""
 
 from collections.abc import Iterable
 from typing import Final
@@ -9,26 +9,33 @@ from impl.api.s3.operations import OPERATIONS, S3Operation
 
 _PERMISSIONS: Final = {OF_ANY_KEY: "any key", OF_EACH: "`s3:DeleteObject` for each object"}
 _BEGIN: Final = """\
-# What S3 offers here
+# S3 operations
 
 <!-- written by `make reference` -->
 
-Every input of every operation is **honoured**, **harmless** (it asks for nothing that could matter here) or **refused**
-with an error; none is acknowledged and ignored. `?name` is an argument of the query, `Object/Key` an element of an XML
-body, `body` any other body, and the rest are headers. An `x-amz-*` header or an element that an operation does not know
-is refused, too.
+This page lists the S3 operations that Amberio supports, with all their inputs. Use it to check whether a program will
+work. An operation that is not listed returns `NotImplemented` (501). See also [encryption](../operate/encryption.md),
+[websites](../use/website.md), [queries](../use/select.md), and [smaller differences from Amazon S3](s3-notes.md).
 
-Honoured everywhere: {everywhere}.
+## How to read the table
 
-The permission is the action that a bucket policy must allow ([access](../operate/access.md)). For
-a version, it is the action for
-versions, such as `s3:GetObjectVersion`; for a copy, the source needs `s3:GetObject`, too.
+The server never silently ignores an input that matters. Each input is in one of three columns:
 
-An operation that is not in this table answers `NotImplemented` (501). More on
-[encryption](../operate/encryption.md), [websites](../use/website.md),
-[queries](../use/select.md), and [smaller differences](s3-notes.md).
+- An **honoured** input takes effect.
+- A **harmless** input is accepted, but asks for nothing that could make a difference in Amberio.
+- A **refused** input causes an error. So does an `x-amz-*` header or an XML element that the operation does not know.
 
-| operation | permission | honoured | harmless | refused |
+`?name` is a query parameter, `Object/Key` is an element of an XML body, and `body` is any other body. All other names
+are headers. A number in brackets refers to the [note](#notes) that gives the reason.
+
+The permission is the action that a [policy](../operate/access.md) must allow. A request that names a version needs the
+corresponding action for versions, such as `s3:GetObjectVersion`. A copy also needs `s3:GetObject` on its source.
+
+Every operation honours {everywhere}.
+
+## Operations
+
+| Operation | Permission | Honoured | Harmless | Refused |
 |---|---|---|---|---|
 """
 _END: Final = """
@@ -39,7 +46,7 @@ _END: Final = """
 
 
 def document() -> str:
-    """The page."""
+    """Return the Markdown page that lists each supported S3 operation, its permission and how it treats each input."""
     reasons: dict[str, int] = {}
     lines = [_line(row, reasons) for row in OPERATIONS]
     begin = _BEGIN.format(everywhere=_names(sorted(EVERYWHERE)))

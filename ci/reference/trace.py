@@ -1,4 +1,4 @@
-"""The format of traces, from the structs in `impl/protocol/events.py`: its JSON schema, and the list of events."""
+"""The generator of the traces' JSON Schema and table of events, from the structs in `impl/protocol/events.py`."""
 
 import inspect
 import json
@@ -20,11 +20,14 @@ _BALLOT: Final = {
     "description": "Round and node id; ordered by round, then by id. Round 0 is the claim of the preferred replica.",
     "prefixItems": [{"type": "integer", "minimum": 0}, {"type": "string", "minLength": 1}],
 }
-"""Where the server has a ballot without a node, a trace has null."""
+"""The overrides for the schema of a ballot, which require a node id.
+
+Where the server has a ballot without a node, a trace has null instead.
+"""
 
 
 def schema() -> str:
-    """The JSON schema of a line."""
+    """Return the text of the JSON Schema for one line of a trace file."""
     _, parts = msgspec.json.schema_components((events.Line, events.DurableLine, events.RequestLine, *KINDS))
     plain, durable, of_request = map(parts.pop, ("Line", "DurableLine", "RequestLine"))
     for kind in KINDS:
@@ -50,12 +53,12 @@ def schema() -> str:
 
 
 def is_durable(kind: type[msgspec.Struct]) -> bool:
-    """Does an event commit with the state that it describes?"""
+    """Return whether events of this kind are committed to disk together with the state that they describe."""
     return getattr(kind, "is_durable", False)
 
 
 def with_events(readme: str) -> str:
-    """`spec/README.md` with the list of events as it is in the code."""
+    """Return the given text of `spec/README.md` with its table of trace events regenerated from the code."""
     rows = ["| event | durable | what happened |", "|---|---|---|"]
     for kind in KINDS:
         meaning = _as_paragraphs(kind.__doc__).splitlines()[0]
@@ -66,7 +69,10 @@ def with_events(readme: str) -> str:
 
 
 def _put_in_line(event: dict[str, Any], line: dict[str, Any], omits_defaults: bool) -> None:
-    """Add to the schema of an event what its line begins with. Nodes write every field, unless it `omits_defaults`."""
+    """Add the common fields of a trace line to an event's schema, in place, and set which fields are required.
+
+    All of the event's own fields are required, except those with a default if `omits_defaults` is true.
+    """
     own = event["properties"]
     omitted = {name for name, field in own.items() if omits_defaults and "default" in field}
     event["properties"] = {"event": own.pop("event"), **line["properties"], **own}
@@ -77,6 +83,6 @@ def _put_in_line(event: dict[str, Any], line: dict[str, Any], omits_defaults: bo
 
 
 def _as_paragraphs(docstring: str | None) -> str:
-    """A docstring with one line for each paragraph."""
+    """Return a docstring with each of its paragraphs joined into one line."""
     assert docstring is not None
     return "\n".join(" ".join(paragraph.split()) for paragraph in inspect.cleandoc(docstring).split("\n\n"))

@@ -20,13 +20,13 @@ TIMEOUT_S = 2.0
 
 
 def slowly(session: ClientSession) -> None:
-    """Every state of the spec contains the logs, so TLC's time grows with the square of the number of operations."""
+    """Do one register operation and pause: TLC's time is quadratic in operations, as each state holds the logs."""
     GENERATORS["register"].step(session)
     time.sleep(THINK_S)
 
 
 class Consensus(System):
-    """Three nodes. The program is compiled for each run, before the first node starts."""
+    """The plug-in for a three-node cluster of node.rs, which is compiled in each run before the first node starts."""
 
     workloads = (replace(GENERATORS["register"], step=slowly),)
     faults = ("kill", "kill_all", "pause", "partition")
@@ -68,7 +68,7 @@ class Consensus(System):
 
 
 class LeaderClient(Client):
-    """Tries the nodes in turn. That is safe only after a refusal: after a time-out, the command may be in a log."""
+    """A client that tries the next node after a refusal, but not after a timeout, as the command may be in a log."""
 
     def __init__(self, nodes: list[Node]) -> None:
         self._nodes = nodes
@@ -81,7 +81,7 @@ class LeaderClient(Client):
 
 
 def request(node: Node, command: str) -> object:
-    """The key's value after this command. Raises Refused if the node is not the leader, or OSError."""
+    """Send a command and return the key's value after it. Raises Refused if the node is not the leader, or OSError."""
     with socket.create_connection(node.address, TIMEOUT_S) as connection, connection.makefile() as responses:
         connection.sendall(f"{command}\n".encode())
         response = responses.readline()

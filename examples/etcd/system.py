@@ -16,7 +16,7 @@ WATCH_S = 0.2
 
 
 class Etcd(System):
-    """`reads=serializable` and `fencing=off` are two ways of using etcd that give up a promise."""
+    """The plug-in for an etcd cluster. The options `reads=serializable` and `fencing=off` each give up a guarantee."""
 
     spare_nodes = ("n4",)
     ports = ("client", "peer")
@@ -61,7 +61,7 @@ class Etcd(System):
         self._ask_member("cluster/member/add", peerURLs=[self._peer_url(node.name)])
 
     def members(self) -> dict[str, str]:
-        """Their ids by name. A new member has no name of its own until it has started."""
+        """Return etcd's member ids by node name. Peer URLs identify them, as a member has no name until it starts."""
         names = {self._peer_url(name): name for name in self.cluster}
         return {names[each["peerURLs"][0]]: each["ID"] for each in self._ask_member("cluster/member/list")["members"]}
 
@@ -116,7 +116,7 @@ class EtcdClient(Client):
         raise NotImplementedError(call.function)
 
     def ask(self, path: str, **request: object) -> Any:
-        """The answer to a request. No error counts as a refusal: a proposal that has timed out may still commit."""
+        """POST to /v3/`path` and return the JSON reply. No error is a refusal: a timed-out proposal may yet commit."""
         return json.load(self._post(path, request))
 
     def close(self) -> None:
@@ -130,7 +130,7 @@ class EtcdClient(Client):
         return response
 
     def _if(self, conditions: list[dict[str, Any]], **then: object) -> int | None:
-        """A transaction. Returns its revision, or None if a condition is false."""
+        """Run the request `then` in a transaction, and return its revision, or None if a condition is false."""
         response = self.ask("kv/txn", compare=conditions, success=[then])
         return int(response["header"]["revision"]) if response.get("succeeded") else None
 
@@ -142,7 +142,7 @@ class EtcdClient(Client):
         return events
 
     def _watch(self, key: str, after: int, until: float, for_s: float) -> list[list[int]]:
-        """The events after one revision, until another is reached or the time is over."""
+        """Return [revision, value] for a key's changes after revision `after`, up to `until` or for `for_s` seconds."""
         events: list[list[int]] = []
         end_s = time.monotonic() + for_s
         stream = self._post("watch", {"create_request": {"key": key, "start_revision": after + 1}})
@@ -155,15 +155,15 @@ class EtcdClient(Client):
 
 
 def created(key: str, revision: int) -> dict[str, Any]:
-    """The condition that a key was created at this revision; 0 means that it does not exist."""
+    """Return the transaction condition that a key was created at this revision or, for 0, that it does not exist."""
     return {"key": key, "target": "CREATE", "create_revision": revision}
 
 
 def encode(value: object) -> str:
-    """A key or value for the gateway."""
+    """Return the text of a key or value in base64, as etcd's JSON gateway requires."""
     return base64.b64encode(str(value).encode()).decode()
 
 
 def decode(text: str) -> int:
-    """A value from the gateway."""
+    """Return the integer in a base64 value from etcd's JSON gateway."""
     return int(base64.b64decode(text))

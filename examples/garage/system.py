@@ -26,7 +26,7 @@ admin = {{ api_bind_addr = "{node.listen[admin]}" }}
 
 
 class Garage(System):
-    """The defaults are Garage's, except for `fsync`. `consistency_mode=dangerous` gives up read-after-write."""
+    """The plug-in for Garage, with its defaults except `fsync`. `consistency_mode=dangerous` allows stale reads."""
 
     ports = ("s3", "rpc", "admin")
     same_ports = True
@@ -41,7 +41,7 @@ class Garage(System):
         "rpc_secret": "2c" * 32,
     }
     _peers: tuple[str, ...] = ()
-    """Each node as ID@ADDRESS. A node draws its id when it first starts."""
+    """The ID@ADDRESS of each node. It is empty until `set_up`, because a node chooses its id when it first starts."""
 
     def prepare(self, node: Node) -> None:
         (node.home / "garage.toml").write_text(CONFIGURATION.format(node=node, peers=[*self._peers], **self.options))

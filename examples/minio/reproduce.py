@@ -26,7 +26,7 @@ running: dict[int, subprocess.Popen[bytes]] = {}
 
 
 def start(*nodes: int) -> None:
-    """Start these nodes."""
+    """Start the MinIO servers with these numbers, from 0 to 3, without waiting until they are ready."""
     drives = [f"http://{address}{directory}/{node}" for node, address in enumerate(addresses)]
     for node in nodes:
         settings = {"MINIO_ROOT_USER": USER, "MINIO_ROOT_PASSWORD": PASSWORD, "_MINIO_SERVER_LOCAL": addresses[node]}
@@ -39,14 +39,14 @@ def start(*nodes: int) -> None:
 
 
 def kill(*nodes: int) -> None:
-    """Kill these nodes."""
+    """Kill the MinIO servers with these numbers, and wait until they have exited."""
     for node in nodes:
         running[node].kill()
         running.pop(node).wait()
 
 
 def send(node: int, operation: str, **arguments: Any) -> int:
-    """The status of the first response that does not say that the node is unavailable."""
+    """Retry a boto3 operation at a node until its HTTP status is below 500. Return that status, or 503 on giving up."""
     config = Config(retries={"total_max_attempts": 1})
     client = boto3.client(
         "s3", "us-east-1", None, False, None, f"http://{addresses[node]}", USER, PASSWORD, None, config

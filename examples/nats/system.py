@@ -16,9 +16,9 @@ from tracegen.core.system import Call, Client, ClientSession, Generator, Node, S
 STREAM = "tested"
 TIMEOUT_S = 2.0
 BLOCK_MESSAGES = 900
-"""More than fit into a block of 32 kB, which a stream has if its `max_bytes` is at most 128 kB."""
+"""A number of messages that overfills one 32 kB storage block, the size used if `max_bytes` is at most 128 kB."""
 FINAL_READS = 5
-"""At each node. NATS chooses the replica that serves a read."""
+"""The number of final reads at each node. There are several because NATS chooses the replica that serves a read."""
 
 
 def publish(session: ClientSession) -> None:
@@ -36,7 +36,7 @@ def read_stream(session: ClientSession) -> None:
 
 
 class Nats(System):
-    """The options have NATS's names and defaults. A full stream rejects new messages, and keeps the old ones."""
+    """The plug-in for NATS JetStream, with NATS's option names and defaults. A full stream rejects new messages."""
 
     ports = ("client", "route")
     workloads = (
@@ -64,7 +64,7 @@ class Nats(System):
         return [program("nats-server", "nats-server, 2.10 or later"), "--config", "nats.conf"]
 
     def set_up(self) -> None:
-        """A stream can be created only once the servers have elected a leader, which knows all of them."""
+        """Create the replicated stream, retrying until the servers have elected a leader that knows all of them."""
         end_s = time.monotonic() + self.ready_s
         with closing(JetStream(self.cluster["n1"])) as client:
             while True:
@@ -80,7 +80,7 @@ class Nats(System):
 
 
 class JetStream(Client):
-    """The driver is asynchronous, so each client has an event loop. No error counts as a refusal."""
+    """A JetStream client with its own event loop for the asynchronous driver. Any error leaves the outcome unknown."""
 
     def __init__(self, node: Node) -> None:
         self._runner = asyncio.Runner()
@@ -107,7 +107,7 @@ class JetStream(Client):
             self._runner.run(self._connection.close())
 
     async def _read(self) -> list[int]:
-        """All values before a marker that this read publishes. So a replica that only lags returns all of them."""
+        """Publish a marker and return all values before it, so that a replica which merely lags omits none."""
         marker = f"marker {uuid.uuid4()}".encode()
         await self._stream.publish(STREAM, marker)
         config = ConsumerConfig(ack_policy=AckPolicy.NONE, mem_storage=True)
@@ -121,10 +121,10 @@ class JetStream(Client):
 
 
 async def connect(node: Node) -> nats.NATS:
-    """A connection to this node alone, which never repeats a message."""
+    """Open a NATS connection to this node alone. The connection never reconnects, so it never repeats a message."""
 
     async def ignore(error: Exception) -> None:
-        """The operation fails, too. By default, the driver would log a traceback."""
+        """Discard an error, for which the driver would log a traceback. The affected operation fails anyway."""
 
     return await nats.connect(
         f"nats://{node.address}",

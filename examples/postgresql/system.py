@@ -32,7 +32,7 @@ APPEND = "INSERT INTO lists VALUES (:key, :items) ON CONFLICT (key) DO UPDATE SE
 
 
 def read_back(session: ClientSession) -> None:
-    """Each client has a list of its own, and reads it after each append, to learn what became of that."""
+    """Append a unique value to the client's own list, and read the list to learn whether the append took effect."""
     key = session.key(session.memory.setdefault("list", f"own{session.unique()}"))
     session.invoke("txn", argument=[["append", key, session.unique()]])
     session.insist("txn", argument=[["read", key, None]])
@@ -96,12 +96,12 @@ class PostgreSQL(System):
         return {"failover": self.failover, "restart_and_failover": self.restart_and_failover}
 
     def failover(self, control: Control) -> str:
-        """The primary loses its standby, goes on for a moment, and is replaced."""
+        """Cut replication, let the primary run on briefly, kill it, and promote the standby. Return a description."""
         self._cut_replication(control)
         return self._promote(control)
 
     def restart_and_failover(self, control: Control) -> str:
-        """The same, but the primary crashes and comes back once before it is replaced."""
+        """Cut replication, crash and restart the primary, then replace it by the standby. Return a description."""
         self._cut_replication(control)
         control.kill(self.primary)
         control.start(self.primary)
@@ -175,7 +175,7 @@ def connect(node: Node, timeout_s: float = TIMEOUT_S) -> Connection:
 
 
 def program(name: str) -> Path:
-    """A program beside the server, which is on the PATH or where Debian puts it."""
+    """Return the path of a program next to `postgres`, on the PATH or in Debian's folder, or raise HarnessError."""
     server = shutil.which("postgres") or max(Path("/usr/lib/postgresql").glob("*/bin/postgres"), default=None)
     if server is None:
         raise HarnessError("PostgreSQL is not installed; on Debian: apt-get install postgresql")

@@ -22,14 +22,14 @@ UNREPLICATED_WRITES = 20
 
 
 def add(session: ClientSession) -> None:
-    """Sets are read only at the end: even with WAIT, a read may see a write that is not replicated."""
+    """Add a unique value to a set, without reading it: even with WAIT, a read may see an unreplicated write."""
     session.invoke("add", session.key(), session.unique())
 
 
 class RedisSentinel(System):
-    """Every write is synced to disk before it is acknowledged, so only a failover can lose it.
+    """The plug-in for Redis with Sentinel. Writes are synced before the reply, so only a failover can lose them.
 
-    With `wait`, a write counts as acknowledged only once WAIT reports that this many replicas have it.
+    The option `wait` is the number of replicas that WAIT must report before a write counts as acknowledged.
     """
 
     helpers = ("s1", "s2", "s3")
@@ -53,14 +53,14 @@ class RedisSentinel(System):
         return [program("redis-server", "redis-server"), node.home / "redis.conf", *mode]
 
     def is_ready(self, node: Node) -> bool:
-        """Sentinel promotes only a replica that has been in contact with its master."""
+        """Return whether the node answers and, if a replica, is linked to its master, as promotion requires."""
         return bool(self._ask(node.name, "INFO").get("master_link_status") != "down")
 
     def client(self, node: Node) -> Client:
         return SentinelClient(self)
 
     def leader(self) -> str:
-        """The master according to most Sentinels."""
+        """Return the name of the node that most Sentinels report as the master."""
         votes = Counter(self._ask(each, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", NAME)[1] for each in self.helpers)
         ((port, _),) = votes.most_common(1)
         return next(name for name in self.nodes if self.cluster[name].advertised["client"].port == int(port))
@@ -69,7 +69,7 @@ class RedisSentinel(System):
         return {"failover": self.failover}
 
     def failover(self, control: Control) -> str:
-        """Cut the master off from its replicas, and then from the Sentinels. Each step waits for its effect."""
+        """Cut the master off from its replicas, then from the Sentinels until it is replaced. Return a description."""
         old = control.until("a master with two replicas", self._stable_master)
         control.isolate(old, *self.nodes)
         wanted = self._writes(old) + UNREPLICATED_WRITES
@@ -114,7 +114,7 @@ class RedisSentinel(System):
 
 
 class SentinelClient(Client):
-    """Asks the Sentinels for the master, and stays with it until an error, as Sentinel's client specification says."""
+    """A client that asks the Sentinels for the master and uses it until an error, as Sentinel's client spec says."""
 
     def __init__(self, system: RedisSentinel) -> None:
         self._replicas = int(system.options["wait"])
@@ -136,7 +136,7 @@ class SentinelClient(Client):
 
 
 def connect(node: Node) -> Any:
-    """A connection that never repeats a command."""
+    """Open a Redis connection to a node with retries disabled, so that no command is ever sent twice."""
     return redis.Redis(
         *node.address,
         socket_timeout=TIMEOUT_S,

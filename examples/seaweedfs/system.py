@@ -17,7 +17,7 @@ SERVICES = ("s3", "master", "volume", "filer")
 
 
 class SeaweedFS(System):
-    """The filers share one Redis, which no fault hits. With `store=embedded`, each has a LevelDB of its own."""
+    """The plug-in for SeaweedFS. Filers share a Redis that no fault hits; `store=embedded` gives each a LevelDB."""
 
     ports = (*SERVICES, *(f"{service}_grpc" for service in SERVICES))
     same_ports = True

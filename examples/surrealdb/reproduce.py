@@ -15,7 +15,7 @@ ATTEMPTS = 20_000
 
 
 async def main(writers: str = "8", url: str = "") -> int:
-    """Increment one record in rounds, and read it between them, while nothing else runs."""
+    """Increment a counter concurrently. Return 1 if it ever differs from the acknowledged count, else 0."""
     with TemporaryDirectory() as folder:
         async with AsyncSurreal(url or f"surrealkv://{folder}") as db:
             await db.use("test", "test")

@@ -11,7 +11,7 @@ from surrealdb import AsyncSurreal
 
 
 async def main(host: str, port: str, url: str) -> None:
-    """Open the database, and only then the port, which tells the harness that the node is ready."""
+    """Serve the database at `url` over TCP forever. The port opens last, as the harness takes that for readiness."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         async for line in reader:

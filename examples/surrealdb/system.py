@@ -14,7 +14,7 @@ STEPS = {
 
 
 class SurrealDB(System):
-    """`venv` is a virtual environment with requirements.txt installed; `sync=false` is SurrealDB's own default."""
+    """The plug-in for SurrealDB, run from a `venv` with requirements.txt. SurrealDB's own default is `sync=false`."""
 
     nodes = ("n1",)
     workloads = ("append:snapshot-isolation",)
@@ -33,7 +33,7 @@ class SurrealDB(System):
 
 
 class SurrealClient(Client):
-    """Sends all steps as one block, which is one statement, and so one transaction."""
+    """A client that sends all steps of a transaction as one block, which SurrealDB runs as a single transaction."""
 
     def __init__(self, address: Address, timeout_s: float) -> None:
         with socket.create_connection(address, timeout_s) as connection:

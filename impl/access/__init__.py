@@ -1,1 +1,1 @@
-"""Access control for all APIs: identities, keys, policies, and their single evaluation. Independent of the APIs."""
+"""Access control that all APIs share: identities, keys, policies, and the evaluator. It depends on no API."""

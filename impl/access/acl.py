@@ -17,7 +17,7 @@ GROUPS: Final = (ALL_USERS, AUTHENTICATED_USERS, LOG_DELIVERY)
 OWNER: Final = ""
 """The grantee that stands for the owner, so that no grant stays behind when a bucket is given to another account."""
 OBJECT_ACL: Final = "x-amz-acl"
-"""The attribute with the ACL of an object, unless that is private."""
+"""The name of the attribute that stores an object's ACL. A private object does not have the attribute."""
 FULL_CONTROL: Final = "FULL_CONTROL"
 PERMISSIONS: Final = ("READ", "WRITE", "READ_ACP", "WRITE_ACP", FULL_CONTROL)
 
@@ -27,20 +27,23 @@ BY_BUCKET: Final = {
     "s3:GetBucketAcl": "READ_ACP",
     "s3:PutBucketAcl": "WRITE_ACP",
 }
-"""The actions that a bucket's ACL can allow, each with the permission that does."""
+"""The actions that a bucket's ACL can allow, each mapped to the ACL permission that it requires."""
 BY_OBJECT: Final = {
     **dict.fromkeys(("s3:GetObject", "s3:GetObjectVersion"), "READ"),
     **dict.fromkeys(("s3:GetObjectAcl", "s3:GetObjectVersionAcl"), "READ_ACP"),
     **dict.fromkeys(("s3:PutObjectAcl", "s3:PutObjectVersionAcl"), "WRITE_ACP"),
 }
-"""The same for an object's ACL."""
+"""The actions that an object's ACL can allow, each mapped to the ACL permission that it requires."""
 
 Ownership = Literal["", "BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"]
-"""Who owns new objects. While it is not set, the bucket's owner does, and ACLs are in force."""
+"""A bucket's Object Ownership setting. If it is "" (unset), the bucket's owner owns new objects, and ACLs apply."""
 
 
 class PublicAccessBlockConfiguration(msgspec.Struct, frozen=True, rename="pascal"):
-    """Whether public ACLs and policies are refused when they are put, and whether existing ones are void."""
+    """A bucket's Block Public Access settings.
+
+    The two `block_` fields refuse new public ACLs and policies. The other two disable the effect of existing ones.
+    """
 
     block_public_acls: bool = False
     ignore_public_acls: bool = False
@@ -49,16 +52,17 @@ class PublicAccessBlockConfiguration(msgspec.Struct, frozen=True, rename="pascal
 
 
 class Grant(msgspec.Struct, frozen=True, array_like=True):
-    """One of PERMISSIONS for a canonical user id, one of GROUPS, or OWNER."""
+    """An entry of an ACL, which gives one of `PERMISSIONS` to a canonical user id, one of `GROUPS`, or `OWNER`."""
 
     grantee: str
     permission: str
 
 
 class Acl(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The ACL of a bucket or an object. `writer` is the account that owns the object, if the bucket's owner does not.
+    """The access control list of a bucket or an object.
 
-    Both have full control, whatever the grants.
+    `writer` is the account that owns the object, or "" if the bucket's owner does. The writer and the bucket's owner
+    both have full control, regardless of the grants.
     """
 
     grants: tuple[Grant, ...]
@@ -66,11 +70,21 @@ class Acl(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def is_public(self) -> bool:
-        """Whether it grants anything to everybody, or to everybody with a key."""
+        """Whether the ACL grants any permission to all users, or to all authenticated users."""
         return any(grant.grantee in (ALL_USERS, AUTHENTICATED_USERS) for grant in self.grants)
 
     def decide(self, principal: Principal, permission: str, ignores_public: bool) -> Decision:
-        """Whether it gives a permission to a caller, or to the caller's account."""
+        """Return whether the ACL grants a permission, such as "READ", to a caller.
+
+        The implicit rights of the bucket's owner are left to the evaluator.
+
+        Args:
+            ignores_public: Whether grants to all users and to all authenticated users are disregarded.
+
+        Returns:
+            `ALLOW` if the caller has the permission. `ALLOW_ACCOUNT` if only the caller's account has it, so that the
+            caller's own policies must allow the action too. Otherwise `SILENT`, because an ACL never denies.
+        """
         grantees = {grant.grantee for grant in self.grants if grant.permission in (permission, FULL_CONTROL)}
         if not ignores_public and (ALL_USERS in grantees or (principal.account and AUTHENTICATED_USERS in grantees)):
             return Decision.ALLOW
@@ -98,11 +112,11 @@ _NAMES: Final = {acl: name for name, acl in CANNED.items()}
 
 
 def encode_acl(acl: Acl) -> str:
-    """An ACL as an attribute of a head: the name of a canned one, or JSON."""
+    """Encode an ACL for storage in an attribute: as the name of a canned ACL if it equals one, otherwise as JSON."""
     return _NAMES.get(acl) or msgspec.json.encode(acl).decode()
 
 
 @lru_cache(maxsize=256)
 def decode_acl(text: str | None) -> Acl:
-    """The inverse of `encode_acl`; without an attribute, the ACL is private."""
+    """Decode an ACL that `encode_acl` has encoded. None, for a missing attribute, gives the private ACL."""
     return PRIVATE if text is None else CANNED.get(text) or msgspec.json.decode(text, type=Acl)

@@ -1,12 +1,14 @@
-"""Prepares requests for the evaluator: `Authorizer` those in a bucket, `require` all others. It adds these rules:
+"""Authorization of requests: `Authorizer` handles requests within a bucket, and `require` handles all others.
 
-1. Keys with `root: true` may do everything, and so may everybody in S3 if the configuration sets `s3.anonymous`. 2. A
-bucket belongs to the account that created it, with everything in it, regardless of who wrote that. A bucket created
-   anonymously belongs to root alone.
-3. What the bucket's policy denies is denied to its owner too, except for the policy itself: the account's own keys can
-   always read, replace and delete it, so that no bucket is locked forever.
-4. ACLs count unless the bucket's ownership controls disable them; public ones, unless public access is blocked.
-5. The cluster itself, which `admin:` actions are about, belongs to the accounts that have only root keys.
+Both call the evaluator (evaluator.py), and add these rules:
+
+1. Keys with `root: true` may do everything. If the configuration sets `s3.anonymous`, so may every client of S3.
+2. A bucket and everything in it belong to the account that created the bucket, regardless of who wrote the objects. A
+   bucket that was created anonymously belongs only to root keys.
+3. The denials in a bucket's policy also apply to its owner. However, the account's own keys can always read, replace
+   and delete the policy itself, so that no bucket is locked forever.
+4. ACLs apply unless the bucket's ownership controls disable them. Public ACLs apply unless public access is blocked.
+5. The cluster itself, which is the resource of `admin:` actions, belongs to the accounts that have only root keys.
 """
 
 from collections.abc import Mapping
@@ -40,7 +42,11 @@ _NOTHING_KNOWN: Final[Context] = {}
 
 
 class ProtectedBucket(Protocol):
-    """What access can depend on in a bucket."""
+    """The properties of a bucket on which access decisions depend.
+
+    `owner` is an account name, or "" if the bucket has no owner. `has_acls` is false if the bucket's ownership controls
+    disable ACLs. `blocked` holds its Block Public Access settings.
+    """
 
     @property
     def name(self) -> str: ...
@@ -60,7 +66,10 @@ B = TypeVar("B", bound=ProtectedBucket)
 
 
 class StoredObject(msgspec.Struct, frozen=True):
-    """What access can depend on in an object, or in one of its versions. `lacks_tags`: its tags are unknown."""
+    """The ACL and tags of an object or version, on which access decisions can depend.
+
+    If `lacks_tags` is true, the tags are unknown, and conditions on them are decided against the caller.
+    """
 
     acl: Acl = PRIVATE
     tags: Mapping[str, str] = {}
@@ -68,11 +77,17 @@ class StoredObject(msgspec.Struct, frozen=True):
 
 
 NEW_OBJECT: Final = StoredObject()
-"""The object that a request is about to write."""
+"""The value to pass as `stored` for an object that the request is about to create."""
 
 
 def check_owner(header: str, expected: str | None, owner: str) -> None:
-    """Raises AccessDenied if the client expects, by this header, that the bucket has another owner."""
+    """Raise `AccessDenied` if a bucket's owner is not the one that the client expects.
+
+    Args:
+        header: The name of the header that carries the expectation, for the error message.
+        expected: The expected account name, account id or canonical user id, or None to skip the check.
+        owner: The name of the account that owns the bucket.
+    """
     if expected is not None and expected not in (owner, canonical_user_id(owner), account_id(owner)):
         raise AccessDenied(f"Access Denied: {header} is {expected[:128]}, who is not the owner")
 
@@ -80,38 +95,47 @@ def check_owner(header: str, expected: str | None, owner: str) -> None:
 def request_of(
     principal: Principal, action: str, resource: str, owner: str, properties: RequestProperties
 ) -> AccessRequest:
-    """A caller's request for the evaluator, about a resource of the account `owner`."""
+    """Build the evaluator's request for an action on a resource (an ARN) that belongs to the account `owner`."""
     known = context(action, properties, principal.context, owner)
     return AccessRequest(action, resource, principal.names, known, account_names=principal.account_names)
 
 
 def is_own(principal: Principal, action: str) -> bool:
-    """Whether an action outside any bucket concerns the caller's own account."""
+    """Return whether the resource of an action outside any bucket counts as belonging to the caller's account.
+
+    For `admin:` actions, this is true only for operators. For other actions, it is true for any caller with an account.
+    """
     return principal.is_operator if action.lower().startswith("admin:") else bool(principal.account)
 
 
 def decide(identity: Identity, action: str, resource: str, properties: RequestProperties) -> Evaluation:
-    """Decide a request about the caller's account or about the cluster, neither of which has a policy of its own."""
+    """Evaluate a request that concerns the caller's account or the cluster, neither of which has a resource policy."""
     principal = identity.principal
     request = request_of(principal, action, resource, identity.owner, properties)
     return evaluate(principal, request, Protection(is_own(principal, action)))
 
 
 def require(identity: Identity, action: str, resource: str, properties: RequestProperties) -> None:
-    """Raises AccessDenied unless `decide` allows the request."""
+    """Raise `AccessDenied` unless the caller may take an action that concerns its own account or the cluster."""
     if not (verdict := decide(identity, action, resource, properties)):
         raise not_authorized(identity.principal, identity.owner, verdict)
 
 
 def not_authorized(principal: Principal, owner: str, verdict: Evaluation) -> Denied:
-    """A refusal that names caller, action and resource, in AWS's words."""
+    """Return a `Denied` error with AWS's message "User: ... is not authorized to perform: ... on resource: ...".
+
+    `owner` is the account that owns the resource.
+    """
     request = verdict.request
     text = f"User: {principal.arn} is not authorized to perform: {request.action} on resource: {request.resource}"
     return Denied(principal, owner, verdict, text)
 
 
 class Authorizer(Generic[B]):
-    """The permissions of a client in one bucket, as read for one request. `may_all`: rule 1 allows everything."""
+    """The permission checker for one request of one client in one bucket.
+
+    If `may_all` is true, as for a root key, `may` and `require` allow everything without evaluating any policy.
+    """
 
     def __init__(self, identity: Identity, bucket: B, properties: RequestProperties, may_all: bool) -> None:
         self.bucket = bucket
@@ -127,9 +151,15 @@ class Authorizer(Generic[B]):
     def may(
         self, action: str, key: str | None = None, version_id: str | None = None, if_match: str | None = None
     ) -> bool:
-        """Whether the client may do this to the bucket, or to an object (or a version) whatever its ACL and tags.
+        """Return whether the client may take an action, regardless of the ACL and tags of any stored object.
 
-        `if_match` is the condition of this one object, in a request for many.
+        If the result is false, those may still allow the action. See `depends_on_object`.
+
+        Args:
+            action: The action as policies name it, such as "s3:GetObject".
+            key: The object's key, or None for an action on the bucket.
+            version_id: The version that the request names, if any.
+            if_match: The ETag condition for this object, in a request for many objects.
         """
         return self.may_all or self.decide(action, key, version_id, if_match).outcome == "allowed"
 
@@ -141,7 +171,16 @@ class Authorizer(Generic[B]):
         if_match: str | None = None,
         stored: StoredObject | None = None,
     ) -> Evaluation:
-        """Like `may`, with the reason and without `may_all`; for a particular object, if it is given."""
+        """Evaluate an action on the bucket or an object, and return the outcome with its reason.
+
+        Unlike `may`, whose arguments it shares, this method does not simply allow everything if `may_all` is true.
+
+        Args:
+            stored: The ACL and tags of the object, or None if they have not been read.
+
+        Raises:
+            InvalidRequest: The key, or another value that a policy tests, is too long to compare.
+        """
         principal, policy, known = self._principal, self._policy, _NOTHING_KNOWN
         if key is not None and len(key) > VALUE_CHARS_MAX and (policy or principal.all_policies):
             raise InvalidRequest(f"A name has {len(key)} characters; up to {VALUE_CHARS_MAX} are compared")
@@ -167,7 +206,10 @@ class Authorizer(Generic[B]):
         if_match: str | None = None,
         stored: StoredObject | None = None,
     ) -> None:
-        """Raises AccessDenied unless the client may do this."""
+        """Raise `AccessDenied` unless the client may take an action on an object, or on the bucket if `key` is None.
+
+        The arguments are those of `decide`.
+        """
         if (
             not self.may_all
             and (verdict := self.decide(action, key, version_id, if_match, stored)).outcome != "allowed"
@@ -175,42 +217,54 @@ class Authorizer(Generic[B]):
             raise self.refusal(verdict)
 
     def refusal(self, verdict: Evaluation, text: str | None = None) -> Denied:
-        """The error for a request that `decide` has denied."""
+        """Return the error to raise for a request that `decide` has denied. `text` replaces the default message."""
         return Denied(self._principal, self.bucket.owner, verdict, text)
 
     def depends_on_object(self, action: str, key: str, version_id: str | None = None) -> bool:
-        """Whether the ACL or the tags of the object could allow what `may` does not."""
+        """Return whether an object's ACL or tags could allow an action that `may` has refused.
+
+        If so, the caller should read the object, and check again with its `StoredObject`.
+        """
         if action not in ON_STORED:
             return False
         open_to_all = StoredObject(Acl((Grant(ALL_USERS, FULL_CONTROL),), self._principal.account))
         return self.tests(EXISTING_TAG) or bool(self.decide(action, key, version_id, stored=open_to_all))
 
     def tests(self, prefix: str | tuple[str, ...]) -> bool:
-        """Whether any policy that applies depends on a condition key with this prefix."""
+        """Return whether a policy of the client or the bucket uses a condition key with this lower-case prefix."""
         keys = self._principal.keys if self._policy is None else self._principal.keys | self._policy.keys
         return bool(keys) and any(key.startswith(prefix) for key in keys)
 
     def add_parameters(self, parameters: Context) -> None:
-        """From now on, let conditions also see these keys, which had to be read from a body or a register."""
+        """Add values of condition keys for all later checks, such as values read from the body or a register."""
         self._properties, self._by_action = self._properties.with_parameters(parameters), {}
 
     def waive(self, prefixes: tuple[str, ...]) -> None:
-        """Decide conditions on these keys in the caller's favour. Only for a request that can no longer write."""
+        """Decide all later conditions on keys with these prefixes in the client's favour.
+
+        This is safe only for a request that can no longer write anything.
+        """
         self._waived = prefixes
 
     def require_to_see_absence(self, key: str | None) -> None:
-        """Raises AccessDenied unless the client may learn that a key is missing: by a list with the key as prefix."""
+        """Raise `AccessDenied` unless the client may learn that an object does not exist.
+
+        The client needs s3:ListBucket with the key as the prefix, or without a prefix if `key` is None.
+        """
         if not self.may_all:
             listing = msgspec.structs.replace(self._properties, parameters={} if key is None else {"s3:prefix": key})
             Authorizer(self._identity, self.bucket, listing, may_all=False).require("s3:ListBucket")
 
     @property
     def is_named_by_policy(self) -> bool:
-        """Whether the bucket's policy grants the client something by name."""
+        """Whether an Allow statement of the bucket's policy names this client explicitly, rather than through `*`."""
         return self._policy is not None and self._policy.grants_by_name(self._principal.names)
 
     def could(self, *actions: str) -> bool:
-        """Whether any of these could be allowed for some object. If not, a request for many need not even be read."""
+        """Return whether the client might be allowed any of these actions on some object in the bucket.
+
+        If not, a request for many objects can be refused before its body is read. A true result grants nothing.
+        """
         principal = self._principal
         if self.may_all or self._is_own or principal.is_root or any(self._by_acl(one, None) for one in actions):
             return True
@@ -219,7 +273,7 @@ class Authorizer(Generic[B]):
     def _known(
         self, action: str, version_id: str | None, if_match: str | None, stored: StoredObject | None
     ) -> tuple[Context, dict[PolicyCondition, bool]]:
-        """The context for one object, and the outcomes of the conditions that all objects of the request share."""
+        """Return the condition values for one object, and the cache of outcomes that the request's objects share."""
         if action not in self._by_action:
             self._by_action[action] = context(action, self._properties, self._principal.context, self.bucket.owner), {}
         known, shared = self._by_action[action]

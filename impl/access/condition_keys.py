@@ -13,7 +13,10 @@ from impl.base.memoize import memoize
 
 
 class KeyType(Enum):
-    """The type of a key. Its value lists the operator families that can compare it; `Null` suits every type."""
+    """The data type of a condition key.
+
+    Each member's value lists the families of operators that can compare the type. `Null` works with every type.
+    """
 
     STRING = ("String",)
     ARN = ("Arn", "String")
@@ -23,15 +26,19 @@ class KeyType(Enum):
     EPOCH = ("Date", "Numeric")
     IP_ADDRESS = ("IpAddress",)
     ANY = ("String", "Arn", "Bool", "Numeric", "Date", "IpAddress", "Binary")
-    """Tags and claims, whose format their author chooses."""
+    """The type of tags and token claims, which any operator can compare because their author chooses the format."""
 
 
 class ConditionKey(NamedTuple):
-    """A condition key. A `name` that ends in a slash is followed by the name of a tag.
+    """The definition of a key that policy conditions can test, such as `aws:SourceIp`.
 
-    A policy may use the key with its `actions`, each of which is a name, `service:*` or `*`. `only_set_for` narrows
-    the actions for which it can have a value here. `parameter` is the S3 header, or the query argument with a leading
-    `?`, that supplies the value. If `from_upload`, the later requests of a multipart upload inherit it from the first.
+    Attributes:
+        name: The key's name. If it ends in a slash, policies append the name of a tag.
+        actions: The actions with which a policy may use the key. Each is a full name, `service:*` or `*`.
+        only_set_for: The actions for which this server can give the key a value, or None for all of `actions`.
+        parameter: The S3 header that supplies the value, or the query argument with a leading `?`.
+        from_upload: Whether the later requests of a multipart upload inherit the value from the first request.
+        is_list: Whether the key can have several values in one request.
     """
 
     name: str
@@ -45,7 +52,7 @@ class ConditionKey(NamedTuple):
 
     @property
     def set_for(self) -> tuple[str, ...]:
-        """The actions for which it can have a value."""
+        """The actions for which this server can give the condition key a value."""
         return self.actions if self.only_set_for is None else self.only_set_for
 
 
@@ -57,7 +64,7 @@ COPY_SOURCE: Final = "s3:x-amz-copy-source"
 EXISTING_TAG: Final = "s3:existingobjecttag/"
 REQUESTED_TAG: Final = "s3:requestobjecttag"
 VARYING: Final = ("s3:if-match", "s3:versionid", EXISTING_TAG)
-"""The keys whose values may differ between the objects of one request."""
+"""The condition keys, and prefixes of keys, whose values may differ between the objects of one request."""
 
 _STRING, _ARN, _BOOL, _NUMERIC, _DATE, _EPOCH, _IP_ADDRESS, _ANY = KeyType
 _ALL: Final = ("*",)
@@ -72,7 +79,7 @@ _CREATE: Final = (
     "s3:CreateBucket", "s3:PutBucketAcl", "s3:PutBucketOwnershipControls", "s3:PutBucketObjectLockConfiguration",
     "s3:PutBucketVersioning", "s3:TagResource",
 )  # fmt: skip
-"""The same for the creation of a bucket."""
+"""The permissions that the creation of a bucket may need. All are checked with the parameters of that request."""
 _SET_ACL: Final = (*_WRITES, "s3:PutObjectVersionAcl", "s3:CreateBucket", "s3:PutBucketAcl")
 _TAG_OBJECT: Final = (*_WRITES, "s3:PutObjectVersionTagging")
 _LIST: Final = ("s3:ListBucket", "s3:ListBucketVersions")
@@ -110,7 +117,7 @@ _NO_FEATURE: Final = "that feature is not offered"
 KEYS: Final = (
     # -- the request and its connection
     ConditionKey("aws:CurrentTime", _DATE, _ALL, "the node's time"),
-    ConditionKey("aws:EpochTime", _EPOCH, _ALL, "the same in seconds since 1970"),
+    ConditionKey("aws:EpochTime", _EPOCH, _ALL, "the node's time, in seconds since 1970"),
     ConditionKey("aws:RequestedRegion", _STRING, _ALL, "the cluster's `s3.region`"),
     ConditionKey("aws:SourceIp", _IP_ADDRESS, _ALL, "the client's address; absent in background jobs"),
     ConditionKey("aws:SecureTransport", _BOOL, _ALL, "whether the client uses TLS; true in background jobs"),
@@ -131,7 +138,7 @@ KEYS: Final = (
     ),
     # -- the principal
     ConditionKey("aws:PrincipalAccount", _STRING, _ALL, "the id of the caller's account, or `anonymous`"),
-    ConditionKey("aws:PrincipalArn", _ARN, _ALL, "the account, user or role"),
+    ConditionKey("aws:PrincipalArn", _ARN, _ALL, "the ARN of the caller's account, user or role"),
     ConditionKey(
         "aws:PrincipalType", _STRING, _ALL, "`Account`, `User`, `AssumedRole`, `FederatedUser` or `Anonymous`"
     ),
@@ -146,12 +153,12 @@ KEYS: Final = (
         "aws:PrincipalIsAWSService", _BOOL, _ALL, "true for the delivery of access logs; absent for anonymous callers"
     ),
     ConditionKey("aws:PrincipalServiceName", _STRING, _ALL, "for access logs, `logging.s3.amazonaws.com`", _PUT),
-    ConditionKey("aws:PrincipalServiceNamesList", _STRING, _ALL, "the same", _PUT, is_list=True),
-    ConditionKey("aws:SourceArn", _ARN, _ALL, "for access logs, the bucket that they are about", _PUT),
-    ConditionKey("aws:SourceAccount", _STRING, _ALL, "for access logs, the id of that bucket's account", _PUT),
+    ConditionKey("aws:PrincipalServiceNamesList", _STRING, _ALL, "the service's name", _PUT, is_list=True),
+    ConditionKey("aws:SourceArn", _ARN, _ALL, "for access logs, the ARN of the logged bucket", _PUT),
+    ConditionKey("aws:SourceAccount", _STRING, _ALL, "for access logs, the logged bucket's account id", _PUT),
     # -- the resource
     ConditionKey("aws:ResourceAccount", _STRING, _ALL, "the id of the account that owns the resource"),
-    ConditionKey("s3:ResourceAccount", _STRING, _S3, "the same"),
+    ConditionKey("s3:ResourceAccount", _STRING, _S3, "the id of the account that owns the resource"),
     ConditionKey(
         "aws:ResourceTag/", _ANY, _ALL, "a tag of an IAM entity or in the catalog", ("iam:*", "iceberg:*", *_ASSUME)
     ),
@@ -180,11 +187,11 @@ KEYS: Final = (
     _stored("x-amz-object-lock-legal-hold"),
     _stored("x-amz-object-lock-retain-until-date", type_=_DATE),
     ConditionKey(
-        "s3:object-lock-remaining-retention-days", _NUMERIC, _WRITES, "days until then, rounded up", from_upload=True
+        "s3:object-lock-remaining-retention-days", _NUMERIC, _WRITES, "retention days, rounded up", from_upload=True
     ),
     ConditionKey("s3:RequestObjectTag/", _ANY, _TAG_OBJECT, "a tag that the object gets", from_upload=True),
     ConditionKey(
-        "s3:RequestObjectTagKeys", _STRING, _TAG_OBJECT, "the names of those tags", from_upload=True, is_list=True
+        "s3:RequestObjectTagKeys", _STRING, _TAG_OBJECT, "the names of the new tags", from_upload=True, is_list=True
     ),
     _parameter("x-amz-object-ownership", _CREATE),
     _parameter("x-amz-bucket-namespace", _CREATE),
@@ -192,7 +199,7 @@ KEYS: Final = (
     # -- the parameters of IAM and STS, and the tags of buckets
     ConditionKey("aws:RequestTag/", _ANY, _TAG, "a tag that the request sets"),
     ConditionKey(
-        "aws:TagKeys", _STRING, (*_TAG, *_UNTAG), "the names of the tags that it sets or removes", is_list=True
+        "aws:TagKeys", _STRING, (*_TAG, *_UNTAG), "the names of the tags that are set or removed", is_list=True
     ),
     ConditionKey(
         "iam:PermissionsBoundary", _ARN, ("iam:*",), "the boundary that is set, else that of the user or role"
@@ -206,7 +213,7 @@ KEYS: Final = (
     ),
     ConditionKey("sts:RoleSessionName", _STRING, _ASSUME, "`RoleSessionName`"),
     ConditionKey("sts:SourceIdentity", _STRING, _ASSUME, "the source identity of the new session"),
-    ConditionKey("sts:TransitiveTagKeys", _STRING, _ASSUME, "the names of its transitive tags", is_list=True),
+    ConditionKey("sts:TransitiveTagKeys", _STRING, _ASSUME, "the new session's transitive tag names", is_list=True),
     # -- what AWS has and this server does not
     *_never_set(_NO_VPC, _STRING, "aws:SourceVpc aws:SourceVpce aws:VpceAccount aws:VpceOrgID aws:VpceOrgPaths"),
     *_never_set(_NO_VPC, _ARN, "aws:SourceVpcArn"),
@@ -227,7 +234,7 @@ KEYS: Final = (
     *_never_set(_NO_FEATURE, _STRING, "aws:SourceOwner iam:AWSServiceName sts:AWSServiceName"),
 )
 FROM_UPLOAD: Final = tuple(key.name.lower() for key in KEYS if key.from_upload)
-"""The keys, and prefixes of keys, that the requests of a multipart upload inherit."""
+"""The condition keys, and prefixes of keys, that later requests of a multipart upload inherit from the first."""
 TOKEN_CLAIM: Final = ConditionKey("ISSUER:CLAIM", _ANY, _WEB, "a claim that only trust policies see")
 _SESSION_CLAIM: Final = ConditionKey("ISSUER:CLAIM", _ANY, _ALL, "one of SESSION_CLAIMS")
 _FOREIGN: Final = ConditionKey(
@@ -237,7 +244,10 @@ _BY_NAME: Final = {key.name.lower(): key for key in KEYS}
 
 
 def find(name: str) -> ConditionKey | None:
-    """The key with this name, in any case; None if there is none. Issuers and other services define their own."""
+    """Return the definition of a condition key, ignoring case, or None if the name is invalid.
+
+    OpenID issuers and other AWS services define their own keys, so any such name gets a generic definition.
+    """
     name = name.lower()
     start, slash, tag = name.partition("/")
     service, _, rest = name.partition(":")
@@ -253,7 +263,7 @@ def find(name: str) -> ConditionKey | None:
 
 @memoize()
 def is_set_for(name: str, action: str) -> bool:
-    """Whether a key can have a value when this action is checked."""
+    """Return whether the named condition key can have a value when this action is checked."""
     key, action = find(name), action.lower()
     return key is not None and not {"*", f"{action.partition(':')[0]}:*", action}.isdisjoint(
         map(str.lower, key.set_for)

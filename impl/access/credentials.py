@@ -1,5 +1,4 @@
-"""The credentials file, which lists the cluster's access keys: parses the YAML into a table, and validates it as a
-whole.
+"""Parsing and validation of the credentials file, which lists the cluster's access keys in YAML.
 
     keys:
       - access_key_id: AKIAIOSFODNN7EXAMPLE
@@ -8,10 +7,10 @@ whole.
         root: true         # may do everything, whatever a bucket's policy says; false if left out
         token: bP8...      # for clients that cannot sign: Authorization: Bearer bP8...; none if left out
 
-Buckets belong to accounts. So to replace a key, add another one with the same name, and remove the first one later.
+Buckets belong to accounts, not to keys. To replace a key, add another with the same name, and remove the first later.
 
-`load` reports all errors at once. No error or repr shows a value from this file, as any of them may be a misplaced
-secret.
+`load` reports all errors at once. No error message shows a value from the file, because any value may be a misplaced
+secret, and no repr shows a secret.
 """
 
 import hashlib
@@ -37,15 +36,20 @@ ACCESS_KEY_ID: Final = Match(r"[A-Za-z0-9][A-Za-z0-9_.+@-]{2,127}", f"use 3 to 1
 NAME: Final = Match(r"[A-Za-z0-9][A-Za-z0-9_.+@-]{0,127}", f"use 1 to 128 {_NAME_CHARACTERS}")
 SECRET: Final = Match(r"[!-~]{8,256}", "use 8 to 256 printable ASCII characters without spaces, ideally 40 random ones")
 TOKEN: Final = Match(r"[A-Za-z0-9._~+/-]{20,256}=*", "use 20 to 256 random letters, digits or any of ._~+/-")
-"""A b64token of RFC 6750. The token alone grants access, so it must be hard to guess."""
+"""The format of a bearer token, a b64token of RFC 6750. The token alone grants access, so it must be hard to guess."""
 
 
 class Identity(msgspec.Struct, frozen=True):
-    """The sender of a request: a key of the account `name`. `access_key_id` is "" for an anonymous client.
+    """The authenticated sender of a request.
 
-    `root` may do everything. Ownership is by account, see `owner`. `issued` is set for the keys and sessions of IAM,
-    which may have fewer rights than their account. `token` is that of a session, and `origin` the key that
-    it was made with.
+    Attributes:
+        access_key_id: The key that the sender used, or "" for an anonymous client.
+        name: The name of the key's account. Resources belong to accounts, not to keys (see `owner`).
+        root: Whether the sender may do everything.
+        issued: The principal of an IAM key or session, which may have fewer rights than its account. It is None for a
+            key of the credentials file.
+        token: The session token, or "" for a long-term key.
+        origin: The id of the long-term key with which the session was created, or "".
     """
 
     access_key_id: str
@@ -65,7 +69,7 @@ class Identity(msgspec.Struct, frozen=True):
 
     @property
     def arn(self) -> str:
-        """The account, user or session, as logs name it."""
+        """The ARN of the sender's account, user or session, as logs show it, or "anonymous"."""
         return self.principal.arn
 
     @property
@@ -75,7 +79,7 @@ class Identity(msgspec.Struct, frozen=True):
 
     @property
     def owner(self) -> str:
-        """The owner of buckets and uploads created with this key: the account, "" for an anonymous client."""
+        """The account that owns the buckets and uploads which this sender creates, or "" for an anonymous client."""
         return self.name if self.access_key_id else ""
 
 
@@ -84,7 +88,7 @@ ANONYMOUS: Final = Identity("", "anonymous")
 
 @dataclass(frozen=True, slots=True)
 class Credential:
-    """An access key, its secret and its bearer token ("" for none); the repr omits the latter two."""
+    """The identity of an access key, with its secret and its bearer token ("" if none). The repr omits both."""
 
     identity: Identity
     secret: str = field(repr=False)
@@ -92,7 +96,7 @@ class Credential:
 
 
 class Credentials:
-    """The access keys of one file."""
+    """An immutable table of the access keys in a credentials file, with lookups by key id, token and account."""
 
     def __init__(self, credentials: Iterable[Credential]) -> None:
         self._by_id = {credential.identity.access_key_id: credential for credential in credentials}
@@ -109,36 +113,39 @@ class Credentials:
         return f"Credentials({len(self)} keys)"
 
     def find(self, access_key_id: str) -> Credential | None:
-        """The credential with this access key id, None if there is none."""
+        """Return the credential with this access key id, or None if there is none."""
         return self._by_id.get(access_key_id)
 
     def find_token(self, token: str) -> Credential | None:
-        """The credential with this bearer token, None if there is none."""
+        """Return the credential with this bearer token, or None if there is none."""
         return self._by_token.get(_digest(token)) if token else None
 
     def has_account(self, name: str) -> bool:
-        """Whether any key belongs to this account."""
+        """Return whether any key in the file belongs to the named account."""
         return name in self._accounts
 
     def account_with_id(self, id_: str) -> str | None:
-        """The name of the account with this id, if any key belongs to it."""
+        """Return the name of the account with this 12-digit id, or None if no key in the file belongs to it."""
         return self._names_by_id.get(id_)
 
     def is_operator(self, name: str) -> bool:
-        """Whether an account has only root keys. Any other key could create a user with more rights than its own."""
+        """Return whether an account is in the file and has only root keys, so that it may grant `admin:` rights.
+
+        If the account had an ordinary key, that key could create a user with more rights than its own.
+        """
         return name in self._accounts and name not in self._ordinary
 
     def account_of(self, owner: str) -> str:
-        """The account of a bucket's owner. Older versions recorded an access key id as the owner: that means its
-        account.
+        """Return the account name for the stored owner of a bucket.
 
-        An owner that matches no key of the file is returned unchanged.
+        Older versions stored an access key id as the owner, which is translated to that key's account. Any other value
+        is returned unchanged.
         """
         credential = self._by_id.get(owner)
         return owner if credential is None or owner in self._accounts else credential.identity.name
 
     def entries(self) -> list[dict[str, object]]:
-        """All keys with their secrets, as a credentials file lists them."""
+        """Return all keys, including their secrets, in the form of the list `keys` in a credentials file."""
         return [
             {"access_key_id": key_id, "secret": one.secret, "name": one.identity.name, "root": one.identity.root}
             | ({"token": one.token} if one.token else {})
@@ -146,13 +153,14 @@ class Credentials:
         ]
 
     def identities(self) -> tuple[Identity, ...]:
-        """All identities, in the order of the file."""
+        """Return the identities of all keys, in the order of the file."""
         return tuple(credential.identity for credential in self._by_id.values())
 
 
 class KeyRing:
-    """The access keys in force, shared by all users of them; a reload replaces them. `is_set`: there is a credentials
-    file.
+    """The shared holder of the current keys of the credentials file, which a reload replaces.
+
+    If no credentials file is configured, `is_set` is false and `keys` is empty.
     """
 
     def __init__(self, credentials: Credentials | None = None) -> None:
@@ -162,7 +170,7 @@ class KeyRing:
         return f"KeyRing({self.keys!r})"
 
     def replace(self, credentials: Credentials | None) -> None:
-        """Replace all keys."""
+        """Replace all keys. None means that there is no credentials file."""
         self.is_set = credentials is not None
         self.keys = credentials or Credentials(())
 
@@ -180,7 +188,12 @@ class _KeysFile(Section, frozen=True):
 
 
 def load(file: Path) -> Credentials:
-    """Read and check a credentials file. Raises ConfigError with one line for each error."""
+    """Read and validate a credentials file, and return its keys.
+
+    Raises:
+        ConfigError: The file is unreadable or invalid, or other users can read it. The message has a line for each
+            error.
+    """
     tree = _parse(file)
     errors = Errors(file.name, hides_values=True)
     errors.gather(lambda: _refuse_exposed(file))

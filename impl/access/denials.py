@@ -1,8 +1,8 @@
-"""Why a request was denied, and the reference in the response by which the resource's owner can look that up.
+"""Explanations of denied requests, and the references in responses by which a resource's owner can read them.
 
-The reference is the explanation itself, sealed, like AWS's encoded authorization messages. So any node can open it at
-any time, and a flood of denials uses no storage. All references have the same length, which therefore reveals nothing
-either.
+A reference is the explanation itself in encrypted form, like AWS's encoded authorization messages. Any node can
+therefore decode it at any time, and a flood of denials uses no storage. All references have the same length, so the
+length reveals nothing either.
 """
 
 from typing import Final
@@ -22,7 +22,7 @@ _PURPOSE: Final = "denial"
 
 
 class Denial(msgspec.Struct, frozen=True):
-    """An explanation. `owner_id` is the account that may read it."""
+    """The explanation of a denied request. `owner_id` is the id of the resource's account, which may read it."""
 
     owner_id: str
     request_id: str
@@ -34,7 +34,10 @@ class Denial(msgspec.Struct, frozen=True):
 
 
 class Denied(AccessDenied):
-    """A refusal by the evaluator. `owner` is the account that the resource belongs to."""
+    """The applicable policies and ACLs do not allow the request.
+
+    The error keeps the evaluator's verdict, so that it can be explained to `owner`, the account that owns the resource.
+    """
 
     def __init__(self, principal: Principal, owner: str, verdict: Evaluation, text: str | None = None) -> None:
         super().__init__(text)
@@ -43,7 +46,10 @@ class Denied(AccessDenied):
         self._verdict = verdict
 
     def add_reference(self, keys: MasterKeys, request_id: str) -> None:
-        """Put the reference into a header; for IAM's callers also into the message, as most tools show nothing else."""
+        """Attach the encrypted explanation of this denial to the error, as a response header.
+
+        For IAM users, roles and restricted keys, it is also appended to the message, as most tools show nothing else.
+        """
         principal, verdict, request = self._principal, self._verdict, self._verdict.request
         denial = Denial(
             account_id(self._owner), request_id, principal.arn, request.action, request.resource, verdict.outcome,
@@ -56,12 +62,17 @@ class Denied(AccessDenied):
 
 
 def open_reference(keys: MasterKeys, reference: str) -> Denial:
-    """The explanation in a reference. Raises BadSeal, KeyUnavailable."""
+    """Decrypt the reference that a denied request received, and return the explanation in it.
+
+    Raises:
+        BadSeal: The reference is malformed or was altered.
+        KeyUnavailable: `keys` lacks the master key that sealed the reference.
+    """
     return Denial(*keys.open(reference, _PURPOSE).rstrip().decode(errors="ignore").split("\n"))
 
 
 def _packed(denial: Denial) -> bytes:
-    """Exactly DENIAL_BYTES; if necessary, the longest fields lose their middle."""
+    """Encode a denial in exactly `DENIAL_BYTES`, by padding it or by shortening its longest fields in the middle."""
     fields = [field.replace("\n", " ").encode(errors="replace") for field in msgspec.structs.astuple(denial)]
     while len(packed := b"\n".join(fields)) > DENIAL_BYTES:
         longest = max(fields, key=len)

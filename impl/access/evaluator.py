@@ -1,13 +1,15 @@
-"""The one evaluator behind every API (IAM User Guide, "Policy evaluation logic"). Pure. In this order:
+"""The policy evaluator that every API uses (IAM User Guide, "Policy evaluation logic"). It does no I/O.
 
-1. An explicit denial in any policy decides.
-2. Each limit must allow the request: the permissions boundary, and the policies of the session or key. Unlike in AWS,
+The rules apply in this order:
+
+1. An explicit denial in any policy refuses the request.
+2. Each *limit* must allow the request: the permissions boundary, and the policies of the session or key. Unlike in AWS,
    this also holds if the resource's policy names the caller.
-3. In the caller's own account, one permission is enough: in a policy of the caller, or in the resource's policy or ACL
-   if that names the caller and not just the account. A role's trust policy must always allow.
-4. In another account, both the caller's policies and the resource's policy or ACL must allow.
+3. Within the caller's own account, one permission is enough. It can be in a policy of the caller, or in the resource's
+   policy or ACL if that names the caller and not just the account. A role's trust policy must always allow the request.
+4. Across accounts, both the caller's policies and the resource's policy or ACL must allow the request.
 
-An account's own keys need no policy. Whatever derives from a root key is bound by its limits only.
+An account's own keys need no policy. A session that derives from a root key is restricted only by its limits.
 """
 
 from typing import Final, Literal
@@ -21,9 +23,14 @@ _USERNAME: Final = "aws:username"
 
 
 class Protection(msgspec.Struct, frozen=True):
-    """The resource's side of a decision. `is_own`: it belongs to the caller's account. `acl` is what its ACL says.
+    """The resource's inputs to an access decision.
 
-    `must_allow` is set for a trust policy; `only_denies` if a public access block voids the policy's permissions.
+    Attributes:
+        is_own: Whether the resource belongs to the caller's account.
+        policy: The resource's policy, or None if it has none.
+        acl: The decision of the resource's ACL for this request.
+        must_allow: Whether `policy` must allow the request even within the account, as a trust policy must.
+        only_denies: Whether Block Public Access disables the policy's grants to callers outside the account.
     """
 
     is_own: bool
@@ -34,7 +41,11 @@ class Protection(msgspec.Struct, frozen=True):
 
 
 class Evaluation(msgspec.Struct, frozen=True):
-    """A decision, in the terms of AWS's simulator, and its reason: a `policy` that matched, or else `why`."""
+    """The result of an access decision. In a Boolean context, it is true if the request is allowed.
+
+    `outcome` uses the terms of AWS's policy simulator. `policy` is the policy that decided. If that is None, `why`
+    gives the reason.
+    """
 
     outcome: Literal["allowed", "explicitDeny", "implicitDeny"]
     request: AccessRequest
@@ -46,7 +57,7 @@ class Evaluation(msgspec.Struct, frozen=True):
 
     @property
     def reason(self) -> str:
-        """The reason as a sentence."""
+        """The explanation of the outcome, such as "statement 2 of the bucket's policy denies it"."""
         if self.policy is None:
             return self.why
         statement = self.policy.deciding(self.request)
@@ -54,7 +65,13 @@ class Evaluation(msgspec.Struct, frozen=True):
 
 
 def evaluate(principal: Principal, request: AccessRequest, protection: Protection) -> Evaluation:
-    """Decide a request. Raises InvalidRequest if a policy tests a value that is too long to compare."""
+    """Decide a request from the caller's policies and limits, and the resource's policy and ACL.
+
+    A denial is returned, not raised. The module's docstring gives the rules.
+
+    Raises:
+        InvalidRequest: A policy tests a value that is too long to compare.
+    """
     granting = None
     for policy in principal.policies or ():
         decision = policy.decide(request)
@@ -74,7 +91,10 @@ def evaluate(principal: Principal, request: AccessRequest, protection: Protectio
 
 
 def _seen_by_others(principal: Principal, request: AccessRequest, policy: Policy) -> AccessRequest:
-    """To other accounts, a caller's user name is that of its account: any tenant can create a user of any name."""
+    """Return the request as another account's policy sees it, with `aws:username` set to the caller's account.
+
+    A user's own name cannot be trusted there, because any tenant can create a user with any name.
+    """
     if principal.policies is None or _USERNAME not in policy.keys:
         return request
     return msgspec.structs.replace(request, context={**request.context, _USERNAME: principal.account})
@@ -94,7 +114,10 @@ def _outside_limits(principal: Principal, request: AccessRequest) -> Evaluation 
 def _granted(
     principal: Principal, request: AccessRequest, protection: Protection, granting: Policy | None, by_resource: Decision
 ) -> Evaluation:
-    """Rules 3 and 4. `granting` is a policy of the caller that allows the request."""
+    """Decide whether anything grants a request that no policy or limit has refused (rules 3 and 4 above).
+
+    `granting` is a policy of the caller that allows the request, or None if there is none.
+    """
     if principal.is_root:
         return Evaluation("allowed", request, why="root keys may do everything")
     if protection.must_allow and not by_resource:

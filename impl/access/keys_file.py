@@ -1,6 +1,4 @@
-"""Follows the credentials file while a node runs, and reloads it when it changes, so that a revoked key stops working
-at once.
-"""
+"""Reloading of the credentials file whenever it changes, so that a revoked key stops working at once."""
 
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -14,26 +12,31 @@ FileState = tuple[int, int, int]
 
 
 def read(file: Path | None) -> Credentials | None:
-    """The keys of a credentials file; None without a file. Raises ConfigError if it is invalid."""
+    """Return the keys in a credentials file, or None if `file` is None. Raise `ConfigError` if it is invalid."""
     return None if file is None else load(file)
 
 
 class KeysFile:
-    """The current credentials file, and its keys in `ring`. Raises ConfigError if the file is invalid at the start."""
+    """The watcher of the credentials file, which holds the current keys in `ring`.
+
+    The constructor reads the file, and raises `ConfigError` if it is invalid.
+    """
 
     def __init__(self, file: Path | None) -> None:
         self._stamp = _stamp(file)
         self.ring = KeyRing(read(file))
 
     def take_over(self, keys: Credentials | None) -> None:
-        """Put these keys into force."""
+        """Replace the current keys with newly loaded ones. None means that there is no credentials file."""
         self.ring.replace(keys)
 
     async def run_pass(self, file: Path | None, reload: Callable[[], Awaitable[object]]) -> None:
-        """Call `reload` if the configured file has changed since the last pass; a background task repeats this.
+        """Call `reload` if the credentials file has changed since the last call. A background task repeats this.
 
-        A refused file is not tried again until it changes. `file` is the one that `reload` would read, which is not the
-        one in force if that was refused.
+        A file that the reload has refused is not tried again until it changes.
+
+        Args:
+            file: The file that `reload` would read. After a refused reload, it may differ from the file in effect.
         """
         stamp = await in_control_thread(lambda: _stamp(file))
         if stamp != self._stamp:
@@ -42,7 +45,7 @@ class KeysFile:
 
 
 def _stamp(file: Path | None) -> FileState | None:
-    """A value that changes with the file's content or mode, or when it is replaced; None if there is no file."""
+    """Return a value that changes when a file is modified, replaced or given another mode, or None if it is missing."""
     try:
         status = file.stat() if file is not None else None
     except OSError:

@@ -1,6 +1,6 @@
-"""How accounts, resources and S3's actions are named in policies, ACLs and responses. Pure.
+"""The names of accounts, resources and S3 actions in policies, ACLs and responses.
 
-Amberio never checks most of the actions that a bucket policy can name. Policies are validated against them, so that
+The lists of actions include many that Amberio never checks. Bucket policies are validated against these lists, so that
 a misspelt denial is refused instead of silently having no effect.
 """
 
@@ -39,7 +39,7 @@ _OBJECTS: Final = """
 ON_BUCKETS: Final = frozenset(f"s3:{name}" for name in _BUCKETS.split())
 ON_OBJECTS: Final = frozenset(f"s3:{name}" for name in _OBJECTS.split())
 OWNERS_ALWAYS: Final = frozenset({"s3:GetBucketPolicy", "s3:PutBucketPolicy", "s3:DeleteBucketPolicy"})
-"""Actions that no policy can deny to the bucket's owner, or a policy could lock its bucket forever."""
+"""The actions that a bucket's policy cannot deny to its owner, so that a policy cannot lock the bucket forever."""
 _OF_VERSIONS: Final = {
     "s3:GetObject": "s3:GetObjectVersion",
     "s3:DeleteObject": "s3:DeleteObjectVersion",
@@ -52,46 +52,49 @@ _OF_VERSIONS: Final = {
 }
 ON_VERSIONS: Final = frozenset(_OF_VERSIONS.values())
 ON_STORED: Final = frozenset(action for pair in _OF_VERSIONS.items() if pair[0] != "s3:DeleteObject" for action in pair)
-"""The actions for which the ACL and the tags of the stored object can count."""
+"""The actions whose authorization can depend on the ACL or the tags of the stored object."""
 
 
 def canonical_user_id(account: str) -> str:
-    """The id of an account in ACLs and lists: 64 hex digits."""
+    """Return the id of the named account in ACLs and listings: 64 hexadecimal digits, derived from the name."""
     return hashlib.sha256(account.encode()).hexdigest()
 
 
 @memoize()
 def account_id(account: str) -> str:
-    """The id of an account in ARNs: 12 digits. It follows from the name, so the keys file need not have it."""
+    """Return the 12-digit id of the named account in ARNs. It is derived from the name, so it is never configured."""
     return f"{int(canonical_user_id(account), 16) % 10**12:012d}"
 
 
 def iam_arn(account: str, resource: str) -> str:
-    """The ARN of something in an account's IAM, such as `user/alice` or `root`."""
+    """Return the ARN of an IAM resource, such as `user/alice` or `root`, in the named account."""
     return f"arn:aws:iam::{account_id(account)}:{resource}"
 
 
 def sts_arn(account: str, resource: str) -> str:
-    """The ARN of a session, such as `assumed-role/backup/nightly`."""
+    """Return the ARN of a session, such as `assumed-role/backup/nightly`, in the named account."""
     return f"arn:aws:sts::{account_id(account)}:{resource}"
 
 
 def resource_of(bucket: str, key: str | None = None) -> str:
-    """The ARN of a bucket, or of an object in it."""
+    """Return the ARN of an object, or of the bucket itself if `key` is None."""
     return f"{S3_ARN}{bucket}" if key is None else f"{S3_ARN}{bucket}/{key}"
 
 
 def normalised(arn: str) -> str:
-    """An ARN in AWS's partition, also if it was written for ObjectIO."""
+    """Replace ObjectIO's ARN prefix `arn:obio:` with `arn:aws:`. Any other text is returned unchanged."""
     return "arn:aws:" + arn.removeprefix(_OBJECTIO) if arn.startswith(_OBJECTIO) else arn
 
 
 def names_of_account(account: str) -> frozenset[str]:
-    """All names by which a policy's principal may mean an account."""
+    """Return all strings by which a policy can name an account: its name, its ids and its ARNs."""
     before_iam = f"arn:aws:iam:::user/{account}"
     return frozenset({account, before_iam, account_id(account), iam_arn(account, "root"), canonical_user_id(account)})
 
 
 def action_on(action: str, version_id: str | None) -> str:
-    """The action on an object, or its variant for a given version."""
+    """Return an action's variant for versions if `version_id` is given, such as s3:GetObjectVersion for s3:GetObject.
+
+    The action is returned unchanged if `version_id` is None or there is no such variant.
+    """
     return action if version_id is None else _OF_VERSIONS.get(action, action)

@@ -15,13 +15,16 @@ from impl.access.condition_keys import is_set_for
 from impl.access.names import account_id
 
 Context = Mapping[str, str | tuple[str, ...]]
-"""A request's values by condition key, in lower case. A key without a value is absent, or ()."""
+"""The values of a request's condition keys, by lower-case key name. A key without a value is absent or maps to ()."""
 
 CREATES_OBJECT: Final = "s3:objectcreationoperation"
 
 
 class ConnectionProperties(msgspec.Struct, frozen=True):
-    """Where a request comes from. `tls_version` is a number such as "1.3". None means absent or unknown."""
+    """The facts about a request's connection and client that policy conditions can test.
+
+    `tls_version` is a number such as "1.3". A field is None if its value is absent or unknown.
+    """
 
     source_ip: str | None
     is_tls: bool
@@ -35,7 +38,10 @@ BACKGROUND: Final = ConnectionProperties(None, is_tls=True)
 
 
 class Signature(msgspec.Struct, frozen=True):
-    """How a request was authenticated, in S3's terms. Only presigned URLs and forms have `signed_at_s`."""
+    """The facts about a request's authentication that policy conditions such as s3:authType can test.
+
+    `signed_at_s` is in seconds since 1970, and is set only for presigned URLs and forms.
+    """
 
     auth_type: str
     version: str | None
@@ -44,9 +50,10 @@ class Signature(msgspec.Struct, frozen=True):
 
 
 class RequestProperties(msgspec.Struct, frozen=True):
-    """The facts about a request that conditions can test. `connection` is None in a simulation.
+    """The facts about a request that policy conditions can test. `connection` is None in IAM's policy simulator.
 
-    `parameters` are the keys that depend on the operation; they must come only from inputs that it acts on.
+    `parameters` has the values of the condition keys that depend on the operation. They must come only from inputs on
+    which the operation acts, or a client could satisfy a condition by sending a parameter that has no effect.
     """
 
     at_ms: int
@@ -56,12 +63,17 @@ class RequestProperties(msgspec.Struct, frozen=True):
     parameters: Context = {}
 
     def with_parameters(self, parameters: Context) -> "RequestProperties":
-        """The same request with these parameters added or replaced."""
+        """Return a copy in which these values of condition keys are added or replaced."""
         return msgspec.structs.replace(self, parameters={**self.parameters, **parameters})
 
 
 def context(action: str, properties: RequestProperties, principal: Context, owner: str) -> Context:
-    """The keys that apply to `action`, for a caller with the keys `principal` and a resource of the account `owner`."""
+    """Return the values of all condition keys that apply to an action in this request.
+
+    Args:
+        principal: The condition keys that describe the caller (`Principal.context`).
+        owner: The name of the account that owns the resource.
+    """
     values: dict[str, str | tuple[str, ...] | None] = {
         "aws:currenttime": iso_time(properties.at_ms // 1000),
         "aws:epochtime": str(properties.at_ms // 1000),
@@ -94,7 +106,7 @@ def context(action: str, properties: RequestProperties, principal: Context, owne
 
 
 def _retention_days(properties: RequestProperties) -> str | None:
-    """The length of the requested retention in days, rounded up."""
+    """Return the days until the requested retention ends, rounded up, or None if the request has no valid date."""
     if not isinstance(text := properties.parameters.get("s3:object-lock-retain-until-date"), str):
         return None
     try:
@@ -106,12 +118,18 @@ def _retention_days(properties: RequestProperties) -> str | None:
 
 
 def of_requested_tags(tags: Mapping[str, str], prefix: str = "aws:requesttag/", names: str = "aws:tagkeys") -> Context:
-    """The keys for the tags that a request sets: one with `prefix` for each, and the list of their `names`."""
+    """Return the condition keys for the tags that a request sets.
+
+    For example, {"Team": "a"} gives {"aws:requesttag/team": "a", "aws:tagkeys": ("Team",)}.
+    """
     return {**of_tags(prefix, tags), names: tuple(tags)}
 
 
 def of_tags(prefix: str, tags: Mapping[str, str]) -> Context:
-    """Tags as keys with a prefix. Tags whose names differ only in case become one key with several values."""
+    """Return a condition key for each tag, named by `prefix` and the tag's name in lower case.
+
+    Tags whose names differ only in case become one key with several values.
+    """
     values: dict[str, tuple[str, ...]] = {}
     for name, value in tags.items():
         key = prefix + name.lower()
@@ -121,5 +139,5 @@ def of_tags(prefix: str, tags: Mapping[str, str]) -> Context:
 
 @lru_cache(maxsize=4)
 def iso_time(at_s: int) -> str:
-    """Seconds since the epoch in the format of ISO 8601."""
+    """Format seconds since 1970 as an ISO 8601 time in UTC, such as "2009-10-12T17:50:30+00:00"."""
     return datetime.fromtimestamp(at_s, UTC).isoformat()

@@ -13,11 +13,14 @@ from impl.base.memoize import memoize
 
 BOUNDARY: Final = "permissions boundary"
 Bindings = tuple[tuple[str, str], ...]
-"""The ARNs of users and roles in a policy, each with the unique id that it meant (impl/access/iam/bindings.py)."""
+"""The (ARN, unique id) of each user and role in a policy when it was stored (impl/access/iam/bindings.py)."""
 
 
 class Limit(msgspec.Struct, frozen=True):
-    """Policies that grant nothing, but of which one must allow a request: a boundary, or those of a session or key."""
+    """An upper bound on a caller's rights: a permissions boundary, or the policies of a session or a key.
+
+    A limit grants nothing. It refuses a request unless one of its policies allows it and none denies it.
+    """
 
     kind: str
     policies: tuple[Policy, ...]
@@ -25,10 +28,16 @@ class Limit(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, eq=False)
 class Principal:
-    """An account, one of its users, or a session. `context` has the condition keys that describe it.
+    """A caller as the policy evaluator sees it: an account, a user, a session, a service or an anonymous client.
 
-    `policies` is None for a caller that needs none: the account itself, or an anonymous client. `is_root`: it derives
-    from a root key, and is bound only by its `limits`. `is_operator`: `admin:` actions can be granted to it.
+    Attributes:
+        account: The name of the caller's account, or "" if it has none.
+        names: The names by which a policy's Principal can denote the caller.
+        context: The condition keys that describe the caller.
+        policies: The identity-based policies, or None if the caller needs none, like an account or an anonymous client.
+        limits: The permissions boundary and the policies of the session or key, which only restrict.
+        is_root: Whether the caller derives from a root key, and so is restricted only by `limits`.
+        is_operator: Whether `admin:` actions can be granted to the caller.
     """
 
     account: str
@@ -42,32 +51,32 @@ class Principal:
 
     @cached_property
     def account_names(self) -> frozenset[str]:
-        """The names of its account."""
+        """The names by which a policy or an ACL can denote the caller's account, or none if it has no account."""
         return names_of_account(self.account) if self.account else frozenset()
 
     @cached_property
     def all_policies(self) -> tuple[Policy, ...]:
-        """Its own policies, and those of its limits."""
+        """The caller's identity-based policies, followed by the policies of its boundary, session and key."""
         return (*(self.policies or ()), *(policy for limit in self.limits for policy in limit.policies))
 
     @cached_property
     def keys(self) -> frozenset[str]:
-        """The condition keys that its policies depend on."""
+        """The lower-case names of the condition keys that the caller's policies and limits use."""
         return frozenset(key for policy in self.all_policies for key in policy.keys)
 
     @property
     def rights(self) -> object:
-        """A value that changes whenever any input to its access decisions does."""
+        """An opaque value that changes whenever anything about the caller changes that affects access decisions."""
         return self.names, self.context, self.policies, self.limits, self.is_root, self.is_operator
 
     @property
     def is_account(self) -> bool:
-        """Whether it has all the rights of its account."""
+        """Whether the caller acts as its account itself, without any policies or limits. Also true if anonymous."""
         return self.policies is None and not self.limits
 
     @property
     def narrowing(self) -> tuple[Limit, ...]:
-        """The limits that give a session or a key fewer rights than the user, role or account behind it."""
+        """The limits that come from session and key policies, which are all limits except the permissions boundary."""
         return tuple(limit for limit in self.limits if limit.kind != BOUNDARY)
 
 
@@ -80,12 +89,15 @@ NOBODY: Final = Principal(
 
 
 def bound_name(arn: str, unique_id: str) -> str:
-    """A name of a user, a role or a role's session that no later one with this ARN has."""
+    """Return a principal name that combines an ARN with a unique id, so that no later entity with that ARN has it."""
     return f"{arn} {unique_id}"
 
 
 def described(account: str, kind: str, arn: str, unique_id: str) -> Context:
-    """The condition keys that every authenticated caller has (IAM User Guide, "Principal key values")."""
+    """Return the condition keys that every authenticated caller has (IAM User Guide, "Principal key values").
+
+    `kind` is the value of `aws:PrincipalType`, such as "User".
+    """
     return {
         "aws:principalaccount": account_id(account),
         "aws:principalarn": arn,
@@ -97,7 +109,10 @@ def described(account: str, kind: str, arn: str, unique_id: str) -> Context:
 
 @memoize()
 def of_account(account: str, access_key_id: str, is_root: bool = False) -> Principal:
-    """The account itself, which AWS calls its root user."""
+    """Return the principal for a key of the account itself, which AWS calls the account's root user.
+
+    `is_root` is a different notion: it marks a key with `root: true`, which may do everything in the cluster.
+    """
     arn = iam_arn(account, "root")
     names = names_of_account(account) | {access_key_id, canonical_user_id(access_key_id)}
     context = {**described(account, "Account", arn, account_id(account)), "aws:username": account}
@@ -105,7 +120,10 @@ def of_account(account: str, access_key_id: str, is_root: bool = False) -> Princ
 
 
 def of_service(name: str, source_arn: str, source_account: str) -> Principal:
-    """A service principal, such as `logging.s3.amazonaws.com`, that acts for a resource of an account."""
+    """Return the principal of a service, such as `logging.s3.amazonaws.com`.
+
+    The service acts on behalf of the resource `source_arn`, which belongs to the account named `source_account`.
+    """
     context: Context = {
         "aws:principalisawsservice": "true",
         "aws:principalservicename": name,

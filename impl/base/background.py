@@ -1,7 +1,8 @@
 """Background work: a `BackgroundTask` repeats a pass forever, and a `Job` is anything that a server starts and closes.
 
-A class with background work only defines one pass; starting, surviving errors and stopping are handled here. A pass may
-be cancelled at any of its awaits. Nothing else loops forever, as its first unexpected error would end it.
+A class with background work defines only a single pass. This module starts the passes, survives their errors, and stops
+them. A pass may be cancelled at any of its awaits. Do not write an endless loop instead, because its first unexpected
+error would end it.
 """
 
 import asyncio
@@ -19,17 +20,17 @@ from impl.base.environment import Clock
 from impl.base.errors import AmberioError
 
 CLOSE_S: Final = 5.0
-"""How long a closing node waits for a pass that does not react to being cancelled."""
+"""The maximum time for which a closing task waits for a pass that ignores cancellation."""
 
 FAILED_WAIT_S: Final = 1.0
-"""The pause after a wait that failed."""
+"""The pause before the next pass if a task's `wait` function has raised an error."""
 
 log = structlog.get_logger(__name__)
 Wait = Callable[[], Awaitable[None]]
 
 
 def every(clock: Clock, seconds: float) -> Wait:
-    """A wait of this many seconds."""
+    """Return a `wait` function for a `BackgroundTask` that sleeps for a fixed number of seconds."""
     return partial(clock.sleep, seconds)
 
 
@@ -42,26 +43,29 @@ class Job(Collector):
     tasks: Sequence["BackgroundTask"] = ()
 
     def all_tasks(self) -> Sequence["BackgroundTask"]:
-        """The tasks, and those of any jobs within this one."""
+        """Return the background tasks of this job and of all nested jobs."""
         return self.tasks
 
     def start(self) -> None:
-        """Start the tasks."""
+        """Start the job's background tasks on the running event loop."""
         for task in self.tasks:
             task.start()
 
     async def close(self) -> None:
-        """Stop the tasks."""
+        """Stop the job's background tasks, and release its resources. The job may never have been started."""
         for task in self.tasks:
             await task.close()
 
     def collect(self) -> Iterable[Metric]:
-        """The job's own metrics."""
+        """Return the job's Prometheus metrics. By default there are none."""
         return ()
 
 
 class JobGroup(Job):
-    """Jobs that start in order and close in reverse, so each may use those before it. Unless enabled, none starts."""
+    """A group of jobs that start in order and close in reverse order, so that each may use those before it.
+
+    Arguments that are None are skipped. If `is_enabled` is false, no job is started, but all are still closed.
+    """
 
     def __init__(self, *jobs: Job | None, is_enabled: bool = True) -> None:
         self._jobs = [job for job in jobs if job is not None]
@@ -85,10 +89,14 @@ class JobGroup(Job):
 
 
 class BackgroundTask(Job):
-    """Alternates `run_pass` and `wait` until it is closed. `name` identifies it in logs and metrics.
+    """A task that calls `run_pass` and `wait` alternately until it is closed.
 
-    A pass that fails is abandoned, and the next one follows after the usual wait. An AmberioError may be transient. Any
-    other exception is a bug, but must not end the task; it is also reported to the event loop's exception handler.
+    If a pass fails, the error is logged, and the next pass follows after the usual wait. An AmberioError may be
+    transient. Any other exception is a bug, and is also reported to the event loop's exception handler.
+
+    Args:
+        name: The task's name in logs and metrics.
+        waits_first: Whether to wait before the first pass.
     """
 
     def __init__(self, name: str, run_pass: Callable[[], Awaitable[object]], wait: Wait, *, waits_first: bool) -> None:
@@ -102,7 +110,7 @@ class BackgroundTask(Job):
         self.passes = 0
         self.errors = 0
         self.is_due = False
-        """Is a pass in progress, or did the last one fail?"""
+        """Whether a pass is in progress, or the last pass failed."""
 
     def start(self) -> None:
         """Start the task, unless it has been started or closed."""
@@ -110,7 +118,7 @@ class BackgroundTask(Job):
             self._task = asyncio.get_running_loop().create_task(self._repeat())
 
     async def close(self) -> None:
-        """Cancel the current pass; if it does not end within CLOSE_S, stop waiting for it."""
+        """Cancel the task, and wait up to CLOSE_S for it to end."""
         self._is_closing = True
         if self._task is None:
             return
@@ -131,7 +139,7 @@ class BackgroundTask(Job):
                 await asyncio.sleep(FAILED_WAIT_S)
 
     async def _survive(self, step: Callable[[], Awaitable[object]]) -> bool:
-        """Run a step; False if it failed. Only `close` ends this task, never an exception."""
+        """Run a pass or a wait, log any error, and return whether it succeeded. Only `close` can end the task."""
         try:
             await step()
         except AmberioError as error:
@@ -151,13 +159,13 @@ class BackgroundTask(Job):
 
 
 def task_metrics(tasks: Sequence[BackgroundTask]) -> Iterator[Metric]:
-    """The passes and errors of these tasks since the start."""
+    """Yield the metrics that count the finished passes and the errors of each task."""
     yield metrics.BACKGROUND_PASSES.by({(task.name,): task.passes for task in tasks})
     yield metrics.BACKGROUND_ERRORS.by({(task.name,): task.errors for task in tasks})
 
 
 class InProgress:
-    """A context for each of several concurrent operations. `idle` is set while there is none."""
+    """A context manager that counts concurrent operations. Its event `idle` is set while none is in progress."""
 
     def __init__(self) -> None:
         self.idle = asyncio.Event()

@@ -1,10 +1,10 @@
-"""Memory, or any other counted resource, that all requests share, so that no client can take it all.
+"""Budgets that divide memory, or any other counted resource, among requests so that no client can take it all.
 
-A slow client must not decide how long others wait. So a request for more than is free waits for a bounded time, and the
-client that holds the least is served first. Meanwhile, holders are asked to release memory that only waits for their
-own clients: a download drops the part that its client does not read, and fetches it again later; an upload sends what
-it has. Memory that waits for an origin may not be recallable, so each account and each origin also has to stay within
-its fair share (shares.py).
+A slow client must not determine how long others wait. A request for more than is free therefore waits for a bounded
+time, and the client that holds the least is served first. Meanwhile, the budget *recalls* memory that is only waiting
+for slow clients. For example, a download drops the part that its client is not reading, and fetches it again later, and
+an upload passes on the bytes that it has received. Memory that waits for an origin cannot always be recalled, so each
+account and each origin must also stay within its fair share (shares.py).
 """
 
 import asyncio
@@ -17,17 +17,22 @@ from impl.base.requester import CLIENT, Client
 from impl.base.shares import Shares, share_of
 
 TIMEOUT_S: Final = 0.05
-"""How long a request waits before holders are asked to release memory."""
+"""The time for which a request waits before the budget asks holders to release memory."""
 WAITING_MAX: Final = 256
-"""The requests of one account, or of all anonymous clients, that may wait: they count against `limits.requests_max`."""
+"""The maximum number of waiting requests of one account, or of all anonymous clients together.
+
+Waiting requests count against `limits.requests_max`, so they need a bound.
+"""
 HEADROOM: Final = 8
-"""The last eighth of a CappedBudget is for accounts that stay within an eighth of their share."""
+"""The divisor that reserves the last 1/8 of a CappedBudget for accounts that use at most 1/8 of their share."""
 
 
 class Loan:
-    """One holder's share of a Budget. `recall` asks for it back, and returns whether it will be released soon.
+    """The amount that one holder has taken from a `Budget`. The holder must release it with `give_back`.
 
-    `is_stalled`: has the holder's client stopped sending or reading?
+    Args:
+        recall: Called when other requests need the memory. Returns whether the holder will release it soon.
+        is_stalled: Returns whether the holder's client has stopped sending or reading.
     """
 
     def __init__(
@@ -44,22 +49,22 @@ class Loan:
         self._budget = budget
 
     async def take(self, size_bytes: int, wait_s: float) -> None:
-        """Take this many more bytes. Raises Overloaded if they do not become free within `wait_s`."""
+        """Add bytes to the loan, waiting if necessary. Raises Overloaded if they are not granted within `wait_s`."""
         if not self._budget.take_now(self, size_bytes):
             await self._budget.take(self, size_bytes, wait_s)
 
     def take_now(self, size_bytes: int) -> bool:
-        """Take this many more bytes, if they are free and no other request waits; False if not."""
+        """Add bytes to the loan if the budget can grant them without waiting, and return whether it did."""
         return self._budget.take_now(self, size_bytes)
 
     def hand_over(self) -> "Loan":
-        """Move all of it to a new loan, which is released soon without being recalled."""
+        """Move all bytes to a new loan, and return it. Its holder must release it soon, without being asked."""
         other = Loan(self._budget, self.client, lambda: True)
         self._budget.move(self, other)
         return other
 
     def give_back(self) -> None:
-        """Release all of it."""
+        """Return all bytes of the loan to the budget. The loan can be used again afterwards."""
         self._budget.give_back(self)
 
 
@@ -71,7 +76,11 @@ class _Waiter:
 
 
 class Budget:
-    """A limited amount of memory. `what` names its unit and purpose in errors."""
+    """A limited amount of memory, or of another counted resource, that requests borrow through `Loan` objects.
+
+    `what` names the unit and purpose in error messages, as in "bytes for downloads". A request for more than
+    `bytes_max` is granted only while nothing else is on loan.
+    """
 
     def __init__(self, bytes_max: int, what: str) -> None:
         self.held_bytes = 0
@@ -85,18 +94,21 @@ class Budget:
         self._is_recalling = False
 
     def loan(self, recall: Callable[[], bool]) -> Loan:
-        """An empty loan for the client that is being served."""
+        """Return an empty loan for the current client. The budget calls `recall` to ask for the memory back."""
         return Loan(self, CLIENT.get(), recall)
 
     def take_now(self, loan: Loan, size_bytes: int) -> bool:
-        """Lend this many bytes if no other request waits and they fit; False if not."""
+        """Add bytes to a loan without waiting, and return whether that was possible.
+
+        The bytes must be free, the client must be within its fair share, and no eligible request may be waiting.
+        """
         if any(self._eligible()) or not self._fits(size_bytes) or not self._is_eligible(loan, size_bytes):
             return False
         self._lend(loan, size_bytes)
         return True
 
     async def take(self, loan: Loan, size_bytes: int, wait_s: float) -> None:
-        """Lend this many bytes once they fit. Raises Overloaded after `wait_s`."""
+        """Wait until the bytes can be granted, and add them to a loan. Raises Overloaded after `wait_s`."""
         waiter = _Waiter(loan, size_bytes)
         self._waiting.append(waiter)
         self._recall_later()
@@ -117,7 +129,7 @@ class Budget:
             )
 
     def move(self, loan: Loan, other: Loan) -> None:
-        """Transfer the bytes of `loan` to `other`."""
+        """Transfer all bytes of `loan` to `other`, which must be an empty loan of the same client."""
         self._loans.pop(loan, None)
         self._loans[other] = None
         other.size_bytes, loan.size_bytes = loan.size_bytes, 0
@@ -131,7 +143,7 @@ class Budget:
         return not self.held_bytes or self.held_bytes + size_bytes <= self._bytes_max
 
     def _is_eligible(self, loan: Loan, size_bytes: int) -> bool:
-        """May this client have more at all? If not, its request holds up no other."""
+        """Return whether a loan may grow within its client's fair share. An ineligible request delays no others."""
         holder = loan.client.holder
         return self._shares.held_by(holder) == loan.size_bytes or self._shares.may_take(holder, self._bytes_max)
 
@@ -156,7 +168,7 @@ class Budget:
                 held.pop(name, None)
 
     def _grant(self) -> None:
-        """Serve waiting requests, the client that holds the least first; smaller requests do not overtake it."""
+        """Grant waiting requests, starting with the client that holds the least, until one does not fit."""
         while first := min(self._eligible(), key=self._share, default=None):
             if not self._fits(first.size_bytes):
                 return
@@ -192,11 +204,13 @@ class Budget:
 
 
 class CappedBudget(Budget):
-    """A budget of which a principal holds at most `share`, and all anonymous clients together at most half.
+    """A budget that limits each principal, which is an account or an anonymous client's address, to `share`.
 
-    The oldest loan of a principal may exceed the share, so that loans which grow in steps cannot deadlock. A recall
-    fails the holder's request, so it is made only for a principal that holds less, or if the holder is stalled.
-    Each origin gets a fair share of the principal's share.
+    All anonymous clients together get at most half of the total, and each origin gets a fair part of its principal's
+    share. The oldest loan of a principal may exceed the share, so that loans which grow in steps cannot deadlock.
+
+    A recall makes the holder's request fail. A loan is therefore recalled only if its client is stalled, or in favour
+    of a principal that holds less.
     """
 
     def __init__(self, total: int, share: int, what: str, waiting_max: int = WAITING_MAX) -> None:
@@ -207,16 +221,21 @@ class CappedBudget(Budget):
         self._held_by: Counter[str] = Counter()
 
     async def take(self, loan: Loan, size_bytes: int, wait_s: float) -> None:
-        """As in `Budget`, but a new loan is refused immediately if too many of its account are waiting."""
+        """Wait until the bytes can be granted, and add them to a loan.
+
+        Raises:
+            Overloaded: `wait_s` has passed, or the loan is empty and its account has too many waiting requests.
+        """
         waiting = sum(each.loan.client.account == loan.client.account for each in self._waiting)
         if waiting >= self._waiting_max and not loan.size_bytes:
             raise Overloaded(f"{waiting} requests of this client are waiting for {self._what}; slow down")
         await super().take(loan, size_bytes, wait_s)
 
     def charge(self, loan: Loan, size_bytes: int) -> bool:
-        """Set a loan to memory that is allocated already, without waiting. False, and no change, if that is too much.
+        """Set a loan to the size of memory that is already allocated, and return whether that was allowed.
 
-        The principal may reach twice its share. One that has no other loan is never refused.
+        This method never waits. Growth is refused, leaving the loan unchanged, if the budget is exhausted or the
+        principal's other loans have reached twice its share. A principal without other loans is never refused.
         """
         others = self._held_by[loan.client.principal] - loan.size_bytes
         if size_bytes > loan.size_bytes and others and (others >= 2 * self.share or self.held_bytes >= self._bytes_max):

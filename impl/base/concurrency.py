@@ -13,7 +13,10 @@ Result = TypeVar("Result")
 
 
 async def each(function: Callable[[Item], Awaitable[Result]], items: Sequence[Item]) -> list[Result]:
-    """Call a function with all items, a few at a time. If a call fails, none is left running."""
+    """Apply an async function to all items, CONCURRENCY at a time, and return the results in order.
+
+    If a call fails, its error is raised once the rest of its batch has finished, so no call is left running.
+    """
     if len(items) == 1:
         return [await function(items[0])]
     results = []
@@ -26,7 +29,7 @@ async def each(function: Callable[[Item], Awaitable[Result]], items: Sequence[It
 
 
 class Waiters:
-    """Counts the requests that wait for each of several shared operations, which are named by keys."""
+    """The counts of requests that wait for shared operations. `key in waiters` is true while any waits for `key`."""
 
     def __init__(self) -> None:
         self._counts = Counter[object]()
@@ -36,7 +39,7 @@ class Waiters:
 
     @contextmanager
     def waiting_for(self, key: object) -> Iterator[None]:
-        """Surround one request's wait."""
+        """Count the caller as waiting for the operation `key`, for the duration of the `with` block."""
         self._counts[key] += 1
         try:
             yield

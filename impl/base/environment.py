@@ -21,77 +21,98 @@ from pathlib import Path
 from typing import BinaryIO, Final, Protocol
 
 DIRECTORIES_MAX: Final = 8192
-"""The most directories that are remembered as durable: some for each slot."""
+"""The maximum number of directories that are remembered as already synced. This allows a few for each slot."""
 WRITE_CHUNKS_MAX: Final = 1024
-"""The most buffers that one system call takes (IOV_MAX)."""
+"""The maximum number of buffers in one call of writev (IOV_MAX)."""
 LOCKED_DIRECTORIES: Final[set[Path]] = set()
-"""The data directories of this process. If one is gone, a write must not create it again, on another file system."""
+"""The data directories that this process has locked.
+
+If one of them disappears, a write must fail instead of creating it again, possibly on another file system.
+"""
 
 
 class Clock(Protocol):
-    """Time. `now_ms` is the wall clock, which may jump; nothing is ordered or timed by it."""
+    """The source of time for a node, which the simulator can replace."""
 
-    def now_ms(self) -> int: ...
-    def monotonic_s(self) -> float: ...
+    def now_ms(self) -> int:
+        """Return the wall-clock time in milliseconds since 1970. It may jump, so never order or time events by it."""
+
+    def monotonic_s(self) -> float:
+        """Return the seconds since an arbitrary moment, by a clock that never goes backwards."""
+
     async def sleep(self, seconds: float) -> None: ...
 
 
 class Random(Protocol):
-    """Randomness: `uniform` in [0, 1) for jitter, `token` for a unique value of 128 bits in hex."""
+    """The source of randomness for a node, which the simulator can replace."""
 
-    def uniform(self) -> float: ...
-    def token(self) -> str: ...
+    def uniform(self) -> float:
+        """Return a random number in [0, 1), suitable for jitter but not for secrets."""
+
+    def token(self) -> str:
+        """Return a unique random value of 128 bits, as 32 hexadecimal digits."""
 
 
 class Disk(Protocol):
-    """Files that are written once, as a whole. All calls block, so call them from threads, never from the event loop.
+    """The file system of a node, which the simulator can replace. Most files are written once, as a whole.
 
-    `vfs` names the APSW VFS through which SQLite reaches this disk; None is SQLite's default. `log_pages_max` is the
-    number of pages after which SQLite's log is copied back; None is our default.
+    All methods block, so call them from threads, never from the event loop. An I/O failure raises OSError.
     """
 
     @property
-    def vfs(self) -> str | None: ...
+    def vfs(self) -> str | None:
+        """The name of the APSW VFS through which SQLite reaches this disk, or None for SQLite's default."""
+
     @property
-    def log_pages_max(self) -> int | None: ...
+    def log_pages_max(self) -> int | None:
+        """The number of pages at which SQLite's write-ahead log is checkpointed, or None for Amberio's default."""
 
     def write_durably(self, file: Path, chunks: Sequence[bytes]) -> None:
-        """Create the file and its directory, so that a power cut leaves all of it or nothing; raises OSError.
+        """Write the concatenated chunks to a file, atomically and durably. Missing directories are created.
 
-        This includes `keep_names` for that directory.
+        A power cut during the call leaves either the whole file or none of it. The directory is synced too, as by
+        `keep_names`. Raises OSError.
         """
         ...
 
     def write(self, file: Path, content: bytes) -> None:
-        """The same without a sync: a kill, a power cut or an error may leave any part of it."""
+        """Write a file without syncing it, creating missing directories. Raises OSError.
+
+        A kill, a power cut or an error may leave any part of the content.
+        """
         ...
 
     def keep_names(self, directory: Path) -> None:
-        """Make the current entries of the directory durable, if it exists; raises OSError.
+        """Sync a directory, if it exists, so that its current entries survive a power cut. Raises OSError.
 
-        Files that this process wrote durably need no such call: it is for those of a process that was killed.
+        This is needed for files that a killed process left behind, but not for files that this process wrote durably.
         """
         ...
 
     def read(self, file: Path, span: range | None = None) -> bytes:
-        """The content of a file, or what it has of these bytes; raises OSError."""
+        """Return a file's content, or only the byte range `span`, cut off at the end of the file. Raises OSError."""
         ...
 
     def read_spans(self, file: Path, spans: Sequence[range]) -> list[bytes]:
-        """The same for each of several spans."""
+        """Return several byte ranges of a file, each cut off at the end of the file. Raises OSError."""
         ...
 
-    def size_bytes(self, file: Path) -> int | None: ...
+    def size_bytes(self, file: Path) -> int | None:
+        """Return the size of a file, or None if it does not exist."""
+
     def move(self, file: Path, to: Path) -> None:
-        """Rename a file or a directory; raises FileNotFoundError, OSError."""
+        """Rename a file or directory, without a sync. Raises FileNotFoundError if it is missing, or another OSError."""
         ...
 
     def names(self, directory: Path) -> list[str]:
-        """The names of the files in a directory, sorted; none if it does not exist."""
+        """Return the sorted names of a directory's entries, or an empty list if the directory does not exist."""
         ...
 
     def names_below(self, directory: Path) -> list[str]:
-        """The relative paths of all files at any depth, sorted; none if it is not a directory. Raises OSError."""
+        """Return the sorted relative paths of all files below a directory, at any depth.
+
+        The list is empty if there is no such directory. Raises OSError.
+        """
         ...
 
     def is_directory(self, directory: Path) -> bool: ...
@@ -100,7 +121,10 @@ class Disk(Protocol):
         ...
 
     def remove_if_empty(self, directory: Path) -> bool:
-        """Delete an empty directory; True if it is gone. A power cut may bring it back. Raises OSError."""
+        """Delete a directory if it is empty, and return whether it is now absent.
+
+        A power cut may bring the directory back. Raises OSError.
+        """
         ...
 
     def remove(self, file: Path) -> None:
@@ -108,14 +132,15 @@ class Disk(Protocol):
         ...
 
     def open_to_append(self, file: Path) -> BinaryIO:
-        """Open a file whose writes survive the process at once, though not a power cut; raises OSError."""
+        """Open a file for unbuffered appending. Writes survive a kill, but not a power cut. Raises OSError."""
         ...
 
 
 class Network(Protocol):
-    """Connections to other nodes."""
+    """The means by which a node connects to other nodes, which the simulator can replace."""
 
-    async def dial(self, factory: Callable[[], asyncio.Protocol], host: str, port: int) -> None: ...
+    async def dial(self, factory: Callable[[], asyncio.Protocol], host: str, port: int) -> None:
+        """Open a connection, and attach the protocol that `factory` returns. Raises OSError if connecting fails."""
 
 
 class RealClock:
@@ -235,7 +260,7 @@ class RealDisk:
 
 
 class RealNetwork:
-    """TCP, or TLS with the context that `tls` returns at that time."""
+    """The `Network` of a real machine. Each new connection calls `tls` for a context; None means plain TCP."""
 
     def __init__(self, tls: Callable[[], ssl.SSLContext | None] = lambda: None) -> None:
         self._tls = tls
@@ -255,9 +280,9 @@ def _write_all(descriptor: int, chunks: Sequence[bytes]) -> None:
 
 
 def make_directory_durably(directory: Path) -> None:
-    """Create the directory if it is missing, and fsync its parents, without which a power cut may remove it.
+    """Create a directory if it is missing, and sync its ancestors, so that it survives a power cut.
 
-    Even an existing one is synced: another process may have created it, and not synced it yet, or been killed before.
+    The ancestors of an existing directory are synced too, because another process may have created it without doing so.
     """
     _make_directory(directory)
     _keep_names(directory)
@@ -290,7 +315,7 @@ def _keep_name(directory: Path) -> None:
 
 
 def forget_directories() -> None:
-    """A directory is gone: one that is made in its place must be synced again."""
+    """Forget which directories were synced. Call this after removing one, so that its replacement is synced too."""
     _keep_names.cache_clear()
     _keep_name.cache_clear()
 

@@ -8,13 +8,18 @@ from typing import ClassVar, Literal, NamedTuple
 
 
 class AmberioError(Exception):
-    """Base of all errors that a client or an operator may see.
+    """The base class of all errors that a client or an operator may see.
 
-    `code` is the stable name that clients match on, `status` the HTTP status. `outcome` is set only for writes
-    ("failed": certainly nothing was written, "unknown": it may have been), `retry_after_s` only where waiting helps.
+    A subclass with its own `code` becomes a row of `docs/reference/errors.md`. The first paragraph of its docstring is
+    shown there as the cause.
 
-    A class with a `code` of its own is a row of `docs/reference/errors.md`: its docstring's first paragraph is the
-    cause, and `remedy` is what to do about it.
+    Attributes:
+        code: The stable name on which clients match.
+        status: The HTTP status.
+        outcome: For a write, "failed" if certainly nothing was written, or "unknown" if the write may take effect.
+            Otherwise None.
+        retry_after_s: The value of the Retry-After header, or None if waiting does not help.
+        remedy: The advice that the manual gives for this error.
     """
 
     code: ClassVar[str] = "InternalError"
@@ -32,14 +37,14 @@ class InvalidArgument(AmberioError):
 
 
 class InvalidPath(AmberioError):
-    """No object can have this path."""
+    """The path is not a valid object name, for example because it is empty, too long or not UTF-8."""
 
     code, status = "InvalidPath", 400
     remedy = "Name the bucket and the key, percent-encoded in UTF-8."
 
 
 class KeyTooLong(AmberioError):
-    """The path is to be shipped, but its key would be too long for any origin; nothing was written."""
+    """The object's key would be too long to store at the bucket's origin. Nothing was written."""
 
     code, status = "KeyTooLong", 400
     remedy = "Use a shorter key."
@@ -53,14 +58,14 @@ class BodyCutShort(AmberioError):
 
 
 class DigestMismatch(AmberioError):
-    """The bytes do not match their digest; they were not stored, or not served."""
+    """The data does not match its checksum, so it was not stored or served."""
 
     code, status = "BadDigest", 400
     remedy = "Send the request again; if it fails again, check how the client hashes bodies."
 
 
 class MalformedRequest(AmberioError):
-    """The request is not HTTP/1.x."""
+    """The request is not valid HTTP/1.x."""
 
     code, status = "MalformedRequest", 400
     remedy = "Check the client, and any proxy in front of the node."
@@ -74,30 +79,30 @@ class Unauthorised(AmberioError):
 
 
 class Locked(AmberioError):
-    """The version is under a retention or a legal hold; nothing was changed."""
+    """The object version is protected by a retention period or a legal hold. Nothing was changed."""
 
     code, status = "ObjectLocked", 403
     remedy = "Wait until the retention ends, or have the legal hold lifted ([object lock](../use/object-lock.md))."
 
 
 class NeverWritten(AmberioError):
-    """Nothing was ever written under this path."""
+    """No object exists at this path, and there is no record that one was deleted."""
 
     code, status = "NotFound", 404
     remedy = "Check the path."
 
 
 class NoSuchRoute(AmberioError):
-    """Nothing is served under this URL."""
+    """The URL matches no endpoint of this server."""
 
     code, status = "NoSuchRoute", 404
     remedy = "Check the URL."
 
 
 class MethodNotAllowed(AmberioError):
-    """The URL is served, but not for this method.
+    """The endpoint exists, but does not support this HTTP method.
 
-    `allowed` are the methods that it is served for.
+    `allowed` lists the methods that the endpoint supports.
     """
 
     code, status = "MethodNotAllowed", 405
@@ -116,14 +121,14 @@ class RequestTimeout(AmberioError):
 
 
 class Conflict(AmberioError):
-    """The expected generation is not the current one."""
+    """The request conflicts with the current state, usually because the object is not at the expected generation."""
 
     code, status = "GenerationConflict", 409
     remedy = "Read the object again, then decide whether to retry."
 
 
 class WriteIdReused(AmberioError):
-    """The write id belongs to another write of this path; nothing was written."""
+    """The write id (idempotency key) was already used for a different write to this path. Nothing was written."""
 
     code, status, outcome = "WriteIdReused", 409, "failed"
     remedy = "Use a new write id for each write."
@@ -133,32 +138,32 @@ class Deleted(AmberioError):
     """The object was deleted."""
 
     code, status = "Deleted", 410
-    remedy = "None is needed; earlier versions can be read by `?version=`."
+    remedy = "Nothing. Earlier versions can be read by `?version=`."
 
 
 class PreconditionFailed(AmberioError):
-    """A condition of the request does not hold."""
+    """The object does not satisfy a condition of the request, such as `If-Match`."""
 
     code, status = "PreconditionFailed", 412
     remedy = "Read the object again, then decide whether to retry."
 
 
 class TooLarge(AmberioError):
-    """The body is larger than allowed."""
+    """The request's body exceeds the size limit."""
 
     code, status = "TooLarge", 413
     remedy = "Send less, or raise `limits.object_bytes_max`."
 
 
 class DocumentTooLarge(TooLarge):
-    """The request, what it reads, or its response needs more memory than one request may have."""
+    """The request's body, the data that it reads, or its response needs more memory than one request may use."""
 
     code, status = "DocumentTooLarge", 413
     remedy = "Send or ask for less, or raise `limits.documents_bytes_max` ([limits](overload.md))."
 
 
 class JobLimitExceeded(InvalidArgument):
-    """A query, or work on a table, needs more memory or time than a worker process has."""
+    """A query or a table operation exceeded the memory limit or the time limit of its worker process."""
 
     code, status = "JobLimitExceeded", 400
     remedy = "Ask for less, or raise `limits.worker_bytes_max` or `limits.worker_s` ([limits](overload.md))."
@@ -174,28 +179,28 @@ class QuotaExceeded(AmberioError):
 
 
 class RangeNotSatisfiable(AmberioError):
-    """The object does not have these bytes."""
+    """The requested byte range lies outside the object."""
 
     code, status = "InvalidRange", 416
     remedy = "Request a range within the object."
 
 
 class HeaderTooLarge(AmberioError):
-    """The headers are larger than allowed."""
+    """The request's headers exceed the size limit."""
 
     code, status = "HeaderTooLarge", 431
-    remedy = "Send fewer or shorter ones, or raise `limits.header_bytes_max`."
+    remedy = "Send fewer or shorter headers, or raise `limits.header_bytes_max`."
 
 
 class InternalError(AmberioError):
-    """An unexpected error. Its text goes to the log, and not to the client."""
+    """An unexpected error occurred in the server. The details are logged, and are not sent to the client."""
 
     code, status = "InternalError", 500
     remedy = "Check the node's log, and report the error."
 
 
 def as_ours(error: Exception) -> "AmberioError":
-    """Convert any exception into one that may be sent to a client."""
+    """Return an AmberioError unchanged, and wrap any other exception in an InternalError."""
     return error if isinstance(error, AmberioError) else InternalError(f"unexpected {type(error).__name__}: {error}")
 
 
@@ -207,27 +212,28 @@ class NotYetBuilt(AmberioError):
 
 
 class Overloaded(AmberioError):
-    """A bounded queue is full; nothing was done."""
+    """The node has reached a limit on requests, memory or queued work. The request had no effect."""
 
     code, status, outcome, retry_after_s = "SlowDown", 503, "failed", 1
     remedy = "Wait as long as `Retry-After` says, then try again ([limits](overload.md))."
 
 
 class RateLimited(Overloaded):
-    """A key or an account has used up its rate limit; nothing was done."""
+    """The access key or its account has exceeded its rate limit. The request had no effect."""
 
 
 class NotReady(AmberioError):
-    """The node is starting, draining or catching up; nothing was done."""
+    """The node is starting, draining, or catching up with other replicas. The request had no effect."""
 
     code, status, outcome, retry_after_s = "NotReady", 503, "failed", 1
     remedy = "Try again, or use another node."
 
 
 class RegisterLost(NotReady):
-    """The row of this path is corrupt on this node's disk; nothing was done. It is recovered from other replicas.
+    """This node's copy of the path's metadata is corrupt, and must be recovered from other replicas.
 
-    No ballot of a higher round than `promised_round` was ever promised there.
+    The request had no effect. `promised_round` is an upper bound on the rounds of all ballots that the lost copy had
+    promised.
     """
 
     def __init__(self, path: str, promised_round: int) -> None:
@@ -236,22 +242,28 @@ class RegisterLost(NotReady):
 
 
 class NoQuorum(AmberioError):
-    """Too few replicas answered, and none was asked to accept: certainly nothing was written."""
+    """Too few replicas responded to form a quorum. It is certain that nothing was written.
+
+    No replica was asked to accept the write; compare OutcomeUnknown.
+    """
 
     code, status, outcome, retry_after_s = "NoQuorum", 503, "failed", 1
     remedy = "Start the nodes that are down, then try again; `GET /_/api/v1/nodes` names them."
 
 
 class VersionNotLoaded(Overloaded):
-    """A change needs a version that has left its head, and was not read in time. Nothing was done."""
+    """The change needs an older version of the object, which could not be loaded in time. Nothing was changed.
+
+    Such a version has left the head, and must first be read from its own register.
+    """
 
     outcome = "failed"
 
 
 class ReplacedMeanwhile(AmberioError):
-    """The object was overwritten or deleted while its body was read, and its bytes are gone.
+    """The object was overwritten or deleted during the read, and its former content is no longer available.
 
-    A retry returns the newer one.
+    A retry reads the object's new state.
     """
 
     code, status, retry_after_s = "ReplacedMeanwhile", 503, 1
@@ -265,7 +277,7 @@ class NothingWritten(AmberioError):
 
 
 class OutcomeUnknown(AmberioError):
-    """Replicas were asked to accept, but no quorum confirmed in time: the write may take effect, now or later."""
+    """The write was sent to the replicas, but too few confirmed it in time. It may take effect, now or later."""
 
     code, status, outcome = "OutcomeUnknown", 503, "unknown"
     retry_after_s: ClassVar[int | None] = 1
@@ -273,9 +285,10 @@ class OutcomeUnknown(AmberioError):
 
 
 class NotShipped(OutcomeUnknown):
-    """The write is on the disks, and can be read; but it was to be in the origin too, which refuses this object.
+    """The write is stored in the cluster and can be read, but the origin refused to store this object.
 
-    Clients do not retry this status by themselves: the origin takes other objects, so waiting does not help.
+    The status is one that clients do not retry automatically. The origin accepts other objects, so waiting does not
+    help.
     """
 
     code, status, retry_after_s = "NotShipped", 424, None
@@ -283,9 +296,10 @@ class NotShipped(OutcomeUnknown):
 
 
 class OriginConflict(OutcomeUnknown):
-    """Someone else has replaced the object at the origin of an exclusive bucket. Their object is kept.
+    """Another writer has replaced the object at the bucket's exclusive origin. That writer's object is kept.
 
-    A write that raises this is on the disks, and can be read. A read raises it if only the origin had the body.
+    A write that gets this error is stored in the cluster, and can be read. A read gets this error if the origin had the
+    only copy of the body.
     """
 
     code, status, retry_after_s = "OriginConflict", 409, None
@@ -300,14 +314,14 @@ class DiskFull(AmberioError):
 
 
 class DiskFailed(AmberioError):
-    """The disk that keeps this slot here has failed and is out of service; nothing was done. Try another replica."""
+    """The disk on which this node stores the requested data has failed. The request had no effect."""
 
     code, status, outcome, retry_after_s = "DiskFailed", 503, "failed", 1
     remedy = "Use another node, and replace the disk ([disks](../operate/disks.md#replace-a-disk))."
 
 
 class ChecksumMismatch(AmberioError):
-    """No replica has an intact copy of a part; corrupt bytes are never served."""
+    """Part of the object is corrupt, and no replica has an intact copy. Corrupt data is never served."""
 
     code, status = "DataCorrupted", 500
     remedy = "Restore the object from your own copy, or from a backup ([backup](../operate/backup.md))."
@@ -317,59 +331,59 @@ class KeyUnavailable(AmberioError):
     """The node lacks a master key that the cluster uses, or cannot reach the key service; nothing was written."""
 
     code, status, outcome, retry_after_s = "KeyUnavailable", 503, "failed", 1
-    remedy = "Use another node, and check this one's keys ([encryption](../operate/encryption.md))."
+    remedy = "Use another node, and check this node's master keys ([encryption](../operate/encryption.md))."
 
 
 class NoSuchMasterKey(AmberioError):
-    """Neither the configuration nor Vault has a usable key of this name."""
+    """The requested master key does not exist or is unusable, both in the configuration and in Vault."""
 
     code, status = "NoSuchMasterKey", 400
     remedy = "Name another key, or have an operator add it ([encryption](../operate/encryption.md))."
 
 
 class BadSeal(ChecksumMismatch):
-    """Something encrypted fails its authentication: it was altered, or belongs elsewhere."""
+    """Encrypted data failed authentication, because it was altered or belongs to something else."""
 
 
 class BadEnvelope(BadSeal):
-    """An object from an origin is labelled as encrypted by Amberio, but has no valid envelope."""
+    """An object at the origin is labelled as encrypted by Amberio, but lacks valid metadata for decrypting it."""
 
     code, status = "BadEnvelope", 502
     remedy = "Write the object again. If it is not encrypted, remove its metadata `amberio-encrypted` at the origin."
 
 
 class MembershipConflict(AmberioError):
-    """The cluster cannot make this change as it is now; nothing was changed."""
+    """The cluster's current state does not allow this change of membership. Nothing was changed."""
 
     code, status = "MembershipConflict", 409
     remedy = "Do what the message says ([membership](../operate/membership.md))."
 
 
 class DiskConflict(AmberioError):
-    """A node's disks cannot be changed in this way as they are now; nothing was changed."""
+    """The current state of the node's disks does not allow this disk operation. Nothing was changed."""
 
     code, status = "DiskConflict", 409
     remedy = "Do what the message says ([disks](../operate/disks.md))."
 
 
 class NotFinalized(AmberioError):
-    """The request needs a later cluster version than the cluster has; nothing was changed."""
+    """The request needs a feature that becomes available only when an upgrade is finalized. Nothing was changed."""
 
     code, status = "NotFinalized", 409
     remedy = "Upgrade all nodes, and run `amberio cluster finalize` ([upgrades](../operate/upgrades.md))."
 
 
 class UpgradeIncomplete(AmberioError):
-    """The cluster version cannot rise, as a node is down or runs an earlier release."""
+    """The upgrade cannot be finalized, because a node is down or still runs an earlier release."""
 
     code, status = "UpgradeIncomplete", 409
     remedy = "Start the nodes that the message names with the new release ([upgrades](../operate/upgrades.md))."
 
 
 class PeerError(AmberioError):
-    """Another node was unreachable, or did not answer in time.
+    """Another node was unreachable, or did not respond in time.
 
-    Clients seldom see it: mostly, it becomes a quorum's outcome.
+    Clients seldom see this error, because a failed quorum is reported as NoQuorum or OutcomeUnknown.
     """
 
     code, status = "PeerUnavailable", 503
@@ -377,18 +391,26 @@ class PeerError(AmberioError):
 
 
 class TargetUnavailable(AmberioError):
-    """A target of notifications or replication did not take a delivery, which is tried again. No client sees this."""
+    """A notification or replication target did not accept a delivery.
+
+    The delivery is retried, and no client sees this error.
+    """
 
 
 class Unrecoverable(AmberioError):
-    """The state at an origin is missing, damaged, another site's, or sealed with another key. Nothing was changed."""
+    """The recovery checkpoint at the origin cannot be used, so nothing was changed.
+    The checkpoint is missing or damaged, belongs to another site, or is encrypted with a different master key.
+    """
 
     code, status = "Unrecoverable", 409
     remedy = "Do what the message says ([recovery](../operate/recovery.md))."
 
 
 class CheckpointDamaged(Unrecoverable):
-    """An object of the checkpoint is missing or altered: a chunk of `section`, or for "" the manifest."""
+    """An object of the recovery checkpoint is missing or has been altered.
+
+    `section` names the section to which the object belongs, or is "" if the object is the manifest.
+    """
 
     def __init__(self, message: str, section: str = "") -> None:
         super().__init__(message)
@@ -396,11 +418,11 @@ class CheckpointDamaged(Unrecoverable):
 
 
 class ForeignCheckpoint(Unrecoverable):
-    """Another site's checkpoint is where this site's should be."""
+    """The origin holds the recovery checkpoint of another site in place of this site's."""
 
 
 Classification = Literal["answer", "refusal", "outage", "unknown"]
-"""How a request to an origin has ended. `impl/origin/client/responses.py` explains the four classes."""
+"""The four ways in which a request to an origin can end, as explained in `impl/origin/client/responses.py`."""
 
 
 class OriginReply(NamedTuple):
@@ -424,7 +446,7 @@ class OriginReply(NamedTuple):
 
 
 class OriginError(AmberioError):
-    """Base of the errors of requests to an origin, in every mode. `reply` is what the origin has said, if anything."""
+    """The base class of all errors from requests to an origin. `reply` holds the origin's response, if any."""
 
     classification: ClassVar[Classification] = "refusal"
     reply = OriginReply()
@@ -435,12 +457,12 @@ class OriginError(AmberioError):
 
     @property
     def detail(self) -> str:
-        """The reason for operators. Unlike the error's text, it may name the origin's address."""
+        """The description of the error for operators. Unlike the message for clients, it may contain addresses."""
         return self.reply.message if self.reply.message and not self.reply.status else str(self)
 
 
 class OriginUnavailable(OriginError):
-    """The origin did not answer, or has failed."""
+    """The origin could not be reached, or did not return a usable response."""
 
     classification: ClassVar[Classification] = "outage"
     code, status, retry_after_s = "OriginUnavailable", 503, 1
@@ -454,75 +476,82 @@ class OriginOutcomeUnknown(OriginUnavailable):
 
 
 class OtherBytesStored(OriginOutcomeUnknown):
-    """The origin has confirmed a write with the ETag or the checksum of other bytes. `reply.etag` names them."""
+    """The origin confirmed a write, but with an ETag or checksum that does not match the data that was sent.
+
+    `reply.etag` is the ETag that the origin reported.
+    """
 
 
 class LookupExpired(OriginUnavailable):
-    """A path has no register, and what its origin has said about it is too old to rely on. Nothing was done."""
+    """The cluster has no record of the path, and its lookup at the origin has expired. The request had no effect."""
 
     outcome = "failed"
 
 
 class NegativeResponse(OriginError):
-    """Base of the errors by which an origin states that it has not executed a request."""
+    """The base class of the errors with which an origin states that it has not executed a request."""
 
 
 class NotAtOrigin(NegativeResponse):
     """The origin has no object under this key."""
 
     classification, code, status = "answer", "NotAtOrigin", 404
-    remedy = "Look at what is there: `GET /_/api/v1/archive/index`."
+    remedy = "List the shipped objects with `GET /_/api/v1/archive/index`."
 
 
 class RangeNotAtOrigin(NegativeResponse, RangeNotSatisfiable):
-    """The origin's object does not have these bytes."""
+    """The requested byte range lies outside the object at the origin."""
 
     classification = "answer"
 
 
 class OriginChanged(NegativeResponse):
-    """The object is not the expected one: it has another ETag, is gone, or already exists. Nothing was done."""
+    """The object at the origin has unexpectedly been changed, deleted or created. The request had no effect."""
 
     classification, code, status = "answer", "OriginChanged", 412
     remedy = "Find out what else writes to the origin's bucket, then try again."
 
 
 class OriginThrottled(NegativeResponse):
-    """The origin limits our request rate; nothing was done."""
+    """The origin is limiting the cluster's request rate. The request had no effect."""
 
     code, status, retry_after_s = "OriginThrottled", 503, 1
     remedy = "Try again later."
 
     @property
     def after_s(self) -> float | None:
-        """The seconds that the origin has asked us to wait, or None if it has named no number."""
+        """The delay that the origin requested with Retry-After, or None if it gave no number of seconds."""
         text = dict(self.reply.headers).get("retry-after", "")
         return float(text) if text.isdecimal() else None
 
 
 class OriginCorrupted(NegativeResponse):
-    """Bytes do not match their digest: an upload was not stored, or a download must not be served."""
+    """Data sent to or received from the origin does not match its checksum, so it was not stored or served."""
 
     code, status = "OriginCorrupted", 502
     remedy = "Try again; if the error persists, rewrite the object."
 
 
 class OriginRefused(NegativeResponse):
-    """The origin refuses until an operator acts, for example because it has no space. Nothing was done."""
+    """The origin refused the request for a reason that an operator must fix, such as a lack of space.
+    The request had no effect.
+    """
 
     code, status = "OriginRefused", 502
     remedy = "Check the origin's settings, and its keys' permissions."
 
 
 class OriginUnusable(OriginRefused):
-    """The origin rejects the cluster's key or clock, lacks the bucket, or refuses without an S3 error code."""
+    """The origin refuses requests because of a problem with its setup.
+    It rejects the cluster's access key or clock, does not have the bucket, or responds without an S3 error code.
+    """
 
     code, status, retry_after_s = "OriginUnusable", 503, 1
     remedy = OriginUnavailable.remedy
 
 
 class OriginDenied(OriginRefused):
-    """The origin answers 403: the cluster's credentials do not allow this request. Nothing was done."""
+    """The origin responded with 403, because the cluster's credentials lack permission. The request had no effect."""
 
     code, status = "OriginDenied", 403
 
@@ -539,7 +568,10 @@ class ObjectRefused(OriginRefused):
 
 
 class ObjectAltered(ObjectRefused):
-    """The origin has stored other bytes than it was sent for this object, namely those of `reply.etag`."""
+    """The origin stored different data than it was sent for this object.
+
+    `reply.etag` is the ETag of the data that the origin stored.
+    """
 
 
 class OriginReadOnly(AmberioError):
@@ -557,23 +589,29 @@ class ForeignObject(AmberioError):
 
 
 class AttachmentConflict(AmberioError):
-    """The bucket's origin, or the lack of one, does not allow this; nothing was changed."""
+    """The operation conflicts with whether, or how, the bucket is attached to an origin. Nothing was changed."""
 
     code, status = "AttachmentConflict", 409
     remedy = "Do what the message says ([cache](../operate/cache.md))."
 
 
 class ConfigError(AmberioError):
-    """The configuration cannot be used; the text has a line for each error: key, value, and what would be valid."""
+    """The configuration is invalid or cannot be used.
+
+    The message has one line for each error, with the key, its value, and a remedy.
+    """
 
     code, status = "InvalidConfiguration", 500
 
 
 class Damaged(ConfigError):
-    """So much of a disk is corrupt that its node has lost everything on it."""
+    """A disk is so badly corrupted that its node cannot use any of the data on it."""
 
 
 class RegistryUnavailable(AmberioError):
-    """The registry of the cluster's configuration is down, or refuses; a node with a copy can start without it."""
+    """The external registry (etcd or Redis) is unreachable, or has refused the request.
+
+    A node that has its own copy of the cluster record can start without the registry.
+    """
 
     code, status = "RegistryUnavailable", 503

@@ -5,13 +5,17 @@ from functools import cache, wraps
 from typing import Final, ParamSpec, TypeVar, cast
 
 ENTRY_CHARS: Final = 64
-"""What each entry counts besides its arguments."""
+"""The overhead that each cache entry is charged, in characters, in addition to the length of its arguments."""
 P = ParamSpec("P")
 T = TypeVar("T")
 
 
 def memoize(chars_max: int = 512 * 1024) -> Callable[[Callable[P, T]], Callable[P, T]]:
-    """Like `functools.cache`, and as fast on a hit, but emptied when the arguments in it exceed `chars_max` as text."""
+    """Return a decorator that caches a function's results, with a bound on the total size of their arguments.
+
+    The whole cache is cleared when the reprs of the cached arguments exceed `chars_max` characters. A hit is as fast as
+    with `functools.cache`.
+    """
 
     def decorate(function: Callable[P, T]) -> Callable[P, T]:
         held_chars = 0

@@ -27,22 +27,22 @@ class Family(msgspec.Struct, frozen=True):
 
     @property
     def unit(self) -> str:
-        """Seconds or bytes; "" for a number of things."""
+        """The unit at the end of the name, "seconds" or "bytes", or "" for a plain count."""
         last_word = self.name.rpartition("_")[2]
         return last_word if last_word in UNITS else ""
 
 
 class Value(Family, frozen=True):
-    """A family whose series are single numbers."""
+    """A metric family in which each series is a single number: a counter or a gauge."""
 
     exposed_as: ClassVar[type[CounterMetricFamily | GaugeMetricFamily]]
 
     def of(self, value: float) -> Metric:
-        """The family, without labels."""
+        """Return a Prometheus metric with a single value and no labels."""
         return self.by({(): value})
 
     def by(self, values: Mapping[Each, float]) -> Metric:
-        """The family, with a value for each combination of labels."""
+        """Return a Prometheus metric with a series for each key, which has label values in the order of `labels`."""
         family = self.exposed_as(self.name, self.meaning, labels=self.labels)
         for labels, value in values.items():
             family.add_metric(labels, value)
@@ -50,19 +50,19 @@ class Value(Family, frozen=True):
 
 
 class Counter(Value, frozen=True):
-    """Only grows while the process runs."""
+    """A metric family whose values only increase while the process runs."""
 
     type, exposed_as = "counter", CounterMetricFamily
 
 
 class Gauge(Value, frozen=True):
-    """The current value of something."""
+    """A metric family whose values describe the current state, and may rise or fall."""
 
     type, exposed_as = "gauge", GaugeMetricFamily
 
 
 class Distribution:
-    """Durations or sizes, counted in the buckets of a histogram whose upper bounds are `bounds`."""
+    """A single histogram series, which counts values in buckets with the inclusive upper limits `bounds`."""
 
     __slots__ = ("bounds", "buckets", "total")
 
@@ -78,17 +78,17 @@ class Distribution:
 
 
 class Histogram(Family, frozen=True, kw_only=True):
-    """How many values were up to each of `bounds`, which are in the family's unit."""
+    """A metric family that counts observations in buckets. `bounds` are their upper limits, in the family's unit."""
 
     type = "histogram"
     bounds: tuple[float, ...]
 
     def series(self) -> Distribution:
-        """A new series, without any value."""
+        """Return an empty series with this histogram's buckets."""
         return Distribution(self.bounds)
 
     def by(self, series: Mapping[Each, Distribution]) -> Metric:
-        """The family of these series."""
+        """Return a Prometheus histogram of the given series, whose keys are label values in the order of `labels`."""
         family = HistogramMetricFamily(self.name, self.meaning, labels=self.labels)
         bounds = (*map(str, self.bounds), "+Inf")
         for labels, counted in series.items():
@@ -118,7 +118,9 @@ SIGV4_STAGE_SECONDS: Final = Histogram(
 UPLOADS_ACTIVE: Final = Gauge(
     "amberio_uploads_active", "Unfinished multipart uploads. Each is counted by one live node, so sum over all."
 )
-UPLOADS_OLDEST_SECONDS: Final = Gauge("amberio_uploads_oldest_seconds", "The age of the oldest of these uploads.")
+UPLOADS_OLDEST_SECONDS: Final = Gauge(
+    "amberio_uploads_oldest_seconds", "Age of the oldest unfinished multipart upload."
+)
 UPLOAD_PART_BYTES: Final = Histogram(
     "amberio_upload_part_bytes",
     "Size of each part that was uploaded or copied into a multipart upload.",
@@ -142,7 +144,7 @@ HTTP_WORKER_RESTARTS: Final = Counter("amberio_http_worker_restarts", "HTTP work
 HTTP_WORKER_CPU_SECONDS: Final = Counter(
     "amberio_http_worker_cpu_seconds", "The part of `process_cpu_seconds` that HTTP workers have taken."
 )
-HTTP_FORWARDED: Final = Counter("amberio_http_forwarded", "Requests that HTTP workers have left to the node's process.")
+HTTP_FORWARDED: Final = Counter("amberio_http_forwarded", "Requests that HTTP workers forwarded to the main process.")
 GRPC_CALL_SECONDS: Final = Histogram(
     "amberio_grpc_call_seconds",
     "Time from a gRPC call to its status. The S3 requests that it makes are counted above, too.",
@@ -183,9 +185,11 @@ COMMIT_SECONDS: Final = Histogram(
     "Time of each commit to the registers' database, with its fsync.",
     bounds=(0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 1.0),
 )
-STEPS: Final = Counter("amberio_steps", "Register steps that were committed; many share a commit.")
-STEPS_QUEUED: Final = Gauge("amberio_steps_queued", "Register steps queued for the disk.")
-STEPS_QUEUED_BYTES: Final = Gauge("amberio_steps_queued_bytes", "Bytes of the bodies in these steps.")
+STEPS: Final = Counter("amberio_steps", "Register updates written to disk. Many share one commit.")
+STEPS_QUEUED: Final = Gauge("amberio_steps_queued", "Register updates waiting for the disk.")
+STEPS_QUEUED_BYTES: Final = Gauge(
+    "amberio_steps_queued_bytes", "Bytes of bodies in register updates waiting for the disk."
+)
 CACHE_REGISTERS: Final = Gauge("amberio_cache_registers", "Registers in memory.")
 CACHE_BYTES: Final = Gauge("amberio_cache_bytes", "Size of the registers in memory, estimated.")
 CORRUPT_ROWS: Final = Counter("amberio_corrupt_rows", "Corrupt rows that were read; each loses a register.")
@@ -204,13 +208,15 @@ PARTS_STORED_BYTES: Final = Counter("amberio_parts_stored_bytes", "Bytes of part
 PARTS_READ: Final = Counter("amberio_parts_read", "Parts read with a valid digest.")
 PARTS_HOT_READ_BYTES: Final = Counter("amberio_parts_hot_read_bytes", "Bytes of parts that were read from memory.")
 PARTS_CORRUPT: Final = Counter("amberio_parts_corrupt", "Parts read with a digest mismatch.")
-PARTS_COLLECTED: Final = Counter("amberio_parts_collected", "Parts deleted because no head names them.")
-PARTS_COLLECTED_BYTES: Final = Counter("amberio_parts_collected_bytes", "Bytes of parts deleted for that reason.")
-GC_PASSES: Final = Counter("amberio_gc_passes", "Finished passes over all parts of this node.")
-GC_MISSING: Final = Counter("amberio_gc_missing", "Parts that a head names and that were missing here.")
+PARTS_COLLECTED: Final = Counter("amberio_parts_collected", "Parts deleted because no object uses them.")
+PARTS_COLLECTED_BYTES: Final = Counter(
+    "amberio_parts_collected_bytes", "Bytes of parts deleted because no object uses them."
+)
+GC_PASSES: Final = Counter("amberio_gc_passes", "Finished passes of garbage collection on this node.")
+GC_MISSING: Final = Counter("amberio_gc_missing", "Parts that an object needs but this node lacked.")
 GC_FETCHED: Final = Counter("amberio_gc_fetched", "Missing parts fetched from another replica.")
 GC_SLOTS_UNREADABLE: Final = Gauge(
-    "amberio_gc_slots_unreadable", "Slots whose parts are all kept, as an object there is corrupt and may name them."
+    "amberio_gc_slots_unreadable", "Slots that garbage collection skips, because a corrupt object may use their parts."
 )
 
 IN_USE: Final = Gauge(
@@ -237,25 +243,25 @@ LINK_SENT_BYTES: Final = Counter("amberio_link_sent_bytes", "Bytes sent to other
 LINK_RECEIVED_BYTES: Final = Counter("amberio_link_received_bytes", "Bytes received from other nodes.")
 LINK_REFUSALS: Final = Counter(
     "amberio_link_refusals",
-    "Links refused by this node or to it, and those cut; see docs/operate/nodes.md.",
+    "Links to other nodes that either side refused, or that were cut. See docs/operate/nodes.md.",
     ("reason",),
 )
 
 # -- healing
 
 HEALING_BEHIND: Final = Counter("amberio_healing_behind", "Paths on which another replica had a newer head.")
-HEALING_HEALED: Final = Counter("amberio_healing_healed", "Such paths that have caught up.")
-HEALING_ERRORS: Final = Counter("amberio_healing_errors", "Such paths that could not catch up; they are tried again.")
+HEALING_HEALED: Final = Counter("amberio_healing_healed", "Stale paths that healing has brought up to date.")
+HEALING_ERRORS: Final = Counter("amberio_healing_errors", "Stale paths that healing failed to update, and will retry.")
 READ_REPAIR_FOUND: Final = Counter("amberio_read_repair_found", "Stale replicas noticed by this node's reads.")
 READ_REPAIR_NOTICES: Final = Counter("amberio_read_repair_notices", "Stale-replica notices sent to other nodes.")
 READ_REPAIR_STALE: Final = Counter("amberio_read_repair_stale_paths", "Paths of this node found stale by a read.")
 READ_REPAIR_DROPPED: Final = Counter(
-    "amberio_read_repair_dropped", "Notices dropped because too many were under way; healing finds these paths, too."
+    "amberio_read_repair_dropped", "Stale-replica notices dropped under load. Healing repairs their paths later."
 )
-TOMBSTONES_WATCHED: Final = Gauge("amberio_tombstones_watched", "Tombstones of this node.")
+TOMBSTONES_WATCHED: Final = Gauge("amberio_tombstones_watched", "Records of deleted paths that this node keeps.")
 TOMBSTONES_COLLECTED: Final = Counter("amberio_tombstones_collected", "Tombstones forgotten, as all replicas had them.")
 TOMBSTONES_KEPT: Final = Counter(
-    "amberio_tombstones_kept", "Attempts to forget one that failed, as a replica was down or had another value."
+    "amberio_tombstones_kept", "Failed attempts to remove a tombstone, because a replica was down or disagreed."
 )
 REJOIN_SLOTS_BEHIND: Final = Gauge(
     "amberio_rejoin_slots_behind", "Slots lost with a disk and not caught up yet; the node does not vote there."
@@ -283,7 +289,7 @@ STRIPES_DAMAGED: Final = Gauge(
     "amberio_stripes_damaged", "Stripes with missing or misplaced shards, in slots that this node repairs."
 )
 STRIPES_UNCHECKED: Final = Gauge(
-    "amberio_stripes_unchecked", "1 from when a node goes up or down until this one has checked its stripes."
+    "amberio_stripes_unchecked", "1 if this node has not checked its stripes since a node went up or down, else 0."
 )
 REPAIR_READ_BYTES: Final = Counter("amberio_repair_read_bytes", "Bytes of shards fetched to rebuild or move others.")
 REPAIR_WRITTEN_BYTES: Final = Counter("amberio_repair_written_bytes", "Bytes of shards that were rebuilt or moved.")
@@ -300,7 +306,9 @@ SCRUB_CORRUPT_ROWS: Final = Counter("amberio_scrub_corrupt_rows", "Corrupt rows 
 # -- the rules of buckets
 
 LIFECYCLE_STEPS: Final = Counter("amberio_lifecycle_steps", "Actions taken by lifecycle rules.", ("action",))
-LIFECYCLE_ERRORS: Final = Counter("amberio_lifecycle_errors", "Keys and buckets that were deferred to the next pass.")
+LIFECYCLE_ERRORS: Final = Counter(
+    "amberio_lifecycle_errors", "Keys and buckets that an error deferred to the next lifecycle pass."
+)
 DELIVERIES: Final = Counter(
     "amberio_deliveries",
     "Notifications and replicated changes: `delivered`, `retried`, `refused` (final), or `dropped` with their rule.",
@@ -318,12 +326,18 @@ ACCESS_LOG_RECORDS: Final = Counter(
 # -- the cache
 
 CACHE_READS: Final = Counter("amberio_cache_reads", "Reads of objects in attached buckets.", ("bucket",))
-CACHE_READ_BYTES: Final = Counter("amberio_cache_read_bytes", "Bytes that those reads asked for.", ("bucket",))
+CACHE_READ_BYTES: Final = Counter(
+    "amberio_cache_read_bytes", "Bytes that clients requested from attached buckets.", ("bucket",)
+)
 CACHE_MISSES: Final = Counter("amberio_cache_misses", "Reads that had to wait for the origin.", ("bucket",))
-CACHE_MISSED_BYTES: Final = Counter("amberio_cache_missed_bytes", "Bytes that those misses asked for.", ("bucket",))
+CACHE_MISSED_BYTES: Final = Counter(
+    "amberio_cache_missed_bytes", "Bytes requested by reads that waited for the origin.", ("bucket",)
+)
 CACHE_STALE_READS: Final = Counter("amberio_cache_stale_reads", "Reads served beyond their TTL.", ("bucket",))
 CACHE_FETCHES: Final = Counter("amberio_cache_fetches", "Reads of objects that went to the origin.", ("bucket",))
-CACHE_FETCHED_BYTES: Final = Counter("amberio_cache_fetched_bytes", "Bytes of objects fetched.", ("bucket",))
+CACHE_FETCHED_BYTES: Final = Counter(
+    "amberio_cache_fetched_bytes", "Bytes of objects fetched from the origin.", ("bucket",)
+)
 CACHE_USED_BYTES: Final = Gauge("amberio_cache_used_bytes", "Bytes of clean pages and entries on this node.")
 CACHE_EVICTED_BYTES: Final = Counter("amberio_cache_evicted_bytes", "Bytes of pages and entries evicted.")
 
@@ -355,7 +369,11 @@ ORIGIN_UPLOADS_LEFT: Final = Counter(
 )
 ORIGIN_IN_FLIGHT: Final = Gauge("amberio_origin_in_flight", "Requests that wait for a response.", ("bucket",))
 ORIGIN_WAITING: Final = Gauge("amberio_origin_waiting", "Requests that wait to be sent.", ("bucket",))
-ORIGIN_CIRCUIT_OPEN: Final = Gauge("amberio_origin_circuit_open", "1 while the origin is silent, else 0.", ("bucket",))
+ORIGIN_CIRCUIT_OPEN: Final = Gauge(
+    "amberio_origin_circuit_open",
+    "1 while the origin's circuit breaker is open because it does not respond, else 0.",
+    ("bucket",),
+)
 
 # -- exclusive origins
 
@@ -367,11 +385,13 @@ QUARANTINED: Final = Gauge("amberio_quarantined", "Objects that the origin refus
 SHIPPED: Final = Counter("amberio_shipped", "Objects shipped to the origin by this node.")
 SHIPPED_BYTES: Final = Counter("amberio_shipped_bytes", "Bytes of objects shipped.")
 SHIPPING_FAILURES: Final = Counter("amberio_shipping_failures", "Shipments that failed; they are tried again.")
-FINALIZED: Final = Counter("amberio_finalized", "Shipped objects confirmed once no older request could be alive.")
+FINALIZED: Final = Counter(
+    "amberio_finalized", "Shipped objects confirmed after all older requests to the origin had expired."
+)
 INVALIDATED: Final = Counter(
     "amberio_invalidated", "Shipped objects that the origin no longer had; they are shipped again."
 )
-PARTS_BYTES: Final = Gauge("amberio_parts_bytes", "Bytes of parts on this node; 0 until eviction needs to know.")
+PARTS_BYTES: Final = Gauge("amberio_parts_bytes", "Bytes of parts on this node, or 0 until eviction measures them.")
 EVICTED_PARTS: Final = Counter("amberio_evicted_parts", "Parts evicted from this node, as the origin has them.")
 EVICTED_BYTES: Final = Counter("amberio_evicted_bytes", "Bytes of parts and inline bodies evicted.")
 EVICTED_REGISTERS: Final = Counter("amberio_evicted_registers", "Registers of clean objects that this node evicted.")
@@ -399,26 +419,27 @@ SHARED_BYTES: Final = Counter("amberio_shared_bytes", "Bytes of files that recip
 
 TRACE_BYTES: Final = Gauge("amberio_trace_bytes", "Traces that this node keeps for continuous verification.")
 UNVERIFIED_SECONDS: Final = Gauge(
-    "amberio_unverified_seconds", "Since this node's trace was last verified, or it started; 0 if that is off."
+    "amberio_unverified_seconds",
+    "Time since the node started or its trace was last verified. 0 if verification is off.",
 )
 VERIFICATION_EVENTS: Final = Counter(
     "amberio_verification_events", "Events `checked`, and `skipped` as their path's past is unknown.", ("outcome",)
 )
 VERIFICATION_REFUSALS: Final = Gauge(
-    "amberio_verification_refusals", "Refusals by the specification that this node keeps until they are removed."
+    "amberio_verification_refusals", "Refused traces that this node keeps until an operator removes them."
 )
 VERIFICATION_RESTARTS: Final = Counter(
     "amberio_verification_restarts", "Times that verification has given up its checkpoint and unverified traces."
 )
 CHECKPOINTS: Final = Counter("amberio_checkpoints", "Checkpoints of the cluster's state that this node has published.")
 CHECKPOINT_FAILING: Final = Gauge(
-    "amberio_checkpoint_failing", "Sections of that state that keep failing to be saved, on the node that retries them."
+    "amberio_checkpoint_failing", "Sections of the cluster's checkpoint that this node repeatedly fails to save."
 )
 RECOVERY_PROBLEMS: Final = Gauge(
     "amberio_recovery_problems", "Reasons why a recovery would fail, as the cluster's last dry run has found them."
 )
 RECOVERY_VERIFIED_SECONDS: Final = Gauge(
-    "amberio_recovery_verified_timestamp_seconds", "The time of that dry run, since 1970."
+    "amberio_recovery_verified_timestamp_seconds", "When the last dry run of a recovery took place, since 1970."
 )
 
 MASTER_KEYS_MISSING: Final = Gauge(
@@ -465,7 +486,9 @@ LOG_READS: Final = Counter(
     "Reads of a key in the log tier, by source: `hot` or `origin`.",
     ("tier",),
 )
-LOG_LAG_BYTES: Final = Gauge("amberio_storage_s3_shipping_lag_bytes", "Applied entries that the origin lacks.")
+LOG_LAG_BYTES: Final = Gauge(
+    "amberio_storage_s3_shipping_lag_bytes", "Size of the applied log entries that the origin lacks."
+)
 LOG_LAG_SECONDS: Final = Gauge(
     "amberio_storage_s3_shipping_lag_seconds", "How long this node has known the oldest entry that the origin lacks."
 )
@@ -486,19 +509,21 @@ LOG_REBUILDS: Final = Counter(
     "How often the hot tier was erased: corrupt, on a failing disk, or too far behind.",
 )
 LOG_DRILL_PROBLEMS: Final = Gauge(
-    "amberio_storage_restore_drill_problems", "What this node's last restore drill found missing or corrupt."
+    "amberio_storage_restore_drill_problems", "Missing or corrupt items in this node's last restore drill."
 )
 LOG_DRILL_PASSED_SECONDS: Final = Gauge(
     "amberio_storage_restore_drill_passed_timestamp_seconds",
     "When a restore drill last passed on this node, since 1970.",
 )
-LOG_HOT_BYTES: Final = Gauge("amberio_storage_hot_tier_size_bytes", "Versions in the hot tier.")
+LOG_HOT_BYTES: Final = Gauge("amberio_storage_hot_tier_size_bytes", "Size of the versions in the hot tier.")
 LOG_POOL_HIT_RATE: Final = Gauge(
     "amberio_storage_buffer_pool_hit_rate",
     "The share of page accesses that were served from memory, since the hot tier was opened.",
 )
 LOG_POOL_BYTES: Final = Gauge("amberio_storage_buffer_pool_size_bytes", "Pages of the hot tier in memory.")
-LOG_POOL_EVICTIONS: Final = Counter("amberio_storage_buffer_pool_evictions", "Pages that were evicted for others.")
+LOG_POOL_EVICTIONS: Final = Counter(
+    "amberio_storage_buffer_pool_evictions", "Pages of the hot tier evicted from memory."
+)
 LOG_WAL_SEGMENTS: Final = Gauge("amberio_storage_wal_segments", "Segment files of the hot tier's write-ahead log.")
 LOG_WAL_BYTES: Final = Gauge("amberio_storage_wal_size_bytes", "The size of the hot tier's write-ahead log.")
 LOG_RECOVERY_SECONDS: Final = Gauge(
@@ -512,4 +537,4 @@ LOG_CHECKPOINT_SECONDS: Final = Histogram(
 )
 
 FAMILIES: Final = tuple(family for family in vars().copy().values() if isinstance(family, Family))
-"""All of them."""
+"""All metric families that this module declares, in order."""

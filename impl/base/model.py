@@ -17,9 +17,9 @@ TOTAL_SLOTS: Final = 2048
 PATH_BYTES_MAX: Final = 1024
 INLINE_BODY_BYTES_MAX: Final = 64 * 1024
 RECORD_HEADER_BYTES: Final = 8 * 1024
-"""Enough for the ranges of a journal's record, even if each of its sectors is a range of its own."""
+"""The space for the header of a volume's journal record. It suffices even if each sector is a separate range."""
 PART_BYTES: Final = 8 * 1024 * 1024
-"""The largest part, and the default of `advanced.part_bytes`."""
+"""The maximum size of a part of a body, and the default of `advanced.part_bytes`."""
 RECENT_WRITES_MAX: Final = 16
 SYSTEM_START: Final = "/"
 """The prefix of internal registers, which are not objects; no client's path begins with it."""
@@ -28,7 +28,7 @@ BUCKETS_START: Final = SYSTEM_START + "b/"
 BUCKET_OWNER: Final = "owner"
 """The attribute of a bucket's register that names the account which owns the bucket."""
 CONTROL_START: Final = SYSTEM_START + "c/"
-"""The prefix of other registers that many requests read and few change, such as identities and encryption keys."""
+"""The prefix of the registers that many requests read and few change, such as identities and encryption keys."""
 UPLOADS_START: Final = SYSTEM_START + "u/"
 """The prefix of registers of unfinished uploads."""
 UPLOAD_PARTS_START: Final = SYSTEM_START + "p/"
@@ -56,9 +56,10 @@ LOGS_START: Final = SYSTEM_START + "logs/"
 
 
 class Ballot(msgspec.Struct, frozen=True, order=True, array_like=True, gc=False):
-    """A proposal number: ordered by round, then by node id; no two proposals of a register share one.
+    """A Paxos proposal number, ordered by round and then by node id. No two proposals of a register share one.
 
-    Round 0 is special: `Ballot(0, "")` means none, `Ballot(0, node)` is the claim of the register's preferred node.
+    Round 0 is special. `Ballot(0, "")` means no ballot, and is false in a condition. `Ballot(0, node)` is a claim: the
+    first proposal of a register, which its preferred node makes without asking for promises.
     """
 
     round: int
@@ -71,36 +72,41 @@ class Ballot(msgspec.Struct, frozen=True, order=True, array_like=True, gc=False)
 NO_BALLOT: Final = Ballot(0, "")
 
 Attributes = tuple[tuple[str, str], ...]
-"""Names and values that an API stores with an object; below the API, only the following have a meaning."""
+"""The (name, value) pairs that an API stores with an object. Lower layers interpret only the names defined here."""
 STATE_START: Final = ":"
-"""The prefix of attributes that are a version's state, such as its lock: no header sets them, and copies lack them."""
+"""The prefix of attributes that hold a version's internal state, such as its lock.
+
+No request header can set such an attribute, and a copy of the object does not inherit it.
+"""
 ENVELOPE: Final = STATE_START + "envelope"
-"""The attribute without which an encrypted body cannot be read, so that the origin must keep it."""
+"""The attribute with the metadata that is needed to decrypt a body. An origin must therefore store it too."""
 STORED_BYTES: Final = STATE_START + "stored-bytes"
 """The attribute with the size of an encrypted body; a head's `size_bytes` is that of the plaintext."""
 ORIGIN_ETAG: Final = STATE_START + "archived-etag"
-"""The attribute with the origin's etag of an imported body that is encrypted or a copy; `etag` is the client's."""
+"""The attribute with the origin's ETag of an imported body that is encrypted or a copy. Clients see `etag`."""
 ORIGIN_SHA256: Final = STATE_START + "archived-sha256"
 """The attribute with the digest of an imported body, if the origin has one."""
 ORIGIN_PARTS: Final = STATE_START + "origin-parts"
-"""The attribute with the size and digest of each part, as JSON, of a version whose imported record has several."""
+"""The attribute with the size and digest of each part, as JSON, of an imported version that has several parts."""
 ORIGIN_ENCRYPTION: Final = STATE_START + "origin-encryption"
-"""The attribute with the encryption that the origin applies to an imported body, and after a space its KMS key."""
+"""The attribute with the origin's encryption method for an imported body, followed by a space and any KMS key."""
 FOREIGN: Final = STATE_START + "foreign"
-"""The attribute of an import that someone else wrote while its origin was exclusive. Only the register says that it may
-be replaced, so that is not evicted."""
+"""The attribute that marks an imported object which another writer put into an exclusive origin.
+
+Only the register records that the cluster may replace such an object, so the register is never evicted.
+"""
 ORIGINAL_MS: Final = STATE_START + "original-ms"
-"""The attribute of a replica with the time at which its source was written; `updated_at_ms` is that of its arrival."""
+"""The attribute with the time at which the source of an S3 replica was written. `updated_at_ms` is its arrival."""
 PART_SIZES: Final = "part-sizes"
 """The attribute with the sizes of the parts of a multipart upload, run-length encoded."""
 PART_CHECKSUMS: Final = STATE_START + "part-checksums"
-"""The attribute with their checksums."""
+"""The attribute with the checksums of the parts of a multipart upload."""
 BODY_SLOT: Final = STATE_START + "body-slot"
-"""The attribute of an upload's part with the slot that holds its bytes: that of its object, not of its register."""
+"""The attribute with the slot that stores an uploaded part's bytes. That is the slot of the upload's object."""
 
 
 def attribute(attributes: Attributes, name: str) -> str:
-    """The value of an attribute; "" if there is none."""
+    """Return the value of the named attribute, or "" if it is absent."""
     for other, value in attributes:
         if other == name:
             return value
@@ -108,13 +114,13 @@ def attribute(attributes: Attributes, name: str) -> str:
 
 
 def with_attribute(attributes: Attributes, name: str, value: str) -> Attributes:
-    """The attributes with one replaced, or removed if `value` is empty."""
+    """Return a copy of the attributes in which one is set, or is removed if `value` is empty."""
     others = tuple(pair for pair in attributes if pair[0] != name)
     return (*others, (name, value)) if value else others
 
 
 def part_sizes(attributes: Attributes) -> list[int]:
-    """The sizes of the parts that an object was uploaded in; empty if it was not a multipart upload."""
+    """Return the size in bytes of each part of a multipart object, or an empty list for any other object."""
     sizes: list[int] = []
     for run in filter(None, dict(attributes).get(PART_SIZES, "").split(",")):
         size, _, count = run.partition("*")
@@ -123,10 +129,13 @@ def part_sizes(attributes: Attributes) -> list[int]:
 
 
 class Code(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """How a stripe is coded: `k` data shards, `local` parities of equal groups of them, and `m` global parities.
+    """The parameters of an erasure code (spec: Codes.tla).
 
-    Reed-Solomon has no local parities, and replication has k = 1. `backend` computes the parities; it is "" for
-    replication. Spec: Codes.tla.
+    Attributes:
+        k: The number of data shards. 1 means plain replication.
+        local: The number of local parity shards, each for an equal group of data shards. 0 for Reed-Solomon.
+        m: The number of global parity shards.
+        backend: The library that computes the parities, or "" for replication.
     """
 
     k: int
@@ -136,7 +145,7 @@ class Code(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     @property
     def width(self) -> int:
-        """The number of shards."""
+        """The total number of data and parity shards."""
         return self.k + self.local + self.m
 
     def __str__(self) -> str:
@@ -146,9 +155,10 @@ class Code(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class PartRef(msgspec.Struct, frozen=True, array_like=True, gc=False, omit_defaults=True):
-    """One content-addressed piece of a body: lower-case hex SHA-256 and length.
+    """A reference to one part of a large body, by its SHA-256 in lower-case hexadecimal and its length.
 
-    Without a `code`, each replica of its slot has a copy. With one it is a *stripe*, and only its shards are stored.
+    If `code` is None, each replica of the slot stores the whole part. Otherwise the part is a *stripe*: it is
+    erasure-coded, and only its shards are stored.
     """
 
     digest: str
@@ -157,25 +167,30 @@ class PartRef(msgspec.Struct, frozen=True, array_like=True, gc=False, omit_defau
 
 
 def replicated(parts: Iterable[PartRef]) -> list[PartRef]:
-    """Those of the parts that are not stripes."""
+    """Return the parts that are stored whole on each replica, leaving out the erasure-coded ones."""
     return [ref for ref in parts if ref.code is None]
 
 
 NULL_VERSION: Final = 0
-"""The null version, which a write makes or replaces if it does not make a version of its own."""
+"""The id of S3's "null" version, which an unversioned write creates or replaces."""
 WHOLE_OBJECT: Final = -1
-"""In place of a version to delete: the null version, or, if that would expose others, a delete marker in its place."""
+"""A special version id that makes a delete apply to the object as a whole.
+
+The delete removes the null version. If that would expose other versions, a delete marker takes its place.
+"""
 VERSION_ID_MAX: Final = 10**18 - 1
 _VERSION_DIGITS: Final = 18
 _VERSION_FOLLOWS: Final = "/@version/"
 
 
 class Applied(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """What a write did to the register, by write id: kept in the head, so that a retry returns the first outcome.
+    """The outcome of a write, which the head keeps so that a retry with the same write id gets the same result.
 
-    `version` is the version that it made, removed or amended, and `marker` is whether that is a delete marker.
-    `content_type_crc32` covers the content type of a put; it is 0 for other operations.
-    `at_ms` is the time of the write, or that of the previous one if its clock was ahead: it never decreases.
+    Attributes:
+        version: The id of the version that the write created, removed or amended.
+        marker: Whether that version is a delete marker.
+        content_type_crc32: A checksum of the content type of a put, or 0 for other operations.
+        at_ms: The time of the write, raised if necessary to that of the previous write, so that it never decreases.
     """
 
     write_id: str
@@ -190,14 +205,19 @@ class Applied(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     @property
     def is_put(self) -> bool:
-        """Is the write known to have been a put?"""
+        """Whether the write is known to have been a put."""
         return self.content_type_crc32 != 0
 
 
 class WriteIds(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """Fingerprints of the ids that clients gave to a path's last writes, oldest first (impl/protocol/write_ids.py).
+    """The fingerprints of the write ids that clients recently used for a path (impl/protocol/write_ids.py).
 
-    `count` is the number of all such writes. No id is missing that was recent after `complete_since_ms`.
+    They keep a delayed duplicate of a write from being applied again.
+
+    Attributes:
+        fingerprints: The concatenated fingerprints, oldest first.
+        count: The total number of such writes, including those whose fingerprints have been dropped.
+        complete_since_ms: The list has every id that was among the head's recent writes after this time.
     """
 
     fingerprints: bytes = b""
@@ -207,9 +227,10 @@ class WriteIds(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """One version of a path: `id` is the generation that made it, or NULL_VERSION. A delete marker has no body.
+    """A single version of an object, or a delete marker, which has no body.
 
-    If it `is_indexed`, its own register has its body.
+    `id` is the generation that created the version, or NULL_VERSION. If `is_indexed` is true, the body is in the
+    version's own register.
     """
 
     id: int
@@ -226,22 +247,29 @@ class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     @property
     def modified_ms(self) -> int:
-        """Its time as clients see it."""
+        """The Last-Modified time that clients see. For an S3 replica, this is the time of its source."""
         return int(attribute(self.attributes, ORIGINAL_MS) or self.updated_at_ms)
 
 
 class Pending(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A version whose register may lack the change with this stamp. If the head does not have it, it is removed."""
+    """A change to a version that may not have been flushed to the version's own register yet.
+
+    `stamp` numbers the change. If the head does not contain the version `id`, the change is its removal.
+    """
 
     id: int
     stamp: int
 
 
 class VersionIndex(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """What a head knows of the registers of its versions (impl/protocol/versions.py).
+    """A head's record of the versions that have registers of their own (impl/protocol/versions.py).
 
-    `stamp` is that of the last change, and `released` that of the last amend or removal that is no longer `pending`.
-    The head has all versions from the position `boundary` on. `null_position` is 0 if there is no null version.
+    Attributes:
+        stamp: The sequence number of the last change.
+        released: The stamp of the last amendment or removal that is no longer pending.
+        boundary: The position from which on the head itself contains all versions.
+        null_position: The position of the null version among the others, or 0 if there is no null version.
+        pending: The changes that may not have reached their registers yet.
     """
 
     stamp: int
@@ -252,7 +280,7 @@ class VersionIndex(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Fingerprint(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """Enough of a body to tell most others from it. Only checksums of the same `method` can be compared."""
+    """A body's size and checksum, which distinguish it from most others. Compare checksums only within a `method`."""
 
     size_bytes: int | None
     method: int = 0
@@ -260,10 +288,14 @@ class Fingerprint(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Lineage(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """What may have been sent to the origin before a head, since its register began (impl/protocol/lineage.py).
+    """A summary of a register's earlier heads that may have been sent to the origin (impl/protocol/lineage.py).
 
-    `earlier` counts those heads; `has_deletion` and `has_multipart` say which requests they took besides PutObject.
-    `former` are the bodies that were replaced. `has_returned`: the head's body may be one of them, after another.
+    Attributes:
+        earlier: The number of those heads.
+        has_deletion: Whether shipping any of them required a deletion.
+        has_multipart: Whether shipping any of them required a multipart upload.
+        former: The fingerprints of the bodies that were replaced.
+        has_returned: Whether the current body may equal a former one with a different body in between, as in A, B, A.
     """
 
     earlier: int = 0
@@ -274,23 +306,28 @@ class Lineage(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The current metadata record of a path, the value that the register agrees on. Spec: Heads.tla.
+    """The current metadata record of a path, which is the value on which its replicas agree (spec: Heads.tla).
 
-    A body up to `inline_limit_bytes` is in `body`; a larger one is named by `parts`, in order. `recent` holds the last
-    RECENT_WRITES_MAX writes, oldest first. `attributes` are what an API stores beside the body.
+    The ETag, size, body and attributes describe the path's current version.
 
-    All of this describes the path's current version, `version`; `older` has those before it, oldest first. If
-    `deleted`, there is no etag and no body: the current version is a delete marker if `marker`; otherwise there is no
-    version at all, and the head is a tombstone. If `is_imported`, the current version's body is at the origin,
-    where a lookup has found it; `body` may cache a small one. With an `index`, there may be more versions than these
-    (impl/node/versions/reading.py).
-
-    `origin` is the id of the origin that the head is shipped to, and that may have the only copy of its body; "" for
-    none. An object moves to another origin only with a new generation, so `Register.archived` refers to one origin.
-
-    `origin_etag` is the origin's etag of the one object of another writer that shipments may replace (spec: Admit of
-    Tiering.tla). `blind_since` is the register's first generation if no client knew what the origin had then, and
-    nothing has been admitted since; otherwise 0. Later heads inherit both, but not the etag of a head that `is_unread`.
+    Attributes:
+        generation: The number of this head. Each applied change adds one.
+        deleted: Whether the path has no current object, and thus no ETag or body. If `marker` is also true, the current
+            version is a delete marker. Otherwise there is no version at all, and the head is a tombstone.
+        body: The body itself, if it is no larger than `inline_limit_bytes`.
+        parts: The parts of a larger body, in order.
+        recent: The outcomes of the last RECENT_WRITES_MAX writes, oldest first.
+        attributes: The metadata that an API stores with the body.
+        version: The id of the current version.
+        older: The earlier versions that the head contains, oldest first.
+        is_imported: Whether the body is at the origin, where a lookup has found it. `body` may cache a small one.
+        origin: The id of the origin to which the head is shipped, and which may have the only copy of the body, or ""
+            for none. An object changes its origin only with a new generation, so `Register.archived` is unambiguous.
+        origin_etag: The origin's ETag of the one object from another writer that shipments may replace (`Admit` in
+            Tiering.tla). Later heads inherit it, except from a head for which `is_unread` is true.
+        blind_since: The register's first generation, if no client knew the origin's content at that time and nothing
+            has been admitted since. Otherwise 0. Later heads inherit it.
+        index: If set, further versions may be in registers of their own (impl/node/versions/reading.py).
     """
 
     generation: int
@@ -342,22 +379,22 @@ class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     @property
     def modified_ms(self) -> int:
-        """The time of the current version as clients see it."""
+        """The Last-Modified time that clients see. For an S3 replica, this is the time of its source."""
         return int((self.version and attribute(self.attributes, ORIGINAL_MS)) or self.updated_at_ms)
 
     @property
     def stored_bytes(self) -> int:
-        """The size of the current version's body as it is stored."""
+        """The stored size of the current body, which differs from `size_bytes` if the body is encrypted."""
         return int(dict(self.attributes).get(STORED_BYTES, self.size_bytes))
 
     @property
     def version_ids(self) -> tuple[int, ...]:
-        """Their ids, in the same order."""
+        """The ids of the versions in the head, oldest first."""
         older = tuple(version.id for version in self.older) if self.older else ()
         return older if self.deleted and not self.marker else (*older, self.version)
 
     def at(self, version_id: int) -> "Head | None":
-        """The head as if this version were the current and only one; None if it does not have that version."""
+        """Return a head in which the given version is the only one, or None if this head lacks that version."""
         if version_id == self.version and not (self.deleted and not self.marker):
             return msgspec.structs.replace(self, older=())
         found = next((version for version in self.older if version.id == version_id), None)
@@ -369,22 +406,22 @@ class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     @property
     def is_vacant(self) -> bool:
-        """Does it only record from which generation a forgotten or never written path continues?"""
+        """Whether the head is only a placeholder that bounds the generations of a collected or unwritten path."""
         return self.deleted and not self.marker and not self.recent
 
     @property
     def is_dropped(self) -> bool:
-        """Is it the tombstone of an evicted register? The path then has what its origin has."""
+        """Whether the head is the tombstone of an evicted register, so that the origin defines the path's content."""
         return self.deleted and self.is_imported
 
     @property
     def is_only_at_origin(self) -> bool:
-        """Is it an import whose body has no other copy than the object under its key?"""
+        """Whether the head is an import whose body has no copy other than the origin's object under the same key."""
         return self.is_imported and not self.is_indexed
 
     @property
     def is_unread(self) -> bool:
-        """Is it the import of a foreign object that no client has read, and so must not be replaced?"""
+        """Whether the head imports another writer's object that no client has read, and that must not be replaced."""
         return self.is_imported and not self.deleted and bool(self.blind_since)
 
     @property
@@ -399,7 +436,7 @@ def head_of(
     tombstone_at_ms: int = 0,
     write_ids: WriteIds | None = None,
 ) -> Head:
-    """The head with these versions, the last of them current; a tombstone if there are none."""
+    """Build a head from versions, oldest first. If there are none, return a tombstone dated `tombstone_at_ms`."""
     if not versions:
         return Head(generation, True, None, 0, "", tombstone_at_ms, None, (), recent, write_ids=write_ids)
     *older, current = versions
@@ -424,17 +461,23 @@ def head_of(
 
 
 def vacant(generation: int) -> Head | None:
-    """The head of a path of which only an upper bound of its generations is known (spec: Vacant)."""
+    """Return a placeholder head that holds only an upper bound on a path's past generations (spec: `Vacant`).
+
+    The result is None for generation 0.
+    """
     return Head(generation, True, None, 0, "", 0, None, (), ()) if generation else None
 
 
 def present(head: Head | None) -> Head | None:
-    """The head as callers should see it: None if it is vacant."""
+    """Return a head unchanged, or None if it is only a placeholder for a collected or unwritten path."""
     return None if head is None or head.is_vacant else head
 
 
 class Stored(msgspec.Struct, frozen=True):
-    """A body that is durable, or inline in the head (`body`); `etag` is the default unless the API sets another."""
+    """A body that is ready to be written: either inline in `body`, or already durable as `parts`.
+
+    `etag` is the object's ETag unless the API sets another.
+    """
 
     body: bytes | None
     parts: tuple[PartRef, ...]
@@ -443,10 +486,13 @@ class Stored(msgspec.Struct, frozen=True):
 
 
 class Quarantine(msgspec.Struct, frozen=True, array_like=True):
-    """Why a head is not shipped: the origin refuses it for a reason that will not go away by itself.
+    """The record that a head is not being shipped, because its origin refuses it for a lasting reason.
 
-    `since_ms` is when that was found. `is_dropped`: an operator has decided that the origin can do without it.
-    `is_conflict`: someone else has changed the object there. That may also befall a head that was shipped.
+    Attributes:
+        since_ms: The time at which the refusal was detected.
+        is_dropped: Whether an operator has decided that the origin does not need this head.
+        is_conflict: Whether another writer has changed the object at the origin. That can also happen after the head
+            was shipped.
     """
 
     reason: str
@@ -456,14 +502,18 @@ class Quarantine(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Register(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """An acceptor's durable state for one path.
+    """The durable state that one replica (a Paxos acceptor) keeps for one path.
 
-    `head` is None while nothing was ever written. `accepted` may still be set, as a read can have had that agreed on.
-    Where nothing is accepted, a head is vacant: it records how many generations were forgotten here (spec: Healing).
-
-    `archived` is the highest generation that this node knows the origin to hold, 0 for none. `is_finalized` means that
-    no request with an older one can still arrive there, so that it stays (spec: Tiering). `quarantined` applies to this
-    head only: whatever is accepted next is shipped again.
+    Attributes:
+        promised: The highest ballot that the replica has promised.
+        accepted: The ballot at which `head` was accepted. It may be set without a head, because a read can make the
+            replicas agree that the path is absent.
+        head: The accepted head, or None if nothing was ever written. If nothing is accepted, any head is a placeholder
+            that records how many generations were collected here (Healing.tla).
+        archived: The highest generation that this node knows the origin to hold, or 0 for none.
+        is_finalized: Whether no request with an older generation can still reach the origin, so that the shipped one
+            stays there (Tiering.tla).
+        quarantined: The reason why this head is not shipped, if any. The next accepted head is shipped again.
     """
 
     promised: Ballot = NO_BALLOT
@@ -480,22 +530,22 @@ class Register(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     @property
     def is_floor(self) -> bool:
-        """Is nothing accepted here, while something was forgotten, of this path or of others in its slot?"""
+        """Whether nothing is accepted here, and the register is only a bound left by collected paths of its slot."""
         return self.head is not None and not self.accepted
 
     @property
     def is_tombstone(self) -> bool:
-        """Is a deletion accepted here, or the absence that a read of a path that was never written got accepted?"""
+        """Whether this replica has accepted that the path is absent, by a deletion or a read of an unwritten path."""
         return bool(self.accepted) and (self.head is None or not self.head.version_ids)
 
     @property
     def origin(self) -> str:
-        """The origin of the head accepted here; "" if there is none."""
+        """The id of the origin to which the accepted head is shipped, or "" if there is none."""
         return self.head.origin if self.head else ""
 
     @property
     def waits_for_origin(self) -> bool:
-        """Is there a head with an origin that is not known to hold it?"""
+        """Whether the head still has to be shipped to its origin. Imported and quarantined heads do not count."""
         if self.head is None or not self.head.origin or self.head.is_imported or self.quarantined is not None:
             return False
         return self.generation > self.archived
@@ -505,11 +555,13 @@ UNPROMISED: Final = Register()
 
 
 class Packed(msgspec.Struct, frozen=True, array_like=True):
-    """A page of what registers have accepted, not yet decoded (impl/storage/listing.py).
+    """A page of accepted registers that is left encoded, to make listings cheap (impl/storage/listing.py).
 
-    `ballots` is a JSON array of paths and their ballots, so equal bytes mean equal ballots; `end` is the last path. If
-    heads were asked for, `summaries` stands for them: a line of JSON for each path (impl/base/summary.py). The lines
-    end with the ballots, so `ballots` may then be empty.
+    Attributes:
+        ballots: A JSON array of paths and their ballots. Equal bytes mean equal ballots. It may be empty if there are
+            `summaries`, whose lines end with the ballots.
+        end: The last path in the page.
+        summaries: If heads were requested, one line of JSON for each path (impl/base/summary.py).
     """
 
     ballots: bytes
@@ -518,11 +570,15 @@ class Packed(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Rows(msgspec.Struct, frozen=True, array_like=True):
-    """A node's registers in a range, without bodies, in byte order of paths; `has_more` if the range continues.
+    """A page of one node's registers, without bodies, in byte order of their paths.
 
-    `deletions` has the ballots of deletions that are not known to be on a write quorum, which is all that a list needs.
-    `as_of` has the last traced commit that the response includes, by disk; it is empty if corrupt rows may be left out.
-    `event` is the trace event of the response, "" if there is none. `packed` stands for `registers`, if asked for.
+    Attributes:
+        has_more: Whether the requested range continues after this page.
+        deletions: The paths and ballots of deletions that are not known to be on a write quorum. A listing needs
+            nothing else of them.
+        as_of: For each disk, the last traced commit that the page includes. Empty if corrupt rows may be left out.
+        event: The id of the response's trace event, or "" if there is none.
+        packed: The encoded rows that replace `registers`, if the request allowed that.
     """
 
     registers: list[tuple[str, Register]]
@@ -560,10 +616,11 @@ class Unshipped(msgspec.Struct, frozen=True):
 
 
 class ReplicaSet(msgspec.Struct, frozen=True):
-    """The nodes that hold a slot, preferred coordinator first, and how many must answer.
+    """The nodes that store a slot, preferred coordinator first, and the sizes of their quorums.
 
-    Any `write_quorum` and any `read_quorum` of them share a node. A slot that is moving has two `sides`, its source and
-    its target, and a quorum is one of both. The sizes are then those that are certain to suffice; `is_quorum` is exact.
+    Every write quorum shares a node with every read quorum. While a slot moves, `sides` holds its source and target
+    sets, and a quorum must contain a quorum of each. The quorum sizes are then the numbers of nodes that always
+    suffice, and `is_quorum` gives the exact answer.
     """
 
     nodes: tuple[str, ...]
@@ -573,13 +630,17 @@ class ReplicaSet(msgspec.Struct, frozen=True):
 
     @property
     def read_quorum(self) -> int:
-        """At least two nodes, if there are: a promise known to one alone would be lost with its disk."""
+        """The number of nodes that must respond to a read, so that it overlaps every write quorum.
+
+        The number is at least two unless the set has only one node, because a promise known to a single node would be
+        lost with its disk.
+        """
         if self.sides:
             return self.certain(lambda side: side.read_quorum)
         return max(self.overlapping(self.write_quorum), min(2, len(self.nodes)))
 
     def overlapping(self, quorum: int) -> int:
-        """How many of the nodes are sure to include one of every quorum of this size."""
+        """Return the smallest number of nodes that is certain to overlap every quorum of the given size."""
         return len(self.nodes) - quorum + 1
 
     @property
@@ -588,24 +649,27 @@ class ReplicaSet(msgspec.Struct, frozen=True):
 
     @property
     def source(self) -> "ReplicaSet":
-        """Where the slot is, or moves from."""
+        """The replica set from which the slot is moving, or this set if it is not moving."""
         return self.sides[0] if self.sides else self
 
     @property
     def target(self) -> "ReplicaSet":
-        """Where the slot is, or moves to."""
+        """The replica set to which the slot is moving, or this set if it is not moving."""
         return self.sides[1] if self.sides else self
 
     def both_quorums(self) -> int:
-        """How many nodes are both a read and a write quorum."""
+        """Return the number of nodes that form both a read quorum and a write quorum."""
         return max(self.write_quorum, self.read_quorum)
 
     def is_quorum(self, nodes: Container[str], size: "QuorumSize" = both_quorums) -> bool:
-        """Do these nodes include a quorum of each side? (spec: IsQuorum of Joint.tla)"""
+        """Return whether the nodes include a quorum, of both sides if the slot moves (`IsQuorum` in Joint.tla).
+
+        `size` returns the number of nodes that one side requires.
+        """
         return all(sum(node in nodes for node in side.nodes) >= size(side) for side in self.sides or (self,))
 
     def certain(self, size: "QuorumSize") -> int:
-        """How many of the nodes, whichever they are, include a quorum of each side."""
+        """Return the smallest number of nodes that always includes `size(side)` nodes of each side of the set."""
         return max(size(side) + len(self.nodes) - len(side.nodes) for side in self.sides or (self,))
 
 
@@ -613,7 +677,7 @@ QuorumSize = Callable[[ReplicaSet], int]
 
 
 def joint(source: ReplicaSet, target: ReplicaSet) -> ReplicaSet:
-    """The replica set of a slot while it moves."""
+    """Return the replica set of a moving slot, whose quorums must include a quorum of both source and target."""
     both = ReplicaSet(tuple(dict.fromkeys(source.nodes + target.nodes)), 0, is_claimable=False, sides=(source, target))
     return msgspec.structs.replace(both, write_quorum=both.certain(lambda side: side.write_quorum))
 
@@ -623,10 +687,13 @@ class PathError(ValueError):
 
 
 def normalise_path(raw: str) -> str:
-    """The one spelling of a path under the native API (docs/reference/native-api.md): NFC, no leading or repeated `/`.
+    """Return the canonical form of a path in the native API: Unicode NFC, without leading or repeated slashes.
 
-    Raises PathError for an empty or over-long path, a `.` or `..` segment, NUL or another control character, and
-    text that is not encodable as UTF-8.
+    For example, `/photos//cat.jpg` becomes `photos/cat.jpg` (docs/reference/native-api.md).
+
+    Raises:
+        PathError: The path is empty or too long, has a `.` or `..` segment or a control character, or cannot be encoded
+            as UTF-8.
     """
     path = unicodedata.normalize("NFC", raw)
     path = "/".join(segment for segment in path.split("/") if segment) + ("/" if path.endswith("/") else "")
@@ -646,69 +713,77 @@ def normalise_path(raw: str) -> str:
 
 
 def stays_in_bucket(key: str) -> bool:
-    """Is this key an object of its bucket even for a store or proxy that normalises URLs (RFC 3986, section 5.2.4)?
+    """Return whether a key still names an object in its bucket after URL normalisation (RFC 3986, section 5.2.4).
 
-    There, `../x` is in another bucket, and `.` is the bucket itself. Some also take a backslash for a slash.
+    For a store or proxy that normalises URLs, `../x` is in another bucket, and `.` is the bucket itself. Some also
+    treat a backslash as a slash.
     """
     normalised = (posixpath.normpath(f"./{spelling}") for spelling in (key, key.replace("\\", "/")))
     return all(each.partition("/")[0] not in (".", "..") for each in normalised)
 
 
 def versions_prefix(path: str) -> str:
-    """What the paths of an object's version registers begin with."""
+    """Return the common prefix of the paths of an object's version registers."""
     return f"{VERSIONS_START}{path}{_VERSION_FOLLOWS}"
 
 
 def version_path(path: str, version_id: int) -> str:
-    """The path of a version's register. Higher ids sort first."""
+    """Return the path of the register that holds one version of an object. Higher ids sort first."""
     return f"{versions_prefix(path)}{VERSION_ID_MAX - version_id:0{_VERSION_DIGITS}}"
 
 
 def is_version(path: str) -> bool:
-    """Is this a `version_path`?"""
+    """Return whether a path names the register of a single version, as built by `version_path`."""
     return path.startswith(VERSIONS_START)
 
 
 def version_id_of(path: str) -> int:
-    """The id in a `version_path`."""
+    """Return the version id that is encoded in the path of a version register."""
     return VERSION_ID_MAX - int(path[-_VERSION_DIGITS:])
 
 
 def object_of(path: str) -> str:
-    """The object in a `version_path` or `versions_prefix`; any other path as it is."""
+    """Return the path of the object to which a version register or prefix belongs. Other paths are unchanged."""
     return path[len(VERSIONS_START) :].rsplit(_VERSION_FOLLOWS, 1)[0] if path.startswith(VERSIONS_START) else path
 
 
 def slot_of(path: str, total_slots: int = TOTAL_SLOTS) -> int:
-    """The slot of a path: xxh3_64 of its UTF-8 bytes, modulo the number of slots. A version has its object's."""
+    """Return the slot of a path, which determines its replicas.
+
+    The slot is the xxh3_64 of the path's UTF-8 bytes, modulo `total_slots`. A version register is in the slot of its
+    object.
+    """
     return xxhash.xxh3_64_intdigest(object_of(path).encode()) % total_slots
 
 
 def inline_limit_bytes(path: str) -> int:
-    """The largest body that a head of this path holds itself. A journal's record has 64 KiB, and its header."""
+    """Return the maximum size of a body that is stored inside the head of this path.
+
+    The limit is 64 KiB. The records of volume journals get additional space for their header.
+    """
     return INLINE_BODY_BYTES_MAX + (RECORD_HEADER_BYTES if path.startswith(JOURNALS_START) else 0)
 
 
 def head_digest(head: Head) -> str:
-    """xxh3_64 over the head without its inline body (the etag stands for that): equal where two replicas agree."""
+    """Return a head's xxh3_64 in hex, for comparing replicas. An inline body counts only through its ETag."""
     return xxhash.xxh3_64_hexdigest(msgspec.msgpack.encode(msgspec.structs.replace(head, body=None)))
 
 
 class WholeBody:
-    """A complete body with the interface of one that is still arriving."""
+    """A `BodySource` for a body that is already complete in memory."""
 
     def __init__(self, body: bytes) -> None:
         self.size_bytes: int | None = len(body)
         self._rest = body
 
     async def read(self) -> bytes:
-        """The whole body at the first call, then b""."""
+        """Return the whole body on the first call, and empty bytes afterwards."""
         rest, self._rest = self._rest, b""
         return rest
 
 
 class StreamedBody:
-    """Adapts an iterator of pieces to a BodySource."""
+    """A `BodySource` that reads from an async iterator of pieces, whose total length is `size_bytes`."""
 
     def __init__(self, pieces: AsyncIterator[bytes | memoryview], size_bytes: int) -> None:
         self.size_bytes: int | None = size_bytes
@@ -722,5 +797,8 @@ class StreamedBody:
 
 
 def site_name(cluster_id: str, epoch: int) -> str:
-    """What labels call a cluster. One that was recovered may have the id of the one that it replaces."""
+    """Return the name of a site in the metadata at origins: the cluster id, with `@epoch` after a recovery.
+
+    The epoch is needed because a recovered cluster may have the same id as the one that it replaces.
+    """
     return f"{cluster_id}@{epoch}" if epoch else cluster_id

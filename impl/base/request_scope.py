@@ -20,24 +20,24 @@ from impl.base.requester import ARRIVAL, CLIENT, Client
 from impl.base.shares import Holder
 
 FREE_BYTES: Final = 128 * 1024
-"""What each request may hold outside the budget, so that small requests never wait."""
+"""The memory that each request may use outside the budget, so that small requests never wait."""
 SHARES: Final = 4
-"""A principal's share is the budget divided by this. A single request may hold two shares."""
+"""The divisor that gives one principal's share of the document budget. A single request may hold two shares."""
 GRACE_S: Final = 2.0
-"""How long a request keeps its memory in any case."""
+"""The time after a reservation during which a request's memory cannot be recalled."""
 STALLED_S: Final = 10.0
-"""How long its client must be silent before any request may displace it."""
+"""The time after which a silent client counts as stalled, so that other requests may take its request's memory."""
 JSON_VALUE_BYTES: Final = 80
-"""The memory of a decoded value or name beyond its characters: a small CPython object and the reference to it."""
+"""The estimated overhead of each decoded JSON value or name: a small CPython object and the reference to it."""
 LISTING_BYTES: Final = 4 * 1024 * 1024
-"""An estimate for a page of a listing: 1,000 entries with long keys and metadata."""
+"""The estimated memory for one page of a listing, which has 1,000 entries with long keys and metadata."""
 INLINE_PARSE_BYTES_MAX: Final = 8 * 1024
 """The largest XML document or form that is parsed on the event loop, which takes a few milliseconds."""
 PARSING_MAX: Final = 16
-"""The principals that may have a larger one queued for the parser's thread, each of them one."""
+"""The maximum number of large documents that are queued for the parser thread. Each principal may queue one."""
 _PARSER: Final = ThreadPoolExecutor(1, "parser")  # parsing holds the GIL: more threads would only slow the event loop
 CANCEL_CHECK_S: Final = 1.0
-"""How often a request that waits checks whether its client has left."""
+"""The interval at which a waiting request checks whether its client has disconnected."""
 
 T = TypeVar("T")
 Claim = Callable[[Holder], None]
@@ -48,18 +48,21 @@ class Peer(Protocol):
 
     @property
     def waiting_since_s(self) -> float | None:
-        """Since when (monotonic) the request waits for the client to send or read; None if it does not."""
+        """The monotonic time since which the request has waited for its client to send or read, or else None."""
 
     @property
     def is_cancelled(self) -> bool:
-        """Has the client disconnected or given up?"""
+        """Whether the client has disconnected or cancelled the request."""
 
     def give_way(self) -> None:
-        """Fail the request, which is waiting for the client."""
+        """Fail a request that is waiting for its client, so that other requests can use its resources."""
 
 
 class DocumentBudget(CappedBudget):
-    """A node's memory for documents. A request waits for it at most `wait_s` seconds at a time."""
+    """A node's memory budget for data that requests hold whole, such as JSON, XML and listings.
+
+    Each reservation waits for at most `wait_s` seconds.
+    """
 
     def __init__(self, bytes_max: int, wait_s: float, waiting_max: int = WAITING_MAX) -> None:
         super().__init__(bytes_max, bytes_max // SHARES, "bytes for documents", waiting_max)
@@ -68,9 +71,11 @@ class DocumentBudget(CappedBudget):
 
 
 class RequestScope:
-    """The reservations of one request. Background work has no `peer`. It must be closed.
+    """The memory reservations of one request, which must be released with `close`.
 
-    `claim` counts the request against a holder's share of the listener's requests, or raises Overloaded.
+    Args:
+        peer: The client's connection, or None for background work.
+        claim: Counts the request against a holder's fair share of the listener's requests, or raises Overloaded.
     """
 
     __slots__ = ("_held_since_s", "_is_closed", "_loans", "_peer", "_sizes", "_total_bytes", "budget", "claim")
@@ -87,7 +92,7 @@ class RequestScope:
 
     @property
     def is_cancelled(self) -> bool:
-        """Is nobody waiting for the response any more?"""
+        """Whether the request's client has disconnected or cancelled. Always false for background work."""
         return self._peer is not None and self._peer.is_cancelled
 
     @property
@@ -96,7 +101,12 @@ class RequestScope:
         return not self._is_closed and self.is_cancelled
 
     async def reserve(self, name: str, size_bytes: int) -> None:
-        """See the function `reserve`."""
+        """Reserve memory until the scope closes. Of reservations with the same `name`, only the largest counts.
+
+        Raises:
+            DocumentTooLarge: The total is more than one request may hold.
+            Overloaded: The memory did not become free in time.
+        """
         more_bytes = size_bytes - self._sizes.get(name, 0)
         if more_bytes <= 0 or self._is_closed:
             return
@@ -115,7 +125,11 @@ class RequestScope:
         self._total_bytes += more_bytes
 
     def keep_only(self, size_bytes: int) -> bool:
-        """Replace all reservations by one for a document that already exists. False if it must be dropped instead."""
+        """Replace all reservations with one for a document that is already in memory, without waiting.
+
+        Returns:
+            Whether the budget allows that. If not, the caller must drop the document.
+        """
         kept = self._loan()
         if not self.budget.charge(kept, max(size_bytes - FREE_BYTES, 0)):
             return False
@@ -149,14 +163,14 @@ class RequestScope:
 
 
 SCOPE: Final[ContextVar[RequestScope | None]] = ContextVar("request_scope", default=None)
-"""None in the node's own work, whose size no client chooses."""
+"""The scope of the current request, or None in the node's own work, whose size no client controls."""
 
 
 @contextmanager
 def request_scope(
     budget: DocumentBudget, peer: Peer | None = None, claim: Claim | None = None
 ) -> Iterator[RequestScope]:
-    """Run the block as one request."""
+    """Make a new `RequestScope` the current one for a `with` block, and release its memory afterwards."""
     token = SCOPE.set(scope := RequestScope(budget, peer, claim))
     try:
         yield scope
@@ -203,7 +217,7 @@ async def unless_client_leaves(wait: Awaitable[T], is_shared: Callable[[], bool]
 
 
 class ClientWatch:
-    """Checks `has_left` every CANCEL_CHECK_S until `end` is called, and calls `on_left` once if it returns true."""
+    """A timer that polls `has_left` every CANCEL_CHECK_S, and calls `on_left` once when it returns true."""
 
     def __init__(self, has_left: Callable[[], bool], on_left: Callable[[], None]) -> None:
         self._has_left = has_left
@@ -211,7 +225,7 @@ class ClientWatch:
         self._timer = asyncio.get_running_loop().call_later(CANCEL_CHECK_S, self._check)
 
     def end(self) -> None:
-        """Stop checking."""
+        """Cancel the timer, so that `on_left` is no longer called."""
         self._timer.cancel()
 
     def _check(self) -> None:
@@ -222,22 +236,33 @@ class ClientWatch:
 
 
 async def reserve(name: str, size_bytes: int) -> None:
-    """Reserve memory until the current request ends. Of reservations with the same `name`, only the largest counts.
+    """Reserve memory from the node's document budget until the current request ends.
 
-    Raises DocumentTooLarge if no request may hold so much, and Overloaded if the memory does not become free in time.
+    Of reservations with the same `name`, only the largest counts. Outside a request, this function does nothing.
+
+    Raises:
+        DocumentTooLarge: The total is more than one request may hold.
+        Overloaded: The memory did not become free in time.
     """
     if (scope := SCOPE.get()) is not None:
         await scope.reserve(name, size_bytes)
 
 
 async def reserve_decoded(document: bytes) -> None:
-    """Reserve what a JSON document takes once it is decoded, which may be 40 times its size. Raises as `reserve`."""
+    """Reserve the memory that a JSON document will need once it is decoded, which may be 40 times its size.
+
+    Raises DocumentTooLarge or Overloaded, as `reserve` does.
+    """
     values = len(document) - len(document.translate(None, b",:[{"))
     await reserve("decoded body", len(document) + values * JSON_VALUE_BYTES)
 
 
 async def parsed(document: bytes, parse: Callable[[bytes], T]) -> T:
-    """Parse a document with Python code; a large one in a thread, at which principals take turns. Raises Overloaded."""
+    """Return `parse(document)`, computed in a shared thread if the document is too large for the event loop.
+
+    Raises:
+        Overloaded: The client did not get its turn at that thread in time.
+    """
     if len(document) <= INLINE_PARSE_BYTES_MAX:
         return parse(document)
     with ExitStack() as held:

@@ -1,7 +1,7 @@
-"""The client that a request is served for, so that shared resources can be divided fairly.
+"""Context variables that identify the current request and its client, so that resources can be shared fairly.
 
-The HTTP layer sets the address, and an API sets the account once a request is verified; tasks inherit both. The node's
-own background work has neither.
+The HTTP layer sets the client's address, and an API sets the account once the request is authenticated. Child tasks
+inherit both. The node's own background work has neither.
 """
 
 from collections.abc import Callable
@@ -14,9 +14,12 @@ from impl.base.shares import Holder
 
 
 class Client(msgspec.Struct, frozen=True):
-    """`address` is the network that the connection comes from, `account` the signer of the request; "" if unknown.
+    """The identity to which a request's use of shared resources is charged.
 
-    `origin` is the id of the origin of the request's bucket, or "" if the bucket has no origin of its own.
+    Attributes:
+        address: The network from which the connection comes, or "" if it is unknown.
+        account: The account that signed the request, or "" if it is unknown.
+        origin: The id of the origin of the request's bucket, or "" if the bucket has no origin of its own.
     """
 
     address: str = ""
@@ -30,7 +33,7 @@ class Client(msgspec.Struct, frozen=True):
 
     @property
     def principal(self) -> str:
-        """Who gets one share of a resource: an account with all its users, or else an address."""
+        """The name under which the client gets a share of a resource: its account, or "@address" if anonymous."""
         return self.account or f"@{self.address}"
 
 
@@ -53,12 +56,16 @@ CLIENT_REQUEST: Final[ContextVar[ClientRequest | None]] = ContextVar("client_req
 
 
 class Arrival(msgspec.Struct):
-    """When the head of the current request arrived. 0 once it is answered: tasks that it started may outlive it."""
+    """The arrival time, HTTP method and cache status of the current request.
+
+    `at_ms` is the time at which the headers arrived. It is set to 0 once the request is answered, because tasks that
+    the request started may outlive it.
+    """
 
     at_ms: int
     method: str = ""
     reads_all: bool = False
-    """Whether it is known to read the whole body of an object."""
+    """Whether the request is known to read the whole body of an object."""
     has_missed: bool = False
     """Whether the request has had to wait for an origin."""
     on_miss: tuple[Callable[[], None], ...] = ()
@@ -68,13 +75,13 @@ ARRIVAL: Final[ContextVar[Arrival | None]] = ContextVar("arrival", default=None)
 
 
 def current_read() -> Arrival | None:
-    """The current request, if it is a GET or HEAD that is not answered yet."""
+    """Return the current request's `Arrival` if it is an unanswered GET or HEAD, and otherwise None."""
     arrival = ARRIVAL.get()
     return arrival if arrival and arrival.at_ms and arrival.method in ("GET", "HEAD") else None
 
 
 def note_miss() -> None:
-    """The current request has to wait for an origin."""
+    """Record that the current request is a cache miss, and run its `if_missed` callbacks the first time."""
     if (arrival := ARRIVAL.get()) is not None and not arrival.has_missed:
         arrival.has_missed = True
         for count in arrival.on_miss:
@@ -82,7 +89,11 @@ def note_miss() -> None:
 
 
 def if_missed(count: Callable[[], None]) -> None:
-    """Call `count` once if the current request has missed, or when it does: that may be while its body is sent."""
+    """Call `count` once if the current request is a cache miss.
+
+    The call is made at once if the request has already waited for an origin. Otherwise it is made when that first
+    happens, which may be while the response's body is being sent.
+    """
     if (arrival := ARRIVAL.get()) is None:
         return
     if arrival.has_missed:

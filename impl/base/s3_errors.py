@@ -12,17 +12,20 @@ Pairs = tuple[tuple[str, str], ...]
 
 
 class S3Error(AmberioError):
-    """Base of the errors with AWS's codes.
+    """The base class of the errors that have AWS's error codes.
 
-    `message` is the default for `text`. `details` become elements of the response's XML, in the order given (`None` is
-    left out); `headers` are added to the response. For `docs/reference/errors.md`, `message` is the cause of an error
-    that has no docstring.
+    If a subclass has no docstring, `docs/reference/errors.md` shows its `message` as the cause.
+
+    Args:
+        text: The message for the client. The default is the class's `message`.
+        headers: Additional headers of the response.
+        **details: Additional elements of the response's XML, in order. Values that are None are left out.
     """
 
     message: ClassVar[str] = "We encountered an internal error. Please try again."
 
     def __init_subclass__(cls, status: int | None = None, code: str = "") -> None:
-        """A class that is declared with a `status` has a code of its own: by default, its name."""
+        """Give a subclass that is declared with a `status` its own error code, which by default is its name."""
         if status is not None:
             cls.code, cls.status = code or cls.__name__, status
 
@@ -38,7 +41,7 @@ class AccessControlListNotSupported(S3Error, status=400):
 
 
 class AccessDenied(S3Error, status=403):
-    """The key, the policy of the bucket or the ACL of the object does not allow this."""
+    """The permissions of the access key, the bucket's policy or the object's ACL do not allow this request."""
 
     message = "Access Denied"
     remedy = (
@@ -73,7 +76,7 @@ class BucketAlreadyExists(S3Error, status=409):
 
 class BucketAlreadyOwnedByYou(S3Error, status=409):
     message = "Your previous request to create the named bucket succeeded and you already own it."
-    remedy = "Go on: the bucket exists, and is yours."
+    remedy = "Nothing: the bucket exists, and is yours."
 
 
 class BucketNotEmpty(S3Error, status=409):
@@ -152,7 +155,7 @@ class InvalidBucketState(S3Error, status=409):
 
 
 class InvalidChunkSizeError(S3Error, status=403):
-    """A signed chunk is buffered until its signature is verified, so its size is limited."""
+    """A signed chunk of the upload is too large to be buffered until its signature is verified."""
 
     message = "The chunk is larger than is allowed here."
     remedy = "Use smaller chunks."
@@ -178,7 +181,7 @@ class InvalidPart(S3Error, status=400):
         "One or more of the specified parts could not be found. The part might not have been uploaded, or the "
         "specified entity tag might not have matched the part's entity tag."
     )
-    remedy = "Complete the upload with the ETags that the parts were answered with."
+    remedy = "Complete the upload with the ETags that UploadPart returned."
 
 
 class InvalidPartNumber(S3Error, status=416):
@@ -253,7 +256,7 @@ class MalformedACLError(S3Error, status=400):
 
 class MalformedPOSTRequest(S3Error, status=400):
     message = "The body of your POST request is not well-formed multipart/form-data."
-    remedy = "Send the form as browsers do."
+    remedy = "Encode the form as `multipart/form-data`."
 
 
 class MalformedPolicy(S3Error, status=400):
@@ -262,7 +265,7 @@ class MalformedPolicy(S3Error, status=400):
 
 
 class MalformedTrailerError(S3Error, status=400):
-    """Trailing headers that are malformed, or differ from those announced in x-amz-trailer; nothing was written."""
+    """The trailing headers are malformed, or differ from those announced in `x-amz-trailer`. Nothing was written."""
 
     message = "The request contained trailing data that was not well-formed or did not conform to our published schema."
     remedy = "Send the trailing headers that `x-amz-trailer` announces."
@@ -315,17 +318,17 @@ class NoSuchBucket(S3Error, status=404):
 
 class NoSuchBucketPolicy(S3Error, status=404):
     message = "The bucket policy does not exist"
-    remedy = "None is needed: the bucket has no policy."
+    remedy = "Nothing: the bucket has no policy."
 
 
 class NoSuchCORSConfiguration(S3Error, status=404):
     message = "The CORS configuration does not exist"
-    remedy = "None is needed: the bucket allows no other origins."
+    remedy = "Nothing: the bucket allows no other origins."
 
 
 class NoSuchConfiguration(S3Error, status=404):
     message = "The specified configuration does not exist."
-    remedy = "None is needed: no bucket has analytics, inventories, request metrics or intelligent tiering here."
+    remedy = "Nothing: no bucket has analytics, inventories, request metrics or intelligent tiering here."
 
 
 class NoSuchKey(S3Error, status=404):
@@ -335,22 +338,22 @@ class NoSuchKey(S3Error, status=404):
 
 class NoSuchLifecycleConfiguration(S3Error, status=404):
     message = "The lifecycle configuration does not exist"
-    remedy = "None is needed: the bucket has no such rules."
+    remedy = "Nothing: the bucket has no such rules."
 
 
 class NoSuchObjectLockConfiguration(S3Error, status=404):
     message = "The specified object does not have a ObjectLock configuration"
-    remedy = "None is needed: the version has no retention, or never had a legal hold."
+    remedy = "Nothing: the version has no retention, or never had a legal hold."
 
 
 class NoSuchPublicAccessBlockConfiguration(S3Error, status=404):
     message = "The public access block configuration was not found"
-    remedy = "Put one, if public access should be blocked."
+    remedy = "Call PutPublicAccessBlock if public access should be blocked."
 
 
 class NoSuchTagSet(S3Error, status=404):
     message = "The TagSet does not exist"
-    remedy = "None is needed: the bucket has no tags."
+    remedy = "Nothing: the bucket has no tags."
 
 
 class NoSuchUpload(S3Error, status=404):
@@ -358,7 +361,7 @@ class NoSuchUpload(S3Error, status=404):
         "The specified upload does not exist. The upload ID may be invalid, or the upload may have been aborted or "
         "completed."
     )
-    remedy = "Look whether the object is there; otherwise, begin a new upload."
+    remedy = "Check whether the object exists. If it does not, begin a new upload."
 
 
 class NoSuchVersion(S3Error, status=404):
@@ -368,11 +371,11 @@ class NoSuchVersion(S3Error, status=404):
 
 class NoSuchWebsiteConfiguration(S3Error, status=404):
     message = "The specified bucket does not have a website configuration"
-    remedy = "Give the bucket one ([websites](../use/website.md))."
+    remedy = "Give the bucket a [website configuration](../use/website.md)."
 
 
 class NotImplementedByS3(S3Error, status=501, code="NotImplemented"):
-    """A feature of S3 that is not supported here, or an input that is unknown."""
+    """The request uses an S3 feature that Amberio does not support, or an input that it does not recognise."""
 
     message = "A header or query you provided implies functionality that is not implemented."
     remedy = "Leave out what the message names; [S3 operations](s3.md) lists what is supported."
@@ -390,7 +393,7 @@ class OperationAborted(S3Error, status=409):
 
 class OwnershipControlsNotFound(S3Error, status=404, code="OwnershipControlsNotFoundError"):
     message = "The bucket ownership controls were not found"
-    remedy = "None is needed: the bucket's owner then owns all objects, and ACLs count."
+    remedy = "Nothing: the bucket's owner then owns all objects, and ACLs count."
 
 
 class PreconditionFailed(S3Error, status=412):
@@ -400,7 +403,7 @@ class PreconditionFailed(S3Error, status=412):
 
 class ReplicationConfigurationNotFound(S3Error, status=404, code="ReplicationConfigurationNotFoundError"):
     message = "The replication configuration was not found"
-    remedy = "None is needed: the bucket has no such rules."
+    remedy = "Nothing: the bucket has no such rules."
 
 
 class RequestExpired(S3Error, status=403, code="AccessDenied"):
@@ -415,14 +418,14 @@ class RequestIsNotMultiPartContent(S3Error, status=400):
 
 class RequestTimeTooSkewed(S3Error, status=403):
     message = "The difference between the request time and the current time is too large."
-    remedy = "Set the clocks of client and node; they may differ by 15 minutes."
+    remedy = "Correct the clocks of the client and the node. They may differ by at most 15 minutes."
 
 
 class ServerSideEncryptionConfigurationNotFound(
     S3Error, status=404, code="ServerSideEncryptionConfigurationNotFoundError"
 ):
     message = "The server side encryption configuration was not found"
-    remedy = "None is needed: the bucket encrypts only the objects whose requests ask for it."
+    remedy = "Nothing: the bucket encrypts only the objects whose requests ask for it."
 
 
 class SignatureDoesNotMatch(S3Error, status=403):

@@ -13,28 +13,28 @@ from typing import Final, NamedTuple
 
 SHARE: Final = 7 / 8
 GUARANTEED_SHARE: Final = 1 / 64
-"""A holder may always have this much of the whole, so that it is not locked out when others exceed their shares."""
+"""The fraction of a resource that a holder may always use, even when others have exceeded their shares."""
 
 
 class Holder(NamedTuple):
-    """An account, and the id of the origin that it uses. Anonymous clients count as one account, named ""."""
+    """The account and origin id to which a share of a resource belongs. All anonymous clients are the account ""."""
 
     account: str = ""
     origin: str = ""
 
 
 def share_of(capacity: float, held_by_others: int) -> float:
-    """Return how much of a resource one holder may have."""
+    """Return the amount of a resource that one holder may have: seven eighths of what the others leave."""
     return SHARE * (capacity - held_by_others)
 
 
 class Shares:
-    """How much of one resource each holder has. The caller enforces the limit on the total, if there is one."""
+    """A ledger of how much of one resource each account and origin holds. The caller enforces any total limit."""
 
     def __init__(self) -> None:
         self.total = 0
         self._held = Counter[tuple[str | None, str | None]]()
-        """The amounts by account and origin, where None stands for all of them."""
+        """The amounts held, by (account, origin). None in a key stands for the sum over all accounts or origins."""
 
     def add(self, holder: Holder, amount: int) -> None:
         """Record that a holder has taken this amount, or has released it if the amount is negative."""

@@ -7,7 +7,7 @@ P = ParamSpec("P")
 
 
 class Signal(Generic[P]):
-    """An event with any number of observers. They return nothing, so they can neither permit nor prevent anything."""
+    """An event that synchronously notifies any number of observers. Their results are ignored, so none can veto."""
 
     def __init__(self) -> None:
         self._observers: tuple[Callable[P, object], ...] = ()

@@ -1,6 +1,7 @@
-"""What S3's lists show of an object. The engine `sqlite` keeps it beside each head, so that lists need not read those.
+"""The summary of an object that S3 listings show.
 
-To show more, change the format of the database, too (impl/storage/sqlite/migrate.py).
+The `sqlite` engine stores a summary beside each head, so that a listing need not read heads. Adding a field therefore
+changes the database's format (impl/storage/sqlite/migrate.py).
 """
 
 from functools import lru_cache
@@ -16,9 +17,10 @@ CHECKSUM_TYPE: Final = CHECKSUM_START + "type"
 
 
 class Summary(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The current version of a path that is not deleted.
+    """The fields that an S3 listing shows for the current version of an object.
 
-    `labels` has the attributes that lists show, as one text: most objects of a page have the same.
+    `labels` holds the storage class and the kind of checksum in one string, because most objects of a page have the
+    same ones.
     """
 
     path: str
@@ -31,19 +33,22 @@ class Summary(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 def summary_of(path: str, head: Head) -> Summary:
-    """The summary of a head that is not deleted."""
+    """Return the fields that a listing shows for a head, which must not be deleted."""
     labels = _labels(head.attributes)
     return Summary(path, head.generation, head.version, head.etag or "", head.size_bytes, head.modified_ms, labels)
 
 
 def abridged_head(summary: Summary) -> Head:
-    """A head that has this summary, and nothing else. It is only good for lists."""
+    """Return a head that has only the fields of a summary. It has no body, so use it only for listings."""
     _, generation, version, etag, size_bytes, updated_at_ms, labels = msgspec.structs.astuple(summary)
     return Head(generation, False, etag, size_bytes, "", updated_at_ms, None, (), (), attributes_in(labels), version)
 
 
 def _labels(attributes: Attributes) -> str:
-    """Of a checksum there is only its dash, which marks one that is made of parts."""
+    """Encode the attributes that listings show as `name=value` lines.
+
+    A checksum's value is reduced to "-" if it is a composite of parts, and otherwise to "".
+    """
     labels = ""
     for name, value in attributes:
         if name in (STORAGE_CLASS, CHECKSUM_TYPE):
@@ -55,5 +60,5 @@ def _labels(attributes: Attributes) -> str:
 
 @lru_cache
 def attributes_in(labels: str) -> Attributes:
-    """The attributes of a summary."""
+    """Decode `Summary.labels` into (name, value) pairs."""
     return tuple(label.partition("=")[::2] for label in labels.split("\n")[:-1])

@@ -1,1 +1,1 @@
-"""Erasure coding as arithmetic: codes, their backends, and the format of a shard. No I/O; see impl/node/erasure."""
+"""The arithmetic of erasure coding, and the file format of a shard. The I/O is in impl/node/erasure."""

@@ -15,19 +15,30 @@ Bytes = bytes | memoryview
 
 
 class CodingBackend(Protocol):
-    """A systematic code of k data shards and m parities. All shards of a call have the same, even length."""
+    """The interface of a library that computes m parity shards from k data shards, and decodes them.
+
+    The code must be systematic, which means that the data shards are stored unchanged. Data shards have the indexes 0
+    to k - 1, and the parities follow. Callers pass shards that all have the same, even length.
+    """
 
     def encode(self, data: Sequence[Bytes]) -> Sequence[Bytes]:
-        """The m parities of the k data shards."""
+        """Return the m parity shards of the k data shards, in order."""
         ...
 
     def decode(self, shards: Mapping[int, Bytes]) -> Sequence[Bytes]:
-        """The k data shards, from any k shards by index. Raises ValueError if the code cannot do that."""
+        """Return the k data shards in order, given any k shards by index.
+
+        Raises ValueError if the code cannot decode this combination of shards.
+        """
         ...
 
 
 class Liberasurecode:
-    """One of the codes of pyeclib. Its header of a fragment is not stored, as a shard has its own."""
+    """A `CodingBackend` that uses the code `ec_type` of the pyeclib library.
+
+    The library's fragment header is removed after encoding and rebuilt for decoding, because a shard has its own
+    header.
+    """
 
     # struct fragment_header_s of liberasurecode's erasurecode.h: index, size, size of the backend's metadata, size of
     # the data, what is the same for all fragments, version, CRC-32 of all before the magic number, padding
@@ -61,7 +72,7 @@ class Liberasurecode:
 
 
 class Zfec:
-    """Rizzo's code. The library is under the GPL, so it is an extra."""
+    """A `CodingBackend` that uses Rizzo's code from zfec. That library is an optional extra, as it is under the GPL."""
 
     def __init__(self, k: int, m: int) -> None:
         zfec = import_module("zfec")  # an extra, without type hints
@@ -76,7 +87,7 @@ class Zfec:
 
 
 class Copies:
-    """Replication: one data shard, and parities that equal it."""
+    """A `CodingBackend` for plain replication: there is one data shard, and each parity is a copy of it."""
 
     def __init__(self, k: int, m: int) -> None:
         self._m = m
@@ -94,4 +105,4 @@ BACKENDS: Final[Mapping[str, Callable[[int, int], CodingBackend]]] = {
     "liberasurecode": partial(Liberasurecode, "liberasurecode_rs_vand"),
     "zfec": Zfec,
 }
-"""name -> (k, m) -> backend. A name is part of the format on disk."""
+"""The factories of the backends by name, each called with (k, m). The names are part of the format on disk."""

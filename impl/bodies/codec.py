@@ -1,8 +1,10 @@
-"""Computes the shards of a stripe from its bytes, and missing shards from others. Blocks: call it from a thread.
+"""Computes the shards of a stripe from its bytes, and missing shards from others.
+
+Encoding and decoding block, so call them from a thread.
 
 A locally repairable code is a pyramid code (Huang, Chen and Li, 2007). It starts from Reed-Solomon with one more
-parity, which must be the XOR of all data, and stores that one in pieces: the XOR of each group. So one lost shard is
-rebuilt from its group alone, and the pieces add up to the extra parity when more are lost.
+parity, which must be the XOR of all data, and stores that parity in pieces: the XOR of each group. A single lost shard
+is thus rebuilt from its group alone, and the pieces add up to the extra parity when more are lost.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -17,25 +19,31 @@ from impl.protocol.striping import WIDTH_MAX, groups, tolerance
 
 
 def shard_bytes(code: Code, size_bytes: int) -> int:
-    """The length of each shard of a stripe; the last data shards are padded with zeros."""
+    """Return the length of each shard of a stripe: `size_bytes / k`, rounded up to an even number.
+
+    The last data shards are padded with zeros.
+    """
     return -(-size_bytes // (2 * code.k)) * 2
 
 
 def covering(code: Code, size_bytes: int, span: range) -> range:
-    """The data shards that hold these bytes of a stripe."""
+    """Return the indexes of the data shards that hold the byte offsets `span` of a stripe of `size_bytes`."""
     each_bytes = shard_bytes(code, size_bytes)
     return range(span.start // each_bytes, -(-span.stop // each_bytes))
 
 
 def encode(code: Code, stripe: bytes) -> list[Bytes]:
-    """All shards of a stripe, by index."""
+    """Return all shards of a stripe in index order: data shards, local parities, and global parities."""
     each_bytes = shard_bytes(code, len(stripe))
     padded = memoryview(stripe.ljust(each_bytes * code.k, b"\0"))
     return _with_parities(code, [padded[at : at + each_bytes] for at in range(0, len(padded), each_bytes)])
 
 
 def rebuild(code: Code, shards: Mapping[int, Bytes], wanted: Collection[int]) -> dict[int, Bytes]:
-    """The wanted shards, from others by index. Raises ValueError unless `striping.sources` finds them sufficient."""
+    """Compute the shards with the wanted indexes from the available shards, and return them by index.
+
+    Raises ValueError if the available shards are too few. `striping.sources` tells which sets suffice.
+    """
     known = dict(shards)
     for members in groups(code):
         if len(lost := [index for index in members if index not in known]) == 1:
@@ -48,10 +56,12 @@ def rebuild(code: Code, shards: Mapping[int, Bytes], wanted: Collection[int]) ->
 
 @cache
 def undecodable(code: Code) -> tuple[int, ...] | None:
-    """A set of lost shards that the code should tolerate, and its backend does not; None if there is none.
+    """Return the indexes of some shards whose loss the code should tolerate, but its backend cannot decode.
 
-    This is a proof: all such sets are tried, on data that is a basis, and the code is linear. It takes a few
-    milliseconds for 8+4, and some seconds for 10+10. Raises InternalError without the backend's library.
+    The result is None if there is no such set. That is a proof, because all sets are tried on data that is a basis, and
+    the code is linear. The search takes a few milliseconds for 8+4, and some seconds for 10+10.
+
+    Raises InternalError if the backend's library is not installed.
     """
     basis = b"".join(bytes(2 * index) + b"\1" + bytes(2 * (code.k - index) - 1) for index in range(code.k))
     shards, data = encode(code, basis), range(code.k)
@@ -66,7 +76,7 @@ def undecodable(code: Code) -> tuple[int, ...] | None:
 
 
 def check_codes(bodies: BodySettings) -> None:
-    """Verify that the libraries decode each configured code after any loss that it tolerates. Raises ConfigError."""
+    """Raise ConfigError unless each configured code's library is installed, and decodes every tolerated loss."""
     errors = []
     for code in filter(None, bodies.codes.values()):
         if code.width > WIDTH_MAX or (code.local and code.k % code.local):
@@ -89,7 +99,7 @@ def _with_parities(code: Code, data: Sequence[Bytes]) -> list[Bytes]:
 
 
 def _data(code: Code, known: Mapping[int, Bytes]) -> Sequence[Bytes]:
-    """Decode the Reed-Solomon code underneath, in which the local parities are one shard."""
+    """Return the data shards, by decoding the Reed-Solomon code in which the local parities are one shard."""
     local, first_global = range(code.k, code.k + code.local), code.k + code.local
     inner = {index: known[index] for index in range(code.k) if index in known}
     shift = max(code.local - 1, 0)

@@ -24,7 +24,11 @@ NAME: Final = re.compile(r"([0-9a-f]{64})\.(\d{1,9})\.(\d\d?)-(\d\d?)-(\d\d?)-(\
 
 
 class Shard(NamedTuple):
-    """A shard whose `content` matches its entry among `digests`."""
+    """A verified shard of an erasure-coded stripe.
+
+    `number` is its index in the stripe. `digests` is the concatenated SHA-256 of all the stripe's shards, and `content`
+    matches its own entry there.
+    """
 
     stripe: PartRef
     number: int
@@ -36,7 +40,7 @@ class Shard(NamedTuple):
         return name_of(self.stripe, self.number)
 
     def chunks(self) -> tuple[bytes, Bytes]:
-        """Its file: the header, and the content."""
+        """Return the header and the content, which together make up the shard's file."""
         described = _start(self.name) + self.digests
         return described + hashlib.sha256(described).digest(), self.content
 
@@ -47,18 +51,18 @@ def code_of(stripe: PartRef) -> Code:
 
 
 def stripe_name(stripe: PartRef) -> str:
-    """What the names of a stripe's shards have in common."""
+    """Return the common prefix of a stripe's shard names: `<SHA-256>.<size>.<k>-<local>-<m>-<backend>`."""
     code = code_of(stripe)
     return f"{stripe.digest}.{stripe.size_bytes}.{code.k}-{code.local}-{code.m}-{code.backend}"
 
 
 def name_of(stripe: PartRef, index: int) -> str:
-    """The name of a shard's file."""
+    """Return the file name of a shard: the name of its stripe, a dot, and its index."""
     return f"{stripe_name(stripe)}.{index}"
 
 
 def named(name: str) -> tuple[PartRef, int] | None:
-    """The stripe and the index in a shard's name; None for any other name."""
+    """Parse the file name of a shard into its stripe and its index. Return None if it is not a valid name."""
     if (found := NAME.fullmatch(name)) is None:
         return None
     digest, size_bytes, k, local, m, backend, index = found.groups()
@@ -70,14 +74,18 @@ def named(name: str) -> tuple[PartRef, int] | None:
 
 
 def split(stripe: PartRef, chunks: Sequence[bytes]) -> list[Shard]:
-    """All shards of a stripe with these bytes."""
+    """Erasure-code the concatenated `chunks` with the stripe's code, and return all shards in index order."""
     contents = codec.encode(code_of(stripe), b"".join(chunks))
     digests = b"".join(hashlib.sha256(content).digest() for content in contents)
     return [Shard(stripe, index, digests, content) for index, content in enumerate(contents)]
 
 
 def seal_of(name: str, chunks: Iterable[bytes]) -> str:
-    """The seal in a file with this name, in hex. If the file can be parsed, that is a digest of all of it."""
+    """Return in hex the seal that is stored in a shard file: the SHA-256 that ends its header.
+
+    `chunks` are the bytes of the file, and are not verified. The header has the digest of the content, so the seal
+    identifies the whole file if `parse` accepts it. The result is "" if `name` is not the name of a shard.
+    """
     found = named(name)
     last = len(_start(name)) + _DIGEST_BYTES * (code_of(found[0]).width + 1) if found else 0
     header = b""
@@ -87,9 +95,10 @@ def seal_of(name: str, chunks: Iterable[bytes]) -> str:
 
 
 def parse(name: str, file: bytes, *, is_verified: bool = False) -> Shard:
-    """The shard in a file with this name.
+    """Parse and verify the bytes of a shard file, and return the shard.
 
-    Raises ChecksumMismatch if a single bit is wrong, unless it `is_verified` already.
+    Raises ChecksumMismatch if the name is not valid, or if any bit of the file is wrong. If `is_verified` is true, the
+    caller has already verified the file, and only the name is checked.
     """
     if (found := named(name)) is None:
         raise ChecksumMismatch(f"{name[:200]!r} is not the name of a shard")
@@ -103,7 +112,12 @@ def parse(name: str, file: bytes, *, is_verified: bool = False) -> Shard:
 
 
 def rebuilt(sources: Collection[Shard], wanted: Collection[int]) -> list[Shard]:
-    """The wanted shards of a stripe, from others that suffice. Raises ChecksumMismatch if they are not the writer's."""
+    """Return the shards with the wanted indexes, decoding those that are not among `sources`.
+
+    Raises:
+        ChecksumMismatch: The sources come from different writes, or a result does not match the writer's digest.
+        ValueError: The sources are too few.
+    """
     stripe, _, digests, _ = next(iter(sources))
     known = {shard.number: shard.content for shard in sources}
     if any(shard.digests != digests for shard in sources):

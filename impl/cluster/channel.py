@@ -18,9 +18,15 @@ from impl.protocol.upgrade import OLDEST
 
 PING_S: Final = 1.0
 SILENCE_S: Final = {"control": 3.0, "bulk": 20.0}
-"""A connection that is silent for this long despite pings is closed; parts may have to wait for a disk."""
+"""The time after which a connection that stays silent despite pings is closed, by channel name.
+
+The bulk channel gets longer, because parts may have to wait for a disk.
+"""
 BULK_PINGS: Final = 5
-"""Pings on a bulk link only keep it open, so they begin when it has been silent for this part of its limit."""
+"""The divisor that gives the idle time after which a bulk link is pinged, from its limit in SILENCE_S.
+
+Pings on a bulk link serve only to keep it open.
+"""
 HANDSHAKE_S: Final = 2.0
 RECONNECT_FIRST_S: Final = 0.02
 RECONNECT_MOST_S: Final = 1.0
@@ -33,7 +39,10 @@ log = structlog.get_logger(__name__)
 
 
 class Channel:
-    """A persistent connection to one node, and the requests that wait for a response on it."""
+    """An outgoing connection to one peer that reconnects automatically, and matches responses to requests.
+
+    `name` is "control" for small messages, or "bulk" for parts and listings.
+    """
 
     def __init__(self, node: str, address: tuple[str, int], name: str, endpoint: Endpoint) -> None:
         self._node = node
@@ -52,10 +61,15 @@ class Channel:
         self.last_error = "it was not dialled yet"
         self.has_refused = False
         self.newest_version = OLDEST
-        """The newest cluster version that the node supported when the last link was opened."""
+        """The newest cluster version that the peer supported when the last link was opened."""
 
     def ask(self, kind: FrameKind, payload: bytes, deadline_s: float, on_response: OnResponse) -> int | None:
-        """Send a request and return its id. If it cannot be sent, pass the error to `on_response` and return None."""
+        """Send a request without waiting, and return its id, or None if it cannot be sent.
+
+        `on_response` is called exactly once, with the response frame or with an error. If there is no link or the queue
+        is full, that happens immediately. `deadline_s` is a monotonic time. A PUT_PART request is only registered, and
+        the caller must send it.
+        """
         link = self._link
         if link is None:
             on_response(PeerError(f"{self._node} cannot be reached at {self._address[0]}:{self._address[1]}"))
@@ -74,7 +88,14 @@ class Channel:
     async def converse(
         self, kind: FrameKind, payload: bytes, timeout_s: float, chunks: Sequence[bytes | memoryview] = ()
     ) -> Frame:
-        """Send a request and wait for the frame that answers it. Raises AmberioError."""
+        """Send a request, and return the response frame. For PUT_PART, `chunks` are the bytes of the part.
+
+        Raises:
+            PeerError: The peer is unreachable, failed, or did not respond in time.
+            Overloaded: A queue is full, here or at the peer.
+            DiskFull: The peer has no space.
+            NeverWritten: The peer does not have the requested data.
+        """
         response: asyncio.Future[Frame | AmberioError] = asyncio.get_running_loop().create_future()
 
         def resolve(received: Frame | AmberioError) -> None:
@@ -97,7 +118,7 @@ class Channel:
         return received
 
     async def call(self, kind: FrameKind, request: object, response_type: type[T], timeout_s: float) -> T:
-        """`converse`, with the request encoded and the response decoded."""
+        """Encode and send a request, and return the decoded response. Raises the same errors as `converse`."""
         return wire.decode((await self.converse(kind, wire.encode(request), timeout_s))[2], type=response_type)
 
     def notify(self, kind: FrameKind, payload: bytes) -> None:
@@ -106,19 +127,20 @@ class Channel:
             self._link.send(kind, 0, payload)
 
     def status(self) -> PeerStatus:
+        """Return the peer's status. An otherwise healthy peer is suspect if this channel is down or silent."""
         seen, link = self._endpoint.liveness.status(self._node), self._link
         is_silent = link is None or self._endpoint.clock.monotonic_s() - link.received_s > 2 * PING_S
         return PeerStatus("suspect", seen.incarnation) if is_silent and seen.status == "healthy" else seen
 
     def silent_s(self) -> float:
-        """How long the node has left a request unanswered: since the first request after its last message."""
+        """Return the age of the first request sent since the peer's last message, or 0 if there is none or no link."""
         if self._link is None or self._link.received_s >= self._asked_s:
             return 0.0
         return self._endpoint.clock.monotonic_s() - self._asked_s
 
     @property
     def is_connected(self) -> bool:
-        """Is there a link, and has the node sent anything on it?"""
+        """Whether a link is open, and the peer has sent at least one frame on it."""
         return self._link is not None and self._link.has_received
 
     @property
@@ -154,17 +176,20 @@ class Channel:
         link.send(FrameKind.PING, 0, self._endpoint.pulse())
 
     def is_back(self) -> None:
-        """The node has just dialled this one: if a redial is pending, dial now."""
+        """End the wait before the next connection attempt, because the peer has just connected to this node."""
         if self._link is None:
             self._is_back.set()
 
     def leave_earlier(self, disk_generation: int) -> None:
-        """Hang up if the link was opened in an earlier disk generation of the node."""
+        """Close the link if the peer had a lower disk generation than the given one when the link was opened."""
         if self._link is not None and self._disk_generation < disk_generation:
             self._link.close(f"it had disk generation {self._disk_generation}, and now has {disk_generation}")
 
     async def renew(self, timeout_s: float) -> None:
-        """Hang up once no request is pending, and wait for the next link. Each wait ends after `timeout_s`."""
+        """Replace the link: wait until no request is pending, close the link, and wait for a new one.
+
+        Each of the two waits ends without an error after `timeout_s`.
+        """
         before = self._link
 
         async def until(holds: Callable[[], bool]) -> None:
@@ -179,7 +204,10 @@ class Channel:
         await until(lambda: self._link not in (None, before))
 
     def leave_if_older(self, other: "Channel") -> None:
-        """Hang up if another channel has reached a later process of the node. A power cut closes no connections."""
+        """Close the link if another channel has reached a newer process of the same peer.
+
+        A power cut does not close connections, so the link to the old process could still appear open.
+        """
         if self._link is not None and (self._disk_generation, self._incarnation) < (
             other._disk_generation,
             other._incarnation,
@@ -187,16 +215,18 @@ class Channel:
             self._link.close("it has restarted")
 
     def distrust(self, reason: str) -> None:
+        """Close the link because corrupt or forged bytes have arrived on it."""
         if self._link is not None:
             self._link.distrust(reason)
 
     def hang_up(self, reason: str) -> None:
+        """Close the link, and fail all pending requests with PeerError."""
         if self._link is not None:
             self._link.close(reason)
         self._fail_all(reason)
 
     async def keep(self) -> None:
-        """Dial, stay connected, and dial again; forever."""
+        """Keep the channel connected until this coroutine is cancelled, reconnecting with exponential backoff."""
         backoff_s = RECONNECT_FIRST_S
         while True:
             try:
@@ -291,7 +321,7 @@ class Channel:
             self._respond(on_response, PeerError(f"the connection to {self._node} is gone: {reason}"))
 
     def _respond(self, on_response: OnResponse, response: Frame | AmberioError) -> None:
-        """Pass on a response or error; a caller that fails on it must not block other callers."""
+        """Call a response callback, and log any exception from it, so that other requests are not affected."""
         try:
             on_response(response)
         except Exception:
@@ -315,9 +345,10 @@ RESPONSE_BYTES_MAX: Final = 8192
 
 
 class Dialled(asyncio.Protocol):
-    """Requests a link. `done` resolves once the other end has proved that it knows the secret, or fails with an error.
+    """The asyncio protocol of an outgoing peer connection during its handshake.
 
-    The errors are LinkRefused and PeerError.
+    The future `done` resolves to the peer's Hello and the session's seals once the peer has proved that it knows the
+    cluster secret. Otherwise the future fails with LinkRefused or PeerError.
     """
 
     def __init__(self, dialling: Dialling, host: str) -> None:

@@ -1,7 +1,8 @@
-"""Compares this node's wall clock with those of the others. Nothing is ordered by it, but signatures and locks expire.
+"""Compares this node's wall clock with the clocks of its peers.
 
-A node whose clock is wrong refuses every signed request, and would otherwise look healthy. Pings carry the time at
-which they were sent; one that is delayed only makes a retention end later.
+No events are ordered by wall clocks, but signatures and object locks expire by them. A node with a wrong clock refuses
+every signed request, and would otherwise look healthy. Each ping carries the time at which it was sent. A delayed ping
+only makes a retention period end later.
 """
 
 from collections.abc import Collection, Iterator
@@ -17,17 +18,17 @@ from impl.base.environment import Clock
 from impl.protocol.retention import QuorumTime, quorum_time
 
 READING_LIFETIME_S: Final = 10.0
-"""For how long the time in a ping counts towards the quorum's."""
+"""The time for which the clock reading in a peer's ping counts towards the quorum time."""
 LOG_ABOVE_S: Final = 60.0
 LOG_EVERY_S: Final = 60.0
 ERROR_ABOVE_S: Final = 15 * 60.0
-"""Beyond this, no request signed with the right time is accepted (`SKEW_S` of impl/access/auth/verifier.py)."""
+"""The clock error above which correctly signed requests are refused (`SKEW_S` in impl/access/auth/verifier.py)."""
 
 log = structlog.get_logger(__name__)
 
 
 class Clocks(Collector):
-    """How far the clocks of the `others` are ahead of this node's."""
+    """The offsets between this node's wall clock and those of the nodes in `others`, as measured from their pings."""
 
     def __init__(self, clock: Clock, others: Collection[str]) -> None:
         self._clock = clock
@@ -37,13 +38,13 @@ class Clocks(Collector):
         self._logged_s: float | None = None
 
     def follow(self, others: Collection[str]) -> None:
-        """Count the clocks of these nodes from now on."""
+        """Replace the set of peers whose clocks count, and discard the readings of all others."""
         self._others = frozenset(others)
         for gone in self._readings.keys() - self._others:
             del self._readings[gone], self._ahead_s[gone]
 
     def received(self, node: str, time_ms: int) -> None:
-        """Process the time at which another node sent a ping."""
+        """Record the wall-clock time in a peer's ping, and log a warning if this node's clock is far off."""
         if node not in self._others:
             return
         self._ahead_s[node] = (time_ms - self._clock.now_ms()) / 1000
@@ -56,12 +57,19 @@ class Clocks(Collector):
 
     @property
     def behind_s(self) -> float:
-        """How far this clock is behind most of the cluster's, negative if ahead; 0 if no majority differs from it."""
+        """The seconds by which this node's clock is behind the cluster's median, or a negative number if ahead.
+
+        The value is 0 if no majority differs from this clock.
+        """
         ahead = (0.0, *self._ahead_s.values())
         return min(median_low(ahead), median_high(ahead), key=abs)
 
     def quorum_time(self) -> QuorumTime:
-        """The time by most nodes. Their readings age by the monotonic clock, so a jump of ours does not move them."""
+        """Return bounds on the current time according to the clocks of a majority of nodes.
+
+        The peers' readings are advanced by the monotonic clock, so a jump of this node's wall clock does not affect
+        them.
+        """
         now_s = self._clock.monotonic_s()
         others_ms = [
             time_ms + int((now_s - read_s) * 1000)
@@ -71,7 +79,7 @@ class Clocks(Collector):
         return quorum_time(self._clock.now_ms(), others_ms, len(self._others) + 1)
 
     def error(self) -> str | None:
-        """Why this node accepts no signed request, if its clock is the reason."""
+        """Return a message if this node's clock is so wrong that signed requests are refused, and otherwise None."""
         behind_s = self.behind_s
         if abs(behind_s) <= ERROR_ABOVE_S:
             return None
@@ -79,5 +87,5 @@ class Clocks(Collector):
         return f"its clock is {abs(behind_s):.0f} s {how} those of most nodes, so it refuses signed requests; set it"
 
     def collect(self) -> Iterator[Metric]:
-        """The metric of this class, for Prometheus."""
+        """Yield the metric of this node's clock offset."""
         yield metrics.CLOCK_BEHIND.of(self.behind_s)

@@ -1,11 +1,13 @@
-"""Disk generations, as the links need them: which nodes to admit, and what to record before a link is used.
+"""The rules by which peer links check and record disk generations.
 
-Both ends state their disk generation as a link opens (see impl/storage/records.py). Two rules follow:
+A node's disk generation increases when it loses a disk (impl/storage/records.py). Both ends of a link state theirs in
+the handshake, and two rules apply:
 
-- A node with an earlier generation than is known here is a lost disk that has come back: its messages are refused.
-- A node's generation is recorded before its messages are accepted or requests are sent to it. So if its vote ever
-  counted, some node knows its generation when it comes back empty. The first is learned from the link itself. A later
-  one is learned only from FENCE_DISK, as the messages of earlier ones must be dropped at the same time.
+- A peer that states a lower generation than is known here is refused, because its lost disk has come back.
+- A peer's generation is recorded before any messages are exchanged with it. If its vote has ever counted, some node
+  therefore knows its generation when it returns with an empty disk. The first generation is learned from the handshake.
+  A later one is learned only from FENCE_DISK, because the messages of earlier generations must be dropped at the same
+  time.
 """
 
 from collections.abc import Mapping
@@ -15,7 +17,7 @@ from impl.cluster.handshake import LinkRefused
 
 
 class DiskGenerationStore(Protocol):
-    """What a node's disks know of disk generations (impl/storage/records.py)."""
+    """The durable record of this node's disk generation and those of its peers (impl/storage/records.py)."""
 
     @property
     def disk_generation(self) -> int: ...
@@ -27,7 +29,11 @@ class DiskGenerationStore(Protocol):
 
 
 class DiskGenerations:
-    """The disk generations of all nodes. This node has none while it is still asking others for it."""
+    """The known disk generations of all nodes, which decide whether a peer may open a link.
+
+    A node's disk generation increases each time it loses a disk. If `is_asking` is true, this node is still asking its
+    peers for its own generation, and states 0.
+    """
 
     def __init__(self, known: DiskGenerationStore, is_asking: bool = False) -> None:
         self._known = known
@@ -39,11 +45,11 @@ class DiskGenerations:
         return self._known.disk_generation if self._known.is_initialised and not self._is_asking else 0
 
     def of(self, node: str) -> int:
-        """The latest known disk generation of another node; 0 if none is known."""
+        """Return the latest known disk generation of a peer, or 0 if none is known."""
         return self._known.disk_generations.get(node, 0)
 
     def admit(self, node: str, disk_generation: int) -> None:
-        """Raise LinkRefused if a later disk generation of the node is known; 0, an uninitialised node, is admitted."""
+        """Raise LinkRefused if a peer states an outdated disk generation. 0, an uninitialised peer, is accepted."""
         known = self.of(node)
         if not 0 < disk_generation < known:
             return
@@ -55,13 +61,15 @@ class DiskGenerations:
         )
 
     def must_record(self, node: str, disk_generation: int) -> bool:
-        """Must this disk generation be recorded before the link is used?"""
+        """Return whether a peer's disk generation is the first seen here, and must be saved before its link is used."""
         return self.own > 0 and disk_generation > 0 and self.of(node) == 0
 
     async def learn(self, node: str, disk_generation: int) -> None:
-        """Record the disk generation durably; raises DiskFull.
+        """Record a peer's disk generation durably.
 
-        Raises LinkRefused as `admit` does, also if a later disk generation was learned meanwhile.
+        Raises:
+            LinkRefused: A higher generation is known, or became known during the call.
+            DiskFull: The record cannot be written.
         """
         self.admit(node, disk_generation)
         if self.of(node) < disk_generation:

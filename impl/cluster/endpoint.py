@@ -1,4 +1,4 @@
-"""This node's end of its links to others: what every link needs, whichever side has opened it."""
+"""The state that all peer links of a node share, whether they are incoming or outgoing."""
 
 from collections.abc import Callable, Iterator
 from typing import Final
@@ -20,12 +20,12 @@ from impl.protocol.membership import Membership
 
 
 class Epochs:
-    """The latest membership that this node knows, and how it spreads. Spec: Enter of spec/membership/Membership.tla.
+    """The latest cluster membership that this node knows (`Enter` in spec/membership/Membership.tla).
 
-    A link carries the sender's membership ahead of the first frame that is sent in its epoch, and the receiver enters
-    that epoch before it reads on (link.py). Seals keep the frames of a link complete and in order. So nothing passes
-    from a later epoch to an earlier one: if a node is in the same epoch when it asks and when it counts the reply, the
-    other node has answered in that epoch. In epoch 0 nothing is sent.
+    Each version of the membership is an epoch. A link sends the membership before the first frame of each epoch after
+    0, and the receiver enters that epoch before it reads further (link.py). Seals keep a link's frames complete and in
+    order, so no message passes from a later epoch to an earlier one. If a node is in the same epoch when it sends a
+    request and when it counts the reply, the peer has therefore replied in that epoch.
     """
 
     def __init__(self, membership: Membership) -> None:
@@ -33,13 +33,13 @@ class Epochs:
         self._followers: list[Callable[[Membership], None]] = []
 
     def follow(self, follower: Callable[[Membership], None]) -> None:
-        """Call `follower` with each membership after that of epoch 0, beginning with the current one."""
+        """Register a callback for each new membership. Unless the epoch is 0, it also gets the current one at once."""
         self._followers.append(follower)
         if self.current.epoch:
             follower(self.current)
 
     def enter(self, membership: Membership) -> None:
-        """Enter the epoch of a membership that was chosen, unless this node is there already, or beyond."""
+        """Adopt a membership that the cluster has chosen, and notify the callbacks, if its epoch is a newer one."""
         if membership.epoch > self.current.epoch:
             self.current = membership
             for follower in self._followers:
@@ -57,7 +57,7 @@ class LinkCounters(Collector):
         self.refused: dict[Reason, int] = dict.fromkeys(REASONS, 0)
 
     def collect(self) -> Iterator[Metric]:
-        """The metric families, as Prometheus expects them."""
+        """Yield the metrics that count the frames, bytes and refusals of peer links."""
         directions = (("sent", self.sent), ("received", self.received))
         yield metrics.LINK_FRAMES.by(
             {(name, kind.name.lower()): count for name, counts in directions for kind, count in counts.items()}
@@ -68,14 +68,14 @@ class LinkCounters(Collector):
 
 
 AGAIN_S: Final = 60.0
-"""How long the same reason for the same address is not logged again; nodes dial about once a second."""
+"""The minimum interval between warnings for the same address and reason. Peers redial about once a second."""
 KNOWN_MAX: Final = 1000
 
 log = structlog.get_logger(__name__)
 
 
 class LinkRefusals:
-    """The links that one node refuses, and those that others refuse to it."""
+    """A counter and rate-limited log of refused peer links, both incoming and outgoing."""
 
     def __init__(self, clock: Clock, counters: LinkCounters) -> None:
         self._clock = clock
@@ -83,9 +83,9 @@ class LinkRefusals:
         self._logged_s: dict[tuple[str, str], float] = {}
 
     def add(self, event: str, address: str, refused: LinkRefused) -> None:
-        """Count a refusal, and log it; `address` is the other node's.
+        """Count a refused link, and log it with the message `event` and the peer's address.
 
-        That a starting node is not ready yet is logged at debug level only.
+        Recent repetitions, and refusals by a node that is still starting, are logged only at debug level.
         """
         self._counters.refused[refused.reason] += 1
         now_s, key = self._clock.monotonic_s(), (address, refused.reason)
@@ -100,7 +100,10 @@ class LinkRefusals:
 
 
 class Endpoint:
-    """This node's identity, and what it knows of the others; also counts the traffic of all links."""
+    """The state that all peer links of a node share: its identity, secret, view of the peers, and counters.
+
+    `before_bytes` is called before each write to a link, so that trace events can be written first.
+    """
 
     def __init__(
         self,
@@ -116,7 +119,6 @@ class Endpoint:
         advanced: AdvancedSettings = ADVANCED_DEFAULTS,
         version: ClusterVersion | None = None,
     ) -> None:
-        """`before_bytes` runs before each write to a link, so that trace events are written first."""
         self.advanced = advanced
         self.identity = identity
         self.version = version or ClusterVersion(Unrecorded())
@@ -133,11 +135,14 @@ class Endpoint:
         self.epoch = 0
 
     def pulse(self) -> bytes:
-        """The payload of a ping, or of its response, that is sent now."""
+        """Return the payload for a PING or PONG frame, in the format of the current cluster version."""
         return self.liveness.pulse(self.version.current)
 
     def carry(self, epochs: Epochs) -> None:
-        """Have the links spread the membership. Call it before anything else follows `epochs`, and may send."""
+        """Make all links send and receive changes of membership.
+
+        Call this before registering any other callback with `epochs`, because such a callback may send frames.
+        """
         self.epochs = epochs
         epochs.follow(self._enter)
 

@@ -39,20 +39,24 @@ DETAIL_MAX: Final = 4000
 NONCE_CHARS: Final = 32
 TEXT_MAX: Final = 400
 DISK_GENERATION_MAX: Final = 2**32
-"""More than any node needs; beyond 2**43, incarnations would run out of numbers (impl/storage/records.py)."""
+"""The highest disk generation that a handshake accepts, which is more than any node needs.
+
+Above 2**43, incarnations would run out of numbers (impl/storage/records.py).
+"""
 _SAME_RELEASE: Final = "run the same release on both (docs/operate/upgrades.md)"
 
 Reason = Literal[
     "version", "secret", "cluster", "name", "address", "settings", "disk_generation", "starting", "silence", "forged"
 ]
-"""Why a link is refused or ended; the label of amberio_link_refusals_total."""
+"""The reason why a link was refused or ended, which is also the label of amberio_link_refusals_total."""
 REASONS: Final[tuple[Reason, ...]] = get_args(Reason)
 
 
 class LinkRefused(Unauthorised):
-    """A refused link: `reason` is for programs, the text for the operator of either node.
+    """A link between two nodes was refused by one of them.
 
-    Health checks show the text to any client; `detail` is only logged.
+    `reason` is a code for programs, and the message is for the operator of either node. Health checks show the message
+    to any client, whereas `detail` is only logged.
     """
 
     def __init__(self, reason: Reason, text: str, detail: str = "") -> None:
@@ -62,7 +66,7 @@ class LinkRefused(Unauthorised):
 
 
 class NodeIdentity(msgspec.Struct, frozen=True):
-    """How a node identifies itself when it dials, and when it is dialled. `settings`: see impl/config/agreed.py."""
+    """The identity that a node presents in handshakes. `settings` has the values from impl/config/agreed.py."""
 
     node_id: str
     incarnation: int
@@ -71,7 +75,7 @@ class NodeIdentity(msgspec.Struct, frozen=True):
 
 
 class Hello(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
-    """The greeting of one end of a new link: its identity, the node that it expects there, and a 128-bit nonce."""
+    """The handshake message of one end of a link, with its identity, the peer that it expects, and a 128-bit nonce."""
 
     cluster: str
     sender: str
@@ -86,14 +90,14 @@ class Hello(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaul
 
 
 class Seals(msgspec.Struct, frozen=True):
-    """The seals of one end of a link: one for records that it sends, one for those that it receives."""
+    """The message authenticators of one end of a link, for the records that it sends and those that it receives."""
 
     sending: Seal
     receiving: Seal
 
 
 class Dialling:
-    """The dialler's part of one handshake."""
+    """The state of one handshake at the node that opens the connection. This class does no I/O."""
 
     def __init__(self, secret: Secret, hello: Hello) -> None:
         self._secret = secret
@@ -104,12 +108,16 @@ class Dialling:
         """The newest cluster version that the responder supports, once its response has been checked."""
 
     def request(self, host: str) -> bytes:
-        """The HTTP request that asks for a link."""
+        """Return the HTTP upgrade request that starts the handshake, with this node's Hello and proof."""
         head = f"GET {TARGET} HTTP/1.1\r\nHost: {host}\r\n".encode()
         return head + _headers(self._hello.version, self._sent, _proof(self._key, b"dialler", self._sent))
 
     def check_response(self, head: bytes) -> tuple[Hello, Seals]:
-        """Check the other end's response; returns its Hello and the session's seals. Raises LinkRefused."""
+        """Verify the status line and headers of the peer's response, and return its Hello and the session's seals.
+
+        Raises:
+            LinkRefused: The peer refused, does not know the secret, is incompatible, or is not the expected node.
+        """
         status, headers = _parsed(head)
         if status != "101":
             raise _refusal(status, headers)
@@ -129,7 +137,7 @@ class Dialling:
 
 
 class Greeting(msgspec.Struct, frozen=True):
-    """The responder's part: the dialler's Hello, the response, and the seals that only the real dialler shares."""
+    """The result of accepting a handshake: the dialler's Hello, the HTTP response to send, and the session's seals."""
 
     hello: Hello
     response: bytes
@@ -147,7 +155,18 @@ def greet(
     epoch: int = 0,
     version: int = OLDEST,
 ) -> Greeting:
-    """Answer a request for a link; raises LinkRefused. The dialler has proved nothing until it has sealed a record."""
+    """Verify the headers of an incoming request for a peer link, and return the response and the session's seals.
+
+    The request could be a replay. Do not trust the dialler until it has sent a correctly sealed record.
+
+    Args:
+        nonce: A fresh random value for this handshake.
+        members: The ids of the nodes that may connect. A node from an epoch later than `epoch` is also accepted.
+        version: This node's cluster version.
+
+    Raises:
+        LinkRefused: The dialler's protocol, secret, cluster, node ids or agreed settings do not match.
+    """
     if (requested := headers.get(b"upgrade", b"nothing").decode("latin-1")[:40]) not in PROTOCOLS:
         spoken = " and ".join(PROTOCOLS)
         raise LinkRefused("version", f"{own.node_id} speaks {spoken}, the caller {requested!r}; {_SAME_RELEASE}")
@@ -184,7 +203,10 @@ def greet(
 
 
 def refusal(refused: LinkRefused) -> bytes:
-    """The HTTP response that gives the dialler the reason. It is not authenticated, so it is for logs only."""
+    """Return the HTTP 403 response that tells a dialler why it was refused.
+
+    The response is not authenticated, so the dialler may use the reason only for diagnostics.
+    """
     stated = {REFUSAL: f"{refused.reason}: {refused}", DETAIL: refused.detail[:DETAIL_MAX]}
     lines = (
         f"{name.decode()}: {_printable(text.encode('ascii', 'replace'))}\r\n" for name, text in stated.items() if text
@@ -193,13 +215,19 @@ def refusal(refused: LinkRefused) -> bytes:
 
 
 def differences(ours: Mapping[str, str], here: str, theirs: Mapping[str, str], there: str) -> dict[str, str]:
-    """A description of each agreed setting that differs, by key. `here` and `there` say where the values are from."""
+    """Compare two sets of agreed settings, and return a description of each difference, by key.
+
+    `here` and `there` are phrases that name the sources of `ours` and `theirs`, such as "on n1".
+    """
     keys = sorted(key for key in ours.keys() | theirs.keys() if ours.get(key) != theirs.get(key))
     return {key: f"{key} is {ours.get(key, 'unknown')} {here} but {theirs.get(key, 'unknown')} {there}" for key in keys}
 
 
 def overheard(secret: Secret, request: bytes, response: bytes) -> tuple[Seal, Seal]:
-    """The seals of a session whose handshake was observed, the dialler's first: for a simulator that edits frames."""
+    """Derive a session's seals from its recorded handshake, so that the simulator can read and edit frames.
+
+    The first seal is for the records that the dialler sends, and the second for those of the responder.
+    """
     (_, requested), (_, response_hello) = _parsed(request), _parsed(response)
     return _seals(secret, requested[HELLO], response_hello[HELLO])
 
@@ -227,7 +255,7 @@ def _check(hello: Hello, own: NodeIdentity, members: Collection[str]) -> None:
 
 
 def _proof(key: bytes, role: bytes, *texts: bytes) -> bytes:
-    """The HMAC over a role and texts; each text has a length prefix, so that their boundaries cannot shift."""
+    """Return the HMAC over a role and texts. Each text has a length prefix, so that boundaries cannot shift."""
     mac = hmac.new(key, role, "sha256")
     for text in texts:
         mac.update(len(text).to_bytes(4, "big") + text)
@@ -235,7 +263,7 @@ def _proof(key: bytes, role: bytes, *texts: bytes) -> bytes:
 
 
 def _seals(secret: Secret, dialled: bytes, response_hello: bytes) -> tuple[Seal, Seal]:
-    """The seals for records to the responder, and for records to the dialler."""
+    """Derive the seal for records to the responder, and the seal for records to the dialler."""
     keys = (_proof(secret.link_key, way, dialled, response_hello) for way in (b"to responder", b"to dialler"))
     there, back = map(Seal, keys)
     return there, back
@@ -267,7 +295,7 @@ def _decoded(encoded: bytes) -> Hello:
 
 
 def _parsed(head: bytes) -> tuple[str, dict[bytes, bytes]]:
-    """The status code (the second word of the first line), and the headers."""
+    """Return the status code of an HTTP response, and its headers with lower-case names."""
     first, *lines = head.split(b"\r\n")
     pairs = (line.partition(b": ") for line in lines)
     words = first.decode("latin-1").split()
@@ -275,7 +303,7 @@ def _parsed(head: bytes) -> tuple[str, dict[bytes, bytes]]:
 
 
 def _refusal(status: str, headers: Mapping[bytes, bytes]) -> LinkRefused:
-    """The reason that the other end gives, made printable."""
+    """Return the error for a response that refuses a link, with the peer's reason made printable."""
     stated = _printable(headers.get(REFUSAL, b""))
     named, _, text = stated[:TEXT_MAX].partition(": ")
     for reason in REASONS:

@@ -1,6 +1,6 @@
-"""One connection between two nodes, at either end: batches outgoing frames, decodes incoming ones, and tracks silence.
+"""A single connection between two nodes, which batches outgoing frames, decodes incoming ones, and tracks silence.
 
-`peers.py` (requests) and `serving.py` (answers) handle the frames.
+Both ends use this module. `peers.py` sends requests over links, and `serving.py` responds to them.
 """
 
 import asyncio
@@ -17,21 +17,27 @@ from impl.cluster.handshake import Seals
 from impl.cluster.wire import BadFrame, Forged, Frame, FrameDecoder, FrameKind, frame, records
 
 QUEUE_BYTES_MAX: Final = 32 * 1024 * 1024
-"""Bytes that may be queued for a node that does not read; beyond that, the connection is closed."""
+"""The maximum number of bytes queued for a peer that is not reading. Above it, the connection is closed."""
 HASHED_ON_LOOP_BYTES_MAX: Final = 64 * 1024
-"""Handing this much to a thread would cost about as much as hashing it."""
+"""The largest input that is hashed on the event loop. Handing it to a thread would cost about as much."""
 
 log = structlog.get_logger(__name__)
 
 
 async def digest_of_pages(pages: bytes) -> str:
-    """The SHA-256 that authenticates pages of the cache on a link. A whole block would stall the event loop."""
+    """Return the hex SHA-256 that authenticates cached pages on a link. Large inputs are hashed in a thread."""
     is_short = len(pages) <= HASHED_ON_LOOP_BYTES_MAX
     return (hashlib.sha256(pages) if is_short else await asyncio.to_thread(hashlib.sha256, pages)).hexdigest()
 
 
 class Link(asyncio.Protocol):
-    """Sends and receives frames."""
+    """An authenticated connection between two nodes, which exchanges frames after the handshake.
+
+    Args:
+        on_frame: Called with each received frame, except EPOCH and VERSION, which the link handles itself.
+        on_lost: Called once, with the reason, when the link closes.
+        versions: The cluster versions stated in the handshake, first this node's and then the peer's.
+    """
 
     def __init__(
         self,
@@ -41,7 +47,6 @@ class Link(asyncio.Protocol):
         seals: Seals,
         versions: tuple[int, int],
     ) -> None:
-        """`versions` are the cluster versions in the handshake: this end's, and the other's."""
         self._sent_version, self.version = versions
         """The cluster version of the frames that are received."""
         self.received_s = endpoint.clock.monotonic_s()
@@ -75,7 +80,7 @@ class Link(asyncio.Protocol):
             self.data_received(leftover)
 
     def send(self, kind: FrameKind, request_id: int, payload: bytes) -> None:
-        """Queue a frame, sent together with others of this iteration of the event loop; dropped if the link is gone."""
+        """Queue a frame, to be sent in one batch with others from this event loop iteration. A closed link drops it."""
         if not self.is_open:
             return
         if self._sent_version != self._endpoint.version.current:
@@ -91,7 +96,7 @@ class Link(asyncio.Protocol):
             self._loop.call_soon(self._flush)
 
     async def send_large(self, kind: FrameKind, request_id: int, payload: bytes) -> None:
-        """Like `send`, once the other side has taken what was sent before: many of them would overflow the queue."""
+        """Wait until the write buffer has space, and then send a frame, so that large frames cannot overflow it."""
         async with self._part_turn:
             await self._writable.wait()
             self.send(kind, request_id, payload)
@@ -100,7 +105,10 @@ class Link(asyncio.Protocol):
     async def send_part(
         self, kind: FrameKind, request_id: int, header: bytes, chunks: Sequence[bytes | memoryview]
     ) -> None:
-        """Send a frame and the part that follows it, as fast as the other side reads; other frames wait."""
+        """Send a header frame and then the raw bytes of a part, as fast as the peer reads them.
+
+        Other frames wait meanwhile. If the transfer is cancelled, the link is closed.
+        """
         async with self._part_turn:
             self.send(kind, request_id, header)
             self._flush()
@@ -125,17 +133,17 @@ class Link(asyncio.Protocol):
 
     @property
     def is_stale(self) -> bool:
-        """Was the last frame sent in an earlier epoch than this node is in? (see `Epochs`)"""
+        """Whether the peer sent its latest frame in an earlier membership epoch than this node's (see `Epochs`)."""
         return self._received_epoch < self._endpoint.epoch
 
     @property
     def waiting_bytes(self) -> int:
-        """Bytes in the write buffer, which the other side has not taken yet."""
+        """The number of bytes that are waiting in the write buffer."""
         return self._transport.get_write_buffer_size() if self.is_open else 0
 
     @property
     def taken_bytes(self) -> int:
-        """Bytes that the other side has taken since the link was opened."""
+        """The number of bytes that have left the write buffer since the link was opened."""
         return self._written_bytes - self.waiting_bytes
 
     def pause_receiving(self, paused: bool) -> None:
@@ -156,7 +164,7 @@ class Link(asyncio.Protocol):
             self._on_lost(self, reason)
 
     def distrust(self, reason: str) -> None:
-        """Close the connection because of bytes that the other end did not send; counted, and logged as an error."""
+        """Close the link because corrupt or forged bytes have arrived, and count and log the incident."""
         if self.is_open:
             self._counters.refused["forged"] += 1
             log.error("forged bytes on a link", reason=reason)

@@ -1,7 +1,8 @@
-"""Accepts the links that other nodes dial: who may open one, which are open, and what uninitialised nodes may ask.
+"""Authenticates and tracks the links that other nodes open to this one.
 
-An uninitialised node does not know yet which disk generation it is in (impl/node/startup/bootstrap.py). It runs only
-this part of the server, and admits only other uninitialised nodes. Initialised nodes answer the same requests.
+An uninitialised node does not know its disk generation yet (impl/node/startup/bootstrap.py). It runs only this part of
+the peer server, and admits only other uninitialised nodes. This module also responds to the few requests that an
+uninitialised node may send to any node.
 """
 
 import asyncio
@@ -20,7 +21,7 @@ from impl.cluster.wire import Frame, FrameKind
 from impl.protocol.upgrade import UNDECIDED
 
 CONFIRM_S: Final = 5.0
-"""How long a dialler may take to prove that it has the session's key; it may first have to sync its disks."""
+"""The time in which a dialler must prove that it has the session key. It may first have to sync its disks."""
 OPENING_MAX: Final = 256
 """The limit on concurrent handshakes. Beyond it the oldest is dropped, as it is most likely a replayed greeting."""
 
@@ -28,7 +29,7 @@ log = structlog.get_logger(__name__)
 
 
 class Upgraded(Protocol):
-    """The HTTP request that asked for the upgrade."""
+    """An HTTP request that asks to switch its connection to the peer protocol."""
 
     @property
     def method(self) -> str: ...
@@ -50,11 +51,14 @@ class Dialler:
 
 
 class PeerListener:
-    """Takes over upgraded connections.
+    """The acceptor of incoming peer links, which completes their handshakes and tracks the open ones.
 
-    Only `members`, the other nodes of the cluster, are admitted. `on_frame` gets the frames of initialised nodes; None
-    means that this node is uninitialised. `on_dialled` is called with the node of each new link, except for links from
-    uninitialised nodes to an initialised one. Unless this node `has_served`, it does not know the cluster version.
+    Args:
+        members: The ids of the other nodes that may connect. After epoch 0, the current membership is used instead.
+        on_frame: The handler of frames from initialised nodes, or None if this node is uninitialised.
+        on_dialled: Called with the peer's id for each new link, except from an uninitialised peer to an initialised
+            node.
+        has_served: Whether this node has served before. If not, it reports its cluster version as undecided.
     """
 
     def __init__(
@@ -78,7 +82,11 @@ class PeerListener:
         self._opening: dict[asyncio.Task[None], None] = {}
 
     def upgrade(self, request: Upgraded, transport: asyncio.Transport, leftover: bytes) -> None:
-        """Take the connection over. A node that is refused gets the reason, and changes no state here."""
+        """Take over an HTTP connection, and perform the peer handshake on it.
+
+        `leftover` has the bytes that arrived after the request. A refused peer is sent the reason, and changes no state
+        here.
+        """
         try:
             secret, identity, nonce = self._endpoint.secret, self._endpoint.identity, self._endpoint.random.token()
             epoch, epochs = self._endpoint.epoch, self._endpoint.epochs
@@ -104,7 +112,7 @@ class PeerListener:
         task.add_done_callback(self._opening.pop)
 
     def dialler(self, link: Link) -> Dialler | None:
-        """The node that opened this link; None if the link is gone."""
+        """Return the identity of the peer that opened a link, or None if the link has closed."""
         return self._links.get(link)
 
     def hang_up_on_earlier(self, node: str, disk_generation: int) -> None:
@@ -114,7 +122,7 @@ class PeerListener:
                 link.close(f"it has disk generation {dialler.disk_generation}, and {node} has {disk_generation}")
 
     def report_watermarks(self) -> None:
-        """Report the watermarks to all nodes that count this one's votes, ahead of those votes."""
+        """Send the watermarks of this node's disks on all incoming control links, ahead of any later votes."""
         report = self._endpoint.liveness.own_watermarks()
         for link, dialler in self._links.items():
             if dialler.channel == "control":
@@ -128,7 +136,11 @@ class PeerListener:
             task.cancel()
 
     def respond_uninitialised(self, link: Link, received: Frame) -> None:
-        """Answer the requests that an uninitialised node may send."""
+        """Respond to PING or ASK_DISK_GENERATION, the only requests that an uninitialised node may send.
+
+        Raises:
+            BadFrame: The frame is of any other kind.
+        """
         kind, request_id, payload, _ = received
         if kind is FrameKind.PING:  # ignore its view of the cluster: it does not serve
             link.send(FrameKind.PONG, request_id, self._endpoint.pulse())

@@ -1,9 +1,8 @@
-"""Which nodes are alive, as seen from here: to choose who serves and ships first, and for operators. Never for safety.
+"""This node's view of which nodes are alive, used to choose nodes for work and to inform operators.
 
-Two nodes may disagree, and a node that is reported down may be working, so callers must stay correct when this is
-wrong. Quorums decide what counts (impl/protocol). The rules are in impl/protocol/liveness.py; this module connects them
-to the clock and to the pings on the links. Pings also carry the watermarks of disks (watermarks.py). Those do
-matter for safety, and are only passed on here.
+Safety must never depend on this view. Two nodes may disagree, and a node that is reported down may be working, so only
+quorums decide (impl/protocol). The rules are in impl/protocol/liveness.py, and this module connects them to the clock
+and to pings. Pings also carry the watermarks of disks. Those do matter for safety, and are passed on to watermarks.py.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -22,14 +21,14 @@ Status = Literal["healthy", "draining", "suspect", "down"]
 
 
 class PeerStatus(msgspec.Struct, frozen=True):
-    """How a node looks from here. `incarnation` is None if nothing was ever received from it."""
+    """A node's health as this node sees it. `incarnation` is None if nothing was ever received from that node."""
 
     status: Status
     incarnation: int | None
 
 
 class Liveness:
-    """The view of one node."""
+    """A node's failure detector, which learns the health of its peers from pings. Never rely on it for safety."""
 
     def __init__(
         self,
@@ -41,7 +40,7 @@ class Liveness:
         own_facts: Callable[[], wire.NodeFacts] = wire.NodeFacts,
     ) -> None:
         self.facts: dict[str, wire.NodeFacts] = {}
-        """What each other node last reported of itself; nothing before cluster version 2."""
+        """The facts that each peer last reported about itself, by node id. Empty before cluster version 2."""
         self._own_facts = own_facts
         self._subscribers: list[Callable[[], None]] = []
         self._has_failed_disk = has_failed_disk
@@ -54,7 +53,7 @@ class Liveness:
         self._incarnations: dict[str, int] = {hello.node: hello.incarnation}
 
     def follow(self, others: Collection[str], serving: Collection[str]) -> None:
-        """The cluster has these other nodes from now on. The clocks of those that are `serving` count."""
+        """Replace the set of peers to monitor. Only the clocks of the peers in `serving` are compared."""
         self._others = frozenset(others)
         self._view.follow(others)
         self.clocks.follow(serving)
@@ -64,27 +63,28 @@ class Liveness:
     # -- for choosing a node
 
     def is_alive(self, node_id: str) -> bool:
-        """Is the node up and not draining? False for a node outside the cluster."""
+        """Return whether a node appears to be up and is not draining. A node outside the cluster is not alive."""
         return self._view.health(node_id) is Health.ALIVE and not self._view.drains(node_id)
 
     def first_live(self, nodes: Sequence[str]) -> str | None:
-        """The first of `nodes` that is alive, in the order of `by_preference`; None if all are down."""
+        """Return the first node that is up, in the order of `by_preference`, or None if none is up."""
         living = (node for node in nodes if self._view.health(node) is Health.ALIVE)
         return min(living, key=self.rank, default=None)
 
     def by_preference(self, nodes: Sequence[str]) -> tuple[str, ...]:
-        """The same nodes, live ones that are not draining first, and among those the ones with all their disks.
+        """Return the nodes sorted by their fitness for background work, keeping the given order among equals.
 
-        Background work goes to the first, and a node cannot coordinate the paths of a disk that has failed.
+        Nodes that are up and not draining come first. Among those, nodes without a failed disk come first, because a
+        node cannot coordinate the paths on such a disk.
         """
         return tuple(sorted(nodes, key=self.rank))  # stable: the order is otherwise kept
 
     def rank(self, node_id: str) -> tuple[bool, bool]:
-        """The sort key of `by_preference`: lower is preferred."""
+        """Return a node's sort key for `by_preference`: whether it is unavailable, and whether a disk has failed."""
         return not self.is_alive(node_id), self._view.is_degraded(node_id)
 
     def status(self, node_id: str) -> PeerStatus:
-        """How a node looks from here; for operators."""
+        """Return a node's health and incarnation as this node sees them, for display to operators."""
         health = self._view.health(node_id)
         named: Status = "suspect" if health is Health.SUSPECT else "down"
         if health is Health.ALIVE:
@@ -93,7 +93,7 @@ class Liveness:
 
     @property
     def draining(self) -> bool:
-        """Is this node draining, and so not to be given new work?"""
+        """Whether this node is draining, and should get no new work. A change is announced to the peers at once."""
         return self._view.drains(self._hello.node)
 
     @draining.setter
@@ -105,7 +105,7 @@ class Liveness:
     # -- for the links
 
     def subscribe(self, on_news: Callable[[], None]) -> None:
-        """Call `on_news` whenever others should learn immediately what this node reports of itself."""
+        """Register a callback for changes of this node's own status that its peers should learn immediately."""
         self._subscribers.append(on_news)
 
     def _announce(self) -> None:
@@ -113,26 +113,26 @@ class Liveness:
             on_news()
 
     def pulse(self, version: int = OLDEST) -> bytes:
-        """The payload of a ping or of its response, in a cluster version."""
+        """Return the payload for a PING or PONG frame, in the format of the given cluster version."""
         watermarks = self._watermarks.all() if self._watermarks is not None else {}
         fields = self._hello, self._view.rumours(), watermarks, self._clock.now_ms()
         return wire.encode(wire.NamedPulse(*fields, self._own_facts()) if _is_named(version) else wire.Pulse(*fields))
 
     def own_watermarks(self) -> bytes:
-        """The payload of a report that a watermark of this node has risen."""
+        """Return the payload for a WATERMARKS frame, with the current watermarks of this node's disks."""
         return wire.encode(self._watermarks.own() if self._watermarks is not None else {})
 
     def receive_watermarks(self, payload: bytes) -> None:
-        """Process such a report from another node. Raises msgspec.DecodeError."""
+        """Record the disk watermarks in a peer's WATERMARKS frame. Raises msgspec.DecodeError if it is malformed."""
         if self._watermarks is not None:
             self._watermarks.learn(wire.decode_watermarks(payload))
 
     def watermarks_of(self, node_id: str) -> Mapping[str, int]:
-        """The known watermarks of another node's disks."""
+        """Return the highest known watermark of each disk of a peer, by disk name, such as "n1/0"."""
         return self._watermarks.of(node_id) if self._watermarks is not None else {}
 
     def receive(self, payload: bytes, version: int = OLDEST) -> None:
-        """Process a ping from another node, or the response to one. Raises msgspec.DecodeError."""
+        """Update health, clocks and watermarks from a peer's PING or PONG. Raises msgspec.DecodeError if malformed."""
         pulse = wire.decode_named_pulse(payload) if _is_named(version) else wire.decode_pulse(payload)
         if self._watermarks is not None:
             self._watermarks.merge(pulse.hello.node, pulse.watermarks)
@@ -147,7 +147,7 @@ class Liveness:
             self._announce()
 
     def vouched(self, node_id: str) -> None:
-        """Another node has reached this one for us."""
+        """Record that a peer is alive, because a third node has reached it on this node's behalf."""
         self._view.reached(node_id, self._clock.monotonic_s())
 
     def lost(self, node_id: str) -> None:
@@ -155,7 +155,7 @@ class Liveness:
         self._view.lost(node_id)
 
     def tick(self) -> list[IndirectProbe]:
-        """Raise suspicion with time; returns which nodes to probe, and through whom."""
+        """Advance the failure detector's timers, and return the indirect probes to send for unresponsive peers."""
         self._view.announce_degraded(self._has_failed_disk())
         return self._view.tick(self._clock.monotonic_s())
 

@@ -32,7 +32,11 @@ log = structlog.get_logger(__name__)
 
 
 class _Channels(dict[str, Channel]):
-    """One channel to each node. A request to any other fails, as that may have left the cluster a moment ago."""
+    """The channels to all peers, by node id.
+
+    An unknown id gives an unconnected channel, on which requests fail, because that node may just have left the
+    cluster.
+    """
 
     def __init__(self, name: str, endpoint: Endpoint) -> None:
         self._name = name
@@ -46,7 +50,11 @@ class _Channels(dict[str, Channel]):
 
 
 class Peers:
-    """Sends requests to the other nodes. `addresses` has the host and port of each."""
+    """The client through which a node sends requests to its peers. `addresses` maps node ids to (host, port).
+
+    No request is retried. Methods that wait for a response raise the errors of `Channel.converse`, usually PeerError,
+    unless they say otherwise.
+    """
 
     def __init__(
         self,
@@ -68,12 +76,12 @@ class Peers:
         self.follow(addresses)
 
     def open(self) -> None:
-        """Start dialling."""
+        """Start the background tasks that connect to the peers, ping them, and time out requests."""
         self._dial()
         self._watching = asyncio.get_running_loop().create_task(self._watch())
 
     def follow(self, addresses: Mapping[str, tuple[str, int]]) -> None:
-        """Keep links to these nodes from now on, and to no others."""
+        """Replace the set of peers, connecting to new ones and disconnecting those that were removed or have moved."""
         before, self._addresses = self._addresses, addresses
         self._ping_all()  # this spreads the epoch, also to those that are out now
         for channels in (self._control, self._bulk):
@@ -103,14 +111,18 @@ class Peers:
             channel.hang_up(reason)
 
     def start(self, nodes: Sequence[str], request: Request, timeout_s: float, on_reply: OnReply) -> None:
-        """Send a request to each of `nodes`; `on_reply` is called exactly once for each, now or within `timeout_s`."""
+        """Send a register request (Prepare, Accept or Read) to several peers without waiting.
+
+        `on_reply` is called exactly once for each peer, with its id and either its reply or an error. The call may be
+        immediate, and comes at the latest when `timeout_s` expires.
+        """
         payload = wire.encode(request)
         deadline_s = self._clock.monotonic_s() + timeout_s
         for node in nodes:
             self._control[node].ask(FrameKind.ASK, payload, deadline_s, partial(_replied, on_reply, node))
 
     async def ask(self, node: str, request: Request, timeout_s: float) -> Reply | AmberioError:
-        """Send a request to one node, and wait for its response."""
+        """Send a register request to one peer, and return its reply. An error is returned instead of being raised."""
         reply: asyncio.Future[Reply | AmberioError] = asyncio.get_running_loop().create_future()
 
         def on_response(_: str, response: Reply | AmberioError) -> None:
@@ -128,28 +140,47 @@ class Peers:
         await self._bulk[node].converse(FrameKind.PUT_PART, wire.encode(header), timeout_s, chunks)
 
     async def get_part(self, node: str, slot: int, digest: str, timeout_s: float) -> list[bytes]:
-        """The bytes of a part as a node sent them, not yet checked. Raises NeverWritten, PeerError."""
+        """Fetch a part from a peer, and return its chunks. The caller must verify them against the digest.
+
+        Raises:
+            NeverWritten: The peer does not have the part.
+            PeerError: The request failed.
+        """
         header = wire.PartHeader(slot, digest, 0)
         return (await self._bulk[node].converse(FrameKind.GET_PART, wire.encode(header), timeout_s))[3]
 
     async def put_shard(self, node: str, header: wire.PartHeader, chunks: Sequence[bytes], timeout_s: float) -> str:
-        """Like `put_part`; returns the node's trace event."""
+        """Store an erasure-coded shard on a peer, and return the peer's trace event id. Raises DiskFull, PeerError."""
         response = await self._bulk[node].converse(FrameKind.PUT_PART, wire.encode(header), timeout_s, chunks)
         return wire.decode(response[2], type=str)
 
     async def get_shard(self, node: str, slot: int, name: str, timeout_s: float) -> tuple[str, list[bytes]]:
-        """Like `get_part`; returns the seal that the node vouches for, and the file."""
+        """Fetch a shard from a peer, and return the checksum (seal) that the peer states and the unverified chunks.
+
+        Raises:
+            NeverWritten: The peer does not have the shard.
+            PeerError: The request failed.
+        """
         response = await self._bulk[node].converse(
             FrameKind.GET_PART, wire.encode(wire.PartHeader(slot, "", 0, name)), timeout_s
         )
         return wire.decode(response[2], type=wire.PartHeader).digest, response[3]
 
     async def call_about_shards(self, node: str, payload: bytes, timeout_s: float, *, is_brief: bool) -> bytes:
-        """Send a call, and return its response; a brief one does not wait behind parts. Raises PeerError."""
+        """Send an encoded call of impl/node/erasure/calls.py to a peer, and return its encoded response.
+
+        If `is_brief` is true, the call uses the control link, so that it does not wait behind parts. Raises PeerError.
+        """
         return await (self._control if is_brief else self._bulk)[node].call(FrameKind.SHARDS, payload, bytes, timeout_s)
 
     async def call_cache(self, node: str, payload: bytes, timeout_s: float, *, is_brief: bool) -> tuple[bytes, bytes]:
-        """The same for a call to a node's cache. Also returns the pages that follow the response, verified."""
+        """Send an encoded call to a peer's cache, and return its encoded response and the bytes of any pages.
+
+        If `is_brief` is true, the call uses the control link, so that it does not wait behind parts.
+
+        Raises:
+            PeerError: The request failed, or the pages do not match their digest.
+        """
         channel = (self._control if is_brief else self._bulk)[node]
         kind, _, response, chunks = await channel.converse(FrameKind.CACHE, payload, timeout_s)
         if kind is not FrameKind.PART_FOLLOWS:
@@ -161,76 +192,94 @@ class Peers:
         return header.cache_response, pages
 
     def distrust(self, node: str, reason: str) -> None:
-        """Disconnect after a digest mismatch: nodes verify what they send, so it was corrupted in transit."""
+        """Close the bulk link to a peer after a digest mismatch.
+
+        Peers verify data before they send it, so the data was corrupted in transit.
+        """
         self._bulk[node].distrust(reason)
 
     async def scan(self, node: str, scan: wire.Scan, timeout_s: float) -> Rows:
-        """A node's own registers in a range of paths, without bodies; raises PeerError."""
+        """Return a page of a peer's local registers in a range of paths, without bodies. Raises PeerError."""
         return await self._bulk[node].call(FrameKind.SCAN, scan, Rows, timeout_s)
 
     async def at(self, node: str, paths: list[str], timeout_s: float) -> Rows:
-        """A node's own registers of these paths, without bodies; of tombstones only the ballots. Raises PeerError."""
+        """Return a peer's local registers for the given paths, without bodies.
+
+        For tombstones, only the ballots are returned. Raises PeerError.
+        """
         return await self._bulk[node].call(FrameKind.AT, paths, Rows, timeout_s)
 
     async def lacking(self, node: str, deletions: Sequence[tuple[str, Ballot]], timeout_s: float) -> list[str]:
-        """The paths of those deletions that a node has not accepted, at these ballots; raises PeerError."""
+        """Return the paths of the deletions that a peer has not accepted at the given ballots. Raises PeerError."""
         return await self._bulk[node].call(FrameKind.HAVE, list(deletions), list[str], timeout_s)
 
     async def digests(self, node: str, timeout_s: float) -> dict[int, int]:
-        """The digest of each of a node's slots in which something is accepted; raises PeerError."""
+        """Return a peer's digest of each slot in which it has accepted anything, by slot. Raises PeerError."""
         return await self._bulk[node].call(FrameKind.DIGESTS, None, dict[int, int], timeout_s)
 
     async def accepted(
         self, node: str, slots: list[int], after: str | None, limit: int, timeout_s: float
     ) -> AcceptedPage:
-        """What a node has accepted in these slots, of its next `limit` registers after a path; raises PeerError."""
+        """Return a page of the paths and ballots that a peer has accepted in the given slots.
+
+        The peer examines its next `limit` registers after the path `after`, or from the start if that is None. Raises
+        PeerError.
+        """
         return await self._bulk[node].call(
             FrameKind.ACCEPTED, wire.AskAccepted(slots, after, limit), AcceptedPage, timeout_s
         )
 
     def report_archived(self, nodes: Sequence[str], archived: Archived) -> None:
-        """Send each of `nodes` a message that needs no response; unreachable nodes miss it."""
+        """Notify peers that an object has been shipped to its origin. Unreachable peers miss the notice."""
         payload = wire.encode(archived)
         for node in nodes:
             self._control[node].notify(FrameKind.ARCHIVED, payload)
 
     def report_chosen(self, node: str, deletions: list[tuple[str, Ballot]]) -> None:
-        """Report to a node which deletions a write quorum has accepted; if unreachable, it finds out by itself."""
+        """Notify a peer of deletions that a write quorum has accepted. An unreachable peer finds out by itself."""
         self._control[node].notify(FrameKind.CHOSEN, wire.encode(deletions))
 
     def report_refused(self, nodes: Sequence[str], refused: Refused) -> None:
-        """Report to each of `nodes` what the origin refuses; unreachable nodes find out by themselves."""
+        """Notify peers that the origin has refused an object. Unreachable peers find out by themselves."""
         payload = wire.encode(refused)
         for node in nodes:
             self._control[node].notify(FrameKind.REFUSED, payload)
 
     async def report_behind(self, node: str, path: str, source: str, accepted: Ballot, timeout_s: float) -> None:
-        """Report to a node that it has not accepted what `source` has accepted at this ballot; raises PeerError."""
+        """Notify a peer that it lacks the head which the node `source` accepted at a ballot. Raises PeerError."""
         await self._bulk[node].converse(FrameKind.BEHIND, wire.encode(wire.Behind(path, source, accepted)), timeout_s)
 
     async def recall(self, node: str, path: str, timeout_s: float) -> None:
-        """Have a node give up its read lease of a path; raises PeerError."""
+        """Make a peer release its read lease on a path, and wait for its confirmation. Raises PeerError."""
         await self._control[node].converse(FrameKind.RECALL, wire.encode(path), timeout_s)
 
     async def call(self, node: str, payload: bytes, timeout_s: float) -> bytes:
-        """Send a call about moves or copies, and return its response; raises PeerError."""
+        """Send an encoded call about slot moves or copies (impl/node/membership/calls.py), and return the response.
+
+        Raises PeerError.
+        """
         return await self._control[node].call(FrameKind.CALL, payload, bytes, timeout_s)
 
     async def ask_disk_generation(self, node: str, timeout_s: float) -> wire.DiskGeneration:
-        """What another node knows of this one's disk generation and watermarks; raises PeerError."""
+        """Return the disk generation and watermarks that a peer has recorded for this node. Raises PeerError."""
         return await self._control[node].call(
             FrameKind.ASK_DISK_GENERATION, self._identity.node_id, wire.DiskGeneration, timeout_s
         )
 
     def newest_version(self, node: str) -> int | None:
-        """The newest cluster version that a node's release supports; None if it cannot be reached."""
+        """Return the newest cluster version that a peer's release supports, or None if the peer is not connected."""
         channel = self._control[node]
         return channel.newest_version if channel.is_connected else None
 
     async def prepare_version(self, node: str, version: int, timeout_s: float) -> str | None:
-        """Have a node prepare a cluster version, and enter that of this node.
+        """Make a peer convert its disks to the format of a cluster version, and enter this node's current version.
 
-        Return the id of its trace event, or None if it writes none. Raises PeerError, DiskFull.
+        Returns:
+            The id of the peer's trace event, or None if the peer writes no trace.
+
+        Raises:
+            PeerError: The request failed, or the peer's release does not support the version.
+            DiskFull: The peer has no space.
         """
         channel = self._control[node]
         if channel.newest_version < version:
@@ -238,30 +287,39 @@ class Peers:
         return await channel.call(FrameKind.PREPARE_VERSION, version, cast(type[str | None], str | None), timeout_s)
 
     def link_to(self, node: str) -> object:
-        """An object that stays the same until the control link to a node ends; None if there is no link."""
+        """Return an opaque token of the control link to a peer, which changes on reconnection; None without a link."""
         return self._control[node].link
 
     def has_refused(self, node: str) -> bool:
-        """Did the last attempt to reach a node fail immediately, as if nothing listened there?"""
+        """Return whether the latest failed attempt to connect to a peer was rejected, as opposed to timing out."""
         return self._control[node].has_refused
 
     async def fence_disk(
         self, node: str, disk_generation: int, cause: str, slots: tuple[int, ...] | None, timeout_s: float
     ) -> str:
-        """Have another node fence the earlier disks of this one.
+        """Make a peer record this node's new disk generation durably, and drop messages from earlier generations.
 
-        That node records the disk generation durably, and drops messages from earlier ones. Returns the id of its trace
-        event for it. Repeating it is harmless. Raises PeerError.
+        Repeating the request is harmless.
+
+        Args:
+            cause: The id of this node's trace event for the new generation.
+            slots: The slots that this node lost, or None for all of them.
+
+        Returns:
+            The id of the peer's trace event.
+
+        Raises:
+            PeerError: The request failed.
         """
         fence = wire.FenceDisk(self._identity.node_id, disk_generation, cause, slots)
         return await self._control[node].call(FrameKind.FENCE_DISK, fence, str, timeout_s)
 
     async def known(self, node: str, request: wire.AskKnown, timeout_s: float) -> wire.KnownPage:
-        """A page of the paths that a node knows; raises PeerError."""
+        """Return a page of the paths that a peer knows in some slots, to rebuild a lost disk. Raises PeerError."""
         return await self._bulk[node].call(FrameKind.KNOWN, request, wire.KnownPage, timeout_s)
 
     async def reconnect(self, node: str, timeout_s: float) -> None:
-        """Replace the links to a node by new ones; each step is waited for up to `timeout_s`."""
+        """Close and reopen both links to a peer, waiting up to `timeout_s` for each step (see `Channel.renew`)."""
         for channel in [channels[node] for channels in (self._bulk, self._control) if node in channels]:
             await channel.renew(timeout_s)
 
@@ -272,13 +330,13 @@ class Peers:
                 channels[node].leave_earlier(disk_generation)
 
     def dialled_by(self, node: str) -> None:
-        """A node has dialled this one, so it is worth dialling back now."""
+        """Retry any broken links to a peer immediately, because that peer has just connected to this node."""
         for channels in (self._control, self._bulk):
             if node in channels:
                 channels[node].is_back()
 
     async def probe(self, node: str) -> bool:
-        """Ping a node for another one that cannot reach it; returns whether it answers."""
+        """Ping a peer on behalf of a third node that cannot reach it, and return whether the peer responded."""
         if node not in self._control:
             return False
         try:
@@ -288,15 +346,15 @@ class Peers:
         return True
 
     def statuses(self) -> dict[str, PeerStatus]:
-        """How each other node looks from here. One that only other nodes can reach is suspect."""
+        """Return the status of each peer, by node id. A peer that only other nodes can reach is suspect."""
         return {node: channel.status() for node, channel in self._control.items()}
 
     def silent_s(self, node: str) -> float:
-        """How long a node has left a request unanswered, in seconds; 0 if it has not. Never for safety."""
+        """Return for how long a peer has been silent with a request outstanding, or 0. Use this only as a hint."""
         return self._control[node].silent_s() if node in self._control else 0.0
 
     def unreachable(self) -> dict[str, str]:
-        """The nodes that cannot be reached now, and why."""
+        """Return the last connection error of each peer that has no working control link, by node id."""
         return {node: channel.last_error for node, channel in self._control.items() if not channel.is_connected}
 
     def _ping_all(self) -> None:

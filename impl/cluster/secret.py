@@ -18,19 +18,20 @@ PROOF: Final = b"x-amberio-proof"
 
 
 class Secret:
-    """Creates and checks proofs. Never printed.
+    """The cluster secret, with methods that sign and verify requests between nodes. Its repr hides the value.
 
-    While the secret is changed, a caller may prove one of the `others` instead, and is answered with the same.
+    While the secret is being changed, a peer may use one of `others` instead. The response is then signed with that
+    same secret.
     """
 
     def __init__(self, cluster_secret: str, *others: str) -> None:
         self.accepted: Final[tuple[Secret, ...]] = (self, *map(Secret, others))
         self._key = cluster_secret.encode()
         self.link_key: Final = hmac.digest(self._key, b"links between nodes", "sha256")
-        """What the handshakes of links prove (handshake.py): a key of their own, so that no proof can be reused."""
+        """The key for link handshakes (handshake.py). It is separate, so that no proof can be reused elsewhere."""
 
     def headers(self, method: str, target: str, challenge: str, body_sha256: str = EMPTY_SHA256) -> dict[str, str]:
-        """The authentication headers of a request."""
+        """Return the headers that authenticate an internal API request, given a challenge from the receiving node."""
         return {
             CHALLENGE.decode(): challenge,
             DIGEST.decode(): body_sha256,
@@ -38,19 +39,22 @@ class Secret:
         }
 
     def proof(self, *texts: str) -> str:
-        """The HMAC-SHA256, in hex, over these texts, one a line."""
+        """Return the hexadecimal HMAC-SHA256 of the texts, joined by newlines, under this secret."""
         return hmac.new(self._key, "\n".join(texts).encode(), hashlib.sha256).hexdigest()
 
     def check(self, method: str, target: str, headers: Mapping[bytes, bytes]) -> str:
-        """Check a request's proof; returns the SHA-256 that its body must have. Raises Unauthorised.
+        """Verify the proof in a request's headers, and return the SHA-256 that the request's body must have.
 
-        Header names are lower-case.
+        Header names must be in lower case. The caller must check the challenge and the body itself.
+
+        Raises:
+            Unauthorised: The proof is missing or wrong.
         """
         self.proved_by(method, target, headers)
         return headers[DIGEST].decode("latin-1")
 
     def proved_by(self, method: str, target: str, headers: Mapping[bytes, bytes]) -> "Secret":
-        """Which of the accepted secrets a request proves. Raises Unauthorised."""
+        """Return the accepted secret with which a request was signed. Raises Unauthorised if there is none."""
         challenge, digest, proof = (headers.get(name, b"").decode("latin-1") for name in (CHALLENGE, DIGEST, PROOF))
         if not (challenge and digest and proof):
             names = ", ".join(name.decode() for name in (CHALLENGE, DIGEST, PROOF))

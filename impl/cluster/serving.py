@@ -1,4 +1,4 @@
-"""The server side of peer links: handles each frame of an initialised node. How links open: listener.py."""
+"""The server side of peer links, which handles the frames from initialised nodes. listener.py accepts the links."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping, Sequence
@@ -50,7 +50,7 @@ class ShardHandlers(Protocol):
 
 
 class OutgoingLinks(Protocol):
-    """The links that this node opens to the same nodes (peers.py)."""
+    """The operations that the peer server needs on this node's outgoing links. `Peers` implements them."""
 
     @property
     def nodes(self) -> Collection[str]: ...
@@ -60,7 +60,7 @@ class OutgoingLinks(Protocol):
 
 
 class NodeHandlers(NamedTuple):
-    """What handles the frames that are about neither registers nor parts."""
+    """The handlers of peer requests about disk fences, read repair, leases, membership, shards and the cache."""
 
     on_fence_disk: Callable[[str, str, tuple[int, ...] | None], str]
     on_behind: Callable[[str, str, Ballot], None]
@@ -71,7 +71,7 @@ class NodeHandlers(NamedTuple):
 
 
 class PeerServer:
-    """Answers other nodes."""
+    """The server that accepts links from other nodes, and dispatches their requests to this node's handlers."""
 
     def __init__(
         self,
@@ -107,17 +107,17 @@ class PeerServer:
             ),
             FrameKind.KNOWN: (wire.AskKnown, registers.known),
         }
-        """The type of each plain request, and what computes its response."""
+        """The payload type and the handler of each kind of request that needs no special treatment."""
         self._parts_under_way: dict[Link, int] = {}
         self._tasks: dict[asyncio.Task[None], None] = {}
 
     def upgrade(self, request: Upgraded, transport: asyncio.Transport, leftover: bytes) -> None:
-        """Take the connection over; if the dialler is not a node of the cluster, refuse it and hang up."""
+        """Take over an HTTP connection as a peer link, or refuse it if the dialler is not a node of the cluster."""
         self._listener.upgrade(request, transport, leftover)
 
     @property
     def parts_in_progress(self) -> int:
-        """Parts that other nodes are reading or storing here."""
+        """The number of parts that peers are currently reading from or storing on this node."""
         return sum(self._parts_under_way.values())
 
     def report_watermarks(self) -> None:

@@ -1,7 +1,7 @@
-"""The cluster version as one node knows it, and how it spreads. The rules are in impl/protocol/upgrade.py.
+"""Tracks the cluster version, which selects the formats on disks and links (rules: impl/protocol/upgrade.py).
 
-Each end of a link states its version in the handshake, and again ahead of its first frame in a later one (link.py). A
-node reads no such frame before its disks have the format of that version.
+Each end of a link states its version in the handshake, and again before its first frame in a later version (link.py). A
+node reads no such frame until its own disks have the format of that version.
 """
 
 import asyncio
@@ -14,7 +14,7 @@ from impl.protocol.upgrade import OLDEST, Feature, first_with
 
 
 class VersionStore(Protocol):
-    """What a node's disks record of the version (impl/storage/records.py)."""
+    """The durable record of the cluster versions that a node has prepared and entered (impl/storage/records.py)."""
 
     @property
     def version(self) -> int: ...
@@ -40,9 +40,13 @@ class Unrecorded:
 
 
 class ClusterVersion:
-    """`current` is the version whose formats this node uses. It is durable, and never falls.
+    """A node's view of the cluster version, which selects the formats on disks and links during an upgrade.
 
-    `heard` is the latest that any node is known to have entered. Coroutines raise DiskFull and DiskFailed.
+    The async methods write to disk, and may raise DiskFull or DiskFailed.
+
+    Attributes:
+        current: The version whose formats this node uses. It is durable, and never decreases.
+        heard: The highest version that any node is known to have entered.
     """
 
     def __init__(self, store: VersionStore, emit: Callable[[events.SiteEvent], str] = lambda event: "") -> None:
@@ -50,7 +54,7 @@ class ClusterVersion:
         self._store = store
         self.current = self.heard = store.version
         self.has_news = asyncio.Event()
-        """Set when the node has prepared, or heard of, a version that it has not entered."""
+        """An event that is set when the node has prepared, or learned of, a version that it has not entered."""
         self._followers: list[Callable[[int], None]] = []
 
     @property
@@ -59,11 +63,14 @@ class ClusterVersion:
         return self._store.prepared_version
 
     def has(self, feature: Feature) -> bool:
-        """May this node write and send what the feature adds? It must always be able to read it."""
+        """Return whether the current version lets this node write and send a feature's formats.
+
+        A node must be able to read those formats regardless of the result.
+        """
         return self.current >= first_with(feature)
 
     def require(self, feature: Feature) -> None:
-        """Raises NotFinalized unless it `has` the feature."""
+        """Raise NotFinalized if the current cluster version is too low for a feature."""
         if not self.has(feature):
             raise NotFinalized(
                 f"cluster version {first_with(feature)} is needed for {feature.value}, and this cluster has version "
@@ -71,21 +78,24 @@ class ClusterVersion:
             )
 
     def follow(self, follower: Callable[[int], None]) -> None:
-        """Call `follower` with each later version, when the node has entered it."""
+        """Register a callback that is called with each new cluster version once this node has entered it."""
         self._followers.append(follower)
 
     async def prepare(self, version: int) -> None:
-        """Give the disks the format of a version (spec: PrepareVersion)."""
+        """Convert the disks to the format of a cluster version, without using it yet (spec: `PrepareVersion`)."""
         if version > self.prepared:
             await self._store.raise_version(prepared=version, entered=self.current)
             self.has_news.set()
 
     def confirm(self, node_id: str, version: int) -> str:
-        """Trace this node's answer to a request to prepare. Return the event's id, or "" if tracing is off."""
+        """Trace that this node has prepared a version, and return the event's id, or "" if tracing is off."""
         return self._emit(events.ConfirmVersion(version, node_id, self._store.disk_version))
 
     async def enter(self, version: int) -> None:
-        """Use a version that all nodes have prepared, or that any has entered (spec: EnterVersion, LearnVersion)."""
+        """Durably switch this node to a cluster version, if it is higher (spec: `EnterVersion`, `LearnVersion`).
+
+        The caller must know that all nodes have prepared the version, or that some node has entered it.
+        """
         if version > self.current:
             await self._store.raise_version(prepared=version, entered=version)
         if version > self.current:  # another call may have come first
@@ -95,14 +105,14 @@ class ClusterVersion:
                 follower(version)
 
     def hear(self, version: int) -> None:
-        """Note that another node has entered a version. This one follows in the background (impl/node/upgrades.py)."""
+        """Record that a peer has entered a version. This node follows in the background (impl/node/upgrades.py)."""
         if version > self.heard:
             self._emit(events.LearnVersion(version))
             self.heard = version
             self.has_news.set()
 
     async def admit(self, version: int) -> None:
-        """Return when this node may read the frames of one that has entered this version."""
+        """Get ready to read frames from a peer at a cluster version, entering that version if it is not prepared."""
         if version > self.prepared:
             self._emit(events.LearnVersion(version))
             await self.enter(version)

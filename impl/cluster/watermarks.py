@@ -1,15 +1,14 @@
-"""Watermarks of all nodes' disks, as known here: they reveal a disk that was rolled back.
+"""Exchanges disk watermarks between nodes, to detect a disk that was rolled back to an earlier state.
 
-impl/storage/watermarks.py explains watermarks. Nodes exchange all watermarks that they know with each ping and its
-answer, which are the first messages on a link. So even a node that was down knows more than a rolled-back disk. A
-watermark that has risen is also reported immediately, ahead of all votes that depend on the same commit. That report
-goes to every node, up to 200 times a second, so it has only the sender's own. Watermarks of other nodes are written to
-disk about once a second.
+A watermark is a rising counter on each disk (impl/storage/watermarks.py). Every ping and its response, which are the
+first messages on a link, carry all watermarks that the sender knows. Even a node that was down therefore learns a
+higher value than a rolled-back disk has. A watermark that has risen is also reported immediately, ahead of all votes
+that depend on the same commit. That report goes to every node up to 200 times a second, so it contains only the
+sender's own watermarks. The watermarks of other nodes are written to disk about once a second.
 
-A node asks the others whether its own disks were rolled back before it does anything else
-(impl/node/startup/bootstrap.py). If none could answer then, it finds out here, and takes those disks out of service. So
-until enough other nodes have reported their watermarks it raises no watermark, which would hide what they know, and
-claims no path.
+A starting node first asks its peers whether its own disks were rolled back (impl/node/startup/bootstrap.py). If no peer
+could respond then, the node finds out here, and takes those disks out of service. Until enough peers have reported, the
+node claims no path. It also raises no watermark, because that could hide the rollback.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -21,11 +20,14 @@ from impl.base.environment import Clock
 from impl.base.errors import DiskFull
 
 RISE_EVERY_S: Final = 0.005
-"""The least interval between two rises. Writes within it are covered by the next rise: with a commit, or by `keep`."""
+"""The minimum interval between two increases of a disk's watermark.
+
+Writes within the interval are covered by the next increase, which comes with a commit or from `Watermarks.keep`.
+"""
 
 
 class WatermarkStore(Protocol):
-    """What a node's disks know of watermarks (impl/storage/watermarks.py)."""
+    """The durable record of the watermarks of this node's disks and of its peers' (impl/storage/watermarks.py)."""
 
     @property
     def own(self) -> Mapping[int, int]: ...
@@ -37,10 +39,12 @@ class WatermarkStore(Protocol):
 
 
 class Watermarks:
-    """The watermarks that one node knows.
+    """A node's knowledge of all disks' watermarks, the rising counters that reveal a rolled-back disk.
 
-    `on_rolled_back` is called with its own disks that turn out to be rolled back. `are_enough`
-    decides whether these other nodes suffice to confirm the disks; once they have, `is_confirmed` is true.
+    Args:
+        are_enough: Returns whether reports from the given peers suffice to trust this node's disks. Once they do,
+            `is_confirmed` becomes true.
+        on_rolled_back: Called with the numbers of this node's disks that turn out to be rolled back.
     """
 
     def __init__(
@@ -61,29 +65,32 @@ class Watermarks:
         self._known = dict(kept.known)
 
     def follow(self, others: Collection[str]) -> None:
-        """Keep the watermarks of these nodes, too."""
+        """Add nodes to the set of peers whose watermarks are tracked."""
         self._others = self._others.union(others)
 
     def own(self) -> dict[str, int]:
-        """The watermarks of this node's disks, by disk name."""
+        """Return the watermarks of this node's disks, by disk name, such as "n1/0"."""
         return {f"{self._node_id}/{disk}": watermark for disk, watermark in self._kept.own.items()}
 
     def all(self) -> dict[str, int]:
-        """All watermarks by disk name, including this node's own."""
+        """Return all known watermarks, including this node's own, by disk name, such as "n1/0"."""
         return self._known | self.own()
 
     def of(self, node: str) -> dict[str, int]:
-        """The watermarks of another node's disks."""
+        """Return the known watermarks of a peer's disks, by disk name, such as "n1/0"."""
         return {disk: watermark for disk, watermark in self._known.items() if _node_of(disk) == node}
 
     def learn(self, reported: Mapping[str, int]) -> None:
-        """Note the watermarks of some disks. Such a report says nothing of this node's own, so it confirms none."""
+        """Record any higher watermarks of peers' disks. Unlike `merge`, this does not check this node's own disks."""
         for disk, watermark in reported.items():
             if watermark > self._known.get(disk, 0) and _node_of(disk) in self._others:
                 self._known[disk] = watermark
 
     def merge(self, node: str, reported: Mapping[str, int]) -> None:
-        """Process a report of all the watermarks that another node knows."""
+        """Record all the watermarks that a peer knows, and check this node's own disks against them.
+
+        If a disk is behind, `on_rolled_back` is called. Otherwise the peer counts towards `is_confirmed`.
+        """
         self.learn(reported)
         old = rolled_back_disks(self._node_id, self._kept, reported)
         if old:
@@ -93,15 +100,19 @@ class Watermarks:
             self.is_confirmed = self._are_enough(self._reported)
 
     async def keep(self) -> None:
-        """Persist the watermarks of other nodes, and raise this node's own if due; raises AmberioError."""
+        """Persist the peers' watermarks, and increase this node's own if that is due.
+
+        A full disk is ignored. Other failures raise AmberioError.
+        """
         with suppress(DiskFull):  # reported by storage/reserve.py; a full disk does not vote meanwhile
             await self._kept.persist(self._known)
 
 
 class WatermarkPacer:
-    """Decides when the watermarks of this node's disks rise (impl/storage/watermarks.py).
+    """The policy that decides which commits increase the watermark of a disk (impl/storage/watermarks.py).
 
-    `report` is called when one has: the others must learn of it before they get a vote that depends on the same commit.
+    `report` is called after each increase, because the peers must learn of it before they get a vote that depends on
+    the same commit.
     """
 
     def __init__(self, watermarks: Watermarks, clock: Clock, report: Callable[[], None]) -> None:
@@ -111,7 +122,7 @@ class WatermarkPacer:
         self._risen_s: dict[int, float] = {}
 
     def is_due(self, disk: int) -> bool:
-        """Should the next commit on this disk of the node raise its watermark?"""
+        """Return whether the next commit on a disk should increase the disk's watermark."""
         return (
             self._watermarks.is_confirmed and self._clock.monotonic_s() >= self._risen_s.get(disk, -inf) + RISE_EVERY_S
         )
@@ -123,10 +134,10 @@ class WatermarkPacer:
 
 
 def rolled_back_disks(node_id: str, kept: WatermarkStore, reported: Mapping[str, int]) -> frozenset[int]:
-    """Which of a node's disks have a lower watermark than another node has seen.
+    """Return the numbers of a node's disks whose watermark is lower than a peer has reported for them.
 
-    After a restore of the whole cluster, any watermark from an earlier disk generation counts too: the node that knows
-    it was not restored with the others.
+    After a restore of the whole cluster, a disk also counts if the reported watermark is from an earlier disk
+    generation. The reporting peer was then not restored with the others.
     """
     past = kept.restored_at
     seen = {disk: reported.get(f"{node_id}/{disk}", 0) for disk in kept.own}

@@ -29,12 +29,14 @@ _COVERED: Final = struct.Struct("!QI")
 
 
 class Seal:
-    """The MACs of the records in one direction of one session, in their order.
+    """The authenticator that computes or verifies the MACs of successive records in one direction of a link.
 
-    The MAC covers a counter that is never sent, so a record that is altered, repeated, left out, out of order or sent
-    back where it came from fails verification, and closes the link. It is keyed BLAKE2b (RFC 7693) with 128 bits, which
-    is the fastest for small records; a long one is first hashed with SHA-256, which processors have instructions for.
-    Measured for 100 bytes and 4 KiB: 1 and 5 µs, against 2 and 5 µs with HMAC-SHA256.
+    Each MAC covers a counter that is never sent. A record that is altered, repeated, omitted, reordered or reflected
+    therefore fails verification, which closes the link.
+
+    The MAC is keyed BLAKE2b (RFC 7693) with 128 bits, which is the fastest choice for small records. A long record is
+    first hashed with SHA-256, for which processors have instructions. Records of 100 bytes and 4 KiB were measured at 1
+    and 5 µs, against 2 and 5 µs with HMAC-SHA256.
     """
 
     def __init__(self, key: bytes) -> None:
@@ -42,7 +44,7 @@ class Seal:
         self._count = 0
 
     def tag(self, record: bytes) -> bytes:
-        """The MAC of the next record."""
+        """Return the MAC of the next record, and advance the record counter."""
         mac = self._keyed.copy()
         mac.update(_COVERED.pack(self._count, len(record)))
         mac.update(record if len(record) <= LONG_BYTES else hashlib.sha256(record).digest())
@@ -50,18 +52,18 @@ class Seal:
         return mac.digest()
 
     def fits(self, tag: bytes, record: bytes) -> bool:
-        """Is this the next record, as the other end sealed it?"""
+        """Return whether `tag` is the correct MAC of the next record, and advance the record counter."""
         return hmac.compare_digest(self.tag(record), tag)
 
 
 HEADER: Final = struct.Struct("!IIB")
 PAYLOAD_BYTES_MAX: Final = 64 * 1024 * 1024
-"""The largest payload is a page of 1,000 heads with long lists of parts; a longer one is invalid."""
+"""The maximum size of a frame's payload, which allows for a page of 1,000 heads with long lists of parts."""
 RECORD: Final = struct.Struct(f"!I{TAG_BYTES}s")
 
 
 class FrameKind(IntEnum):
-    """The kind of a frame. The comment has the type of its payload and, after the arrow, that of its RESPONSE."""
+    """The type of a frame between nodes. Each comment gives the payload and, after an arrow, that of the RESPONSE."""
 
     ASK = 1  # Prepare | Accept | Read -> State | Refusal | Failure
     RESPONSE = 2
@@ -106,12 +108,16 @@ Deletions = list[tuple[str, Ballot]]
 
 
 class Scan(msgspec.Struct, frozen=True, array_like=True):
-    """Request up to `limit` registers of paths that start with `prefix` and follow `after`.
+    """A request for up to `limit` of a peer's registers whose paths start with `prefix` and sort after `after`.
 
-    `with_older` includes older versions. Without `with_tombstones`, deletions that are known to be on a write quorum
-    are left out, and of the others only the ballots are returned. Without `with_heads`, ballots are enough for objects,
-    too. With `may_pack`, which is for a scan without older versions and tombstones, the rows may be packed,
-    and the heads abridged. Packed heads include their ballots, so `Packed.ballots` is then only there `with_ballots`.
+    Attributes:
+        with_older: Whether heads include their older versions.
+        with_tombstones: If false, deletions that are known to be on a write quorum are left out, and only the ballots
+            of other deletions are returned.
+        with_heads: If false, the peer may return only ballots for existing objects too.
+        may_pack: Whether the peer may return `Packed` rows with abridged heads. This requires a scan without older
+            versions and tombstones.
+        with_ballots: Whether `Packed.ballots` is wanted even though packed heads already include their ballots.
     """
 
     prefix: str
@@ -125,7 +131,7 @@ class Scan(msgspec.Struct, frozen=True, array_like=True):
 
 
 class AskAccepted(msgspec.Struct, frozen=True, array_like=True):
-    """Request the accepted ballots in these slots, among the next `limit` registers after a path."""
+    """A request for a peer's accepted ballots in some slots, among its next `limit` registers after a path."""
 
     slots: list[int]
     after: str | None
@@ -133,7 +139,7 @@ class AskAccepted(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Behind(msgspec.Struct, frozen=True, array_like=True):
-    """Report that the receiver has not accepted what `source` accepted for a path at ballot `accepted`."""
+    """A notice that the receiver lacks the head which the node `source` accepted for a path at ballot `accepted`."""
 
     path: str
     source: str
@@ -141,9 +147,13 @@ class Behind(msgspec.Struct, frozen=True, array_like=True):
 
 
 class PartHeader(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
-    """A part, or the `shard` with this name, whose seal is then the digest; `task` is the one that stores it.
+    """The header that identifies a part, a shard or cached pages in a transfer between nodes.
 
-    Cached pages travel as a part of no slot, with the rest of their `cache_response`.
+    Attributes:
+        digest: The SHA-256 of the bytes, or the seal (checksum) of a shard.
+        shard: The name of the shard, or "" if the bytes are not a shard.
+        task: The task that stores the shard.
+        cache_response: For cached pages, the rest of the cache's response. `slot` then has no meaning.
     """
 
     slot: int
@@ -175,14 +185,17 @@ class Pulse(msgspec.Struct, frozen=True, array_like=True):
 
 
 class NodeFacts(msgspec.Struct, frozen=True):
-    """What a node tells the others about itself, so that operators can still see it when the node is down."""
+    """The details that a node reports in its pings, so that operators can still see them when the node is down."""
 
     release: str = ""
     failed_disks: int = 0
 
 
 class NamedPulse(msgspec.Struct, frozen=True):
-    """A `Pulse` with the sender's `facts`. Its fields are encoded with their names, so a release may add others."""
+    """The payload of pings from cluster version 2 on, which adds the sender's `facts` to the fields of `Pulse`.
+
+    The fields are encoded with their names, so a later release may add more.
+    """
 
     hello: Sender
     rumours: list[Rumour]
@@ -192,20 +205,21 @@ class NamedPulse(msgspec.Struct, frozen=True):
 
 
 class DiskGeneration(msgspec.Struct, frozen=True, array_like=True):
-    """The latest known disk generation, 0 if there is none; and the watermarks of the node's disks (watermarks.py)."""
+    """A peer's response with the disk generation (0 if none) and the watermarks that it knows for the asking node."""
 
     disk_generation: int
     watermarks: dict[str, int] = {}
     is_serving: bool = False
-    """Whether the node that answers has finished its start, so that its settings are the cluster's."""
+    """Whether the responding node has finished starting, so that its settings are those of the cluster."""
     version: int = 1
-    """The cluster version of that node, or UNDECIDED. Release 0.1 neither sends nor reads it."""
+    """The responding node's cluster version, or UNDECIDED. Release 0.1 neither sends nor reads this field."""
 
 
 class FenceDisk(msgspec.Struct, frozen=True, array_like=True):
-    """A node introduces itself in its new disk generation; the receiver drops messages from earlier ones.
+    """A node's announcement of its new disk generation, after which the receiver drops messages from earlier ones.
 
-    `cause` is the sender's trace event for it. `slots` are the slots that were lost, None for all that it had.
+    `cause` is the id of the sender's trace event. `slots` lists the slots that the sender lost, or is None for all of
+    them.
     """
 
     node: str
@@ -215,10 +229,10 @@ class FenceDisk(msgspec.Struct, frozen=True, array_like=True):
 
 
 class AskKnown(msgspec.Struct, frozen=True, array_like=True):
-    """Request the paths that a node knows in these slots, among its next `limit` registers after a path.
+    """A request for the paths that a peer knows in some slots, sent by a node that is rebuilding a lost disk.
 
-    A node that recovers from a lost disk sends it: `read` identifies its recovery, `cause` is its trace event for it,
-    and `lost` has the slots that it lost.
+    The peer examines its next `limit` registers after the path `after`. `read` identifies the sender's recovery,
+    `cause` is the id of its trace event, and `lost` lists the slots that it lost.
     """
 
     read: str
@@ -230,7 +244,11 @@ class AskKnown(msgspec.Struct, frozen=True, array_like=True):
 
 
 class KnownPage(msgspec.Struct, frozen=True, array_like=True):
-    """The known paths, and the floors of the slots for all other paths; `event` is that of the first page."""
+    """A page of the paths that a peer knows, in response to `AskKnown`.
+
+    `floors` gives each slot's lower bound on the ballots and generations of all other paths. `event` is the id of the
+    first page's trace event. `next_after` is None on the last page.
+    """
 
     event: str
     paths: list[str]
@@ -248,7 +266,7 @@ decode_membership: Final = msgspec.msgpack.Decoder(Membership).decode
 decode: Final = msgspec.msgpack.decode
 
 Frame = tuple[FrameKind, int, bytes, list[bytes]]
-"""Kind, request id, payload, and the chunks of the part that followed (empty for most kinds)."""
+"""A received frame: its kind, request id, payload, and the chunks of any part that followed it."""
 
 
 def frame(kind: FrameKind, request_id: int, payload: bytes) -> bytes:
@@ -256,12 +274,12 @@ def frame(kind: FrameKind, request_id: int, payload: bytes) -> bytes:
 
 
 def record(seal: Seal, frames: bytes) -> bytes:
-    """Encode the next record to send under this seal."""
+    """Wrap encoded frames in a record with their length and MAC. Records must be sent in the order of these calls."""
     return RECORD.pack(len(frames), seal.tag(frames)) + frames
 
 
 def records(seal: Seal, frames: Sequence[bytes], bytes_max: int) -> bytes:
-    """Encode these frames in as few records as possible."""
+    """Wrap encoded frames in one authenticated record if they fit in `bytes_max`, and otherwise in one record each."""
     if len(frames) == 1:
         return record(seal, frames[0])
     joined = b"".join(frames)
@@ -277,15 +295,15 @@ def pieces(part: bytes, piece_bytes: int) -> list[memoryview]:
 
 
 class BadFrame(Exception):
-    """The bytes are not valid frames; the connection must end."""
+    """A peer has sent bytes that violate the link protocol, so the connection must be closed."""
 
 
 class Forged(BadFrame):
-    """The bytes are not what the other end sent, or not in the order in which it sent them."""
+    """A record failed authentication, because bytes were altered, repeated, omitted or reordered in transit."""
 
 
 class FrameDecoder:
-    """Decodes received bytes into whole frames, and checks each record's seal."""
+    """An incremental decoder that turns the bytes of a link into frames, and verifies the MAC of each record."""
 
     def __init__(self, seal: Seal) -> None:
         self._seal = seal
@@ -298,11 +316,11 @@ class FrameDecoder:
 
     @property
     def is_in_part(self) -> bool:
-        """Is a part being received?"""
+        """Whether the decoder is in the middle of the raw bytes of a part."""
         return self._part is not None
 
     def feed(self, received: bytes) -> Iterator[Frame]:
-        """The frames that these bytes complete; raises BadFrame."""
+        """Consume received bytes, and yield each frame that they complete. Raises BadFrame for invalid input."""
         if self._held:
             self._held.append(received)
             self._held_bytes += len(received)
@@ -336,7 +354,7 @@ class FrameDecoder:
             self._held, self._held_bytes = [received[at:]], left_bytes
 
     def _within(self, frames: bytes) -> Iterator[Frame]:
-        """The frames of one record; one that a part follows is the last, and waits for it."""
+        """Yield the frames of one record. A frame that announces a part must be last, and is held until it arrives."""
         at = 0
         while at < len(frames):
             if self._part is not None:
@@ -363,7 +381,7 @@ class FrameDecoder:
             self._part, self._missing_bytes = (kind, request_id, payload), size_bytes
 
     def _take_of_part(self, received: bytes, at: int) -> int:
-        """Consume the available bytes of the part that follows; returns where they end."""
+        """Consume the available bytes of the current part, starting at offset `at`, and return the next offset."""
         piece = received[at : at + self._missing_bytes] if at or len(received) > self._missing_bytes else received
         if piece:
             self._chunks.append(piece)

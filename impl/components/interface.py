@@ -35,37 +35,57 @@ from impl.services.rules.bucket import Bucket
 
 
 class Component:
-    """The declaration of a component. A starting server calls the methods up to `response_filters` in their order."""
+    """The base class that declares what an optional part of the server adds: settings, commands, routes and jobs.
+
+    Every member has a default that adds nothing, so a subclass overrides only what it needs. A subclass must keep no
+    state of a node; such state belongs in the `RunningComponent` that `build` returns. A starting server calls the
+    methods from `open_log` to `response_filters` in the order in which they are defined.
+    """
 
     settings_sections: Sequence[type[ComponentSection]] = ()
     """The component's sections of the configuration file."""
     admin_sections: Sequence[type] = ()
     """The classes that declare the component's operations of the admin API."""
     commands: Sequence[tuple[str, str]] = ()
-    """The words of each command after `amberio`, and its `typer.Typer` as "module:attribute" below `impl`."""
+    """The component's commands, as pairs of the words after `amberio` and the location of a `typer.Typer`.
+
+    The location is relative to `impl`, as in ("sharing", "components.lakehouse.sharing_commands:app").
+    """
 
     async def open_log(self, origins: OriginAccess) -> ExternalLog | None:
-        """Open the log that stores some buckets, if the component has one configured. Raises ConfigError."""
+        """Open and return the external log in which the component stores buckets, or None if none is configured.
+
+        Raises ConfigError if the configuration does not allow the log to be opened.
+        """
         return None
 
     def checkpoint_sections(self, sources: SectionSources) -> Sequence[CheckpointSection]:
-        """Return the means to save the component's registers in the checkpoint."""
+        """Return the sections that save the component's registers in the checkpoint, for recovery of a lost site."""
         return ()
 
     def s3_operations(self, workers: Workers) -> Mapping[str, Handle]:
-        """Return handlers for operations that the table of the S3 API marks with `by_component`, by their names."""
+        """Return the component's handlers of S3 operations, keyed by operation name.
+
+        Each operation must be marked with `by_component` in the table of the S3 API.
+        """
         return {}
 
     def tables(self, buckets: Buckets) -> "TablesIn | None":
-        """Return a function that lists the tables of a bucket, if the component keeps the catalogs."""
+        """Return a function that lists a bucket's tables and views, or None if the component keeps no catalog."""
         return None
 
     def build(self, host: "Host") -> "RunningComponent":
-        """Return the component's part of one server, without starting anything. Raises ConfigError."""
+        """Create the component's jobs, routes and state for one server, without starting anything.
+
+        Raises ConfigError if the component cannot work with the server's configuration.
+        """
         return RunningComponent()
 
     def response_filters(self, settings: Settings) -> Sequence[ResponseFilter]:
-        """Return the functions that every API applies to its responses to GET. They are pickled for HTTP workers."""
+        """Return the functions that every API applies to its responses to GET requests.
+
+        The functions must be picklable, because they are sent to the HTTP worker processes.
+        """
         return ()
 
     def doctor_checks(self, settings: Settings) -> Iterable[Awaitable[Sequence[Finding]]]:
@@ -100,12 +120,22 @@ class RunningComponent(JobGroup):
         self.public_routes = public_routes
 
     async def listen(self, ports: "Ports") -> "Listening | None":
-        """Begin to serve protocols other than HTTP/1. The simulator does not call this. Raises ConfigError."""
+        """Start serving the component's protocols other than HTTP/1. The simulator does not call this method.
+
+        Returns:
+            A handle with which the server drains those protocols, or None if the component serves none.
+
+        Raises:
+            ConfigError: A protocol cannot be served as configured.
+        """
         return None
 
 
 class TableFiles(NamedTuple):
-    """A table or view, described as in "table sales.orders", with the s3:// URLs of its folder and its metadata."""
+    """The location of a table or view: the s3:// URLs of its directory and of its current metadata file.
+
+    `description` names the table or view for people, as in "table sales.orders".
+    """
 
     description: str
     location: str
@@ -137,7 +167,10 @@ class Host:
 
 @dataclass(frozen=True)
 class Ports:
-    """The state and the routes of a server's ports for clients. `closing` is unwound when those ports close."""
+    """The state and the routes of a server's client ports, as passed to `RunningComponent.listen`.
+
+    A component registers its clean-up on `closing`, which is unwound when the ports close.
+    """
 
     frontend: Frontend
     routes: Sequence[Route]
@@ -147,12 +180,12 @@ class Ports:
 
 @dataclass(frozen=True)
 class Listening:
-    """The protocols that a component has begun to serve."""
+    """A handle on the protocols that a component serves besides HTTP/1, as returned by `RunningComponent.listen`."""
 
     drain: Callable[[float], Awaitable[None]]
-    """Stops accepting clients, and lets their work finish for at most the given number of seconds."""
+    """A function that stops accepting clients, and gives their work at most the given number of seconds to finish."""
     http2: Http2Server | None = None
-    """Takes over the HTTP/2 connections that arrive at the ports for clients."""
+    """A function that takes over the HTTP/2 connections of the client ports, or None if the component has none."""
     calls: Sized = ()
     """The calls that are in progress. A node that is draining waits until they have ended."""
     certificates: Mapping[str, TlsContext] = field(default_factory=dict)

@@ -1,6 +1,6 @@
-"""The configuration. Each setting is declared once, as a field of a section (`schema.py` explains how).
+"""The declarations of all core settings. Each setting is a field of a section, as `schema.py` explains.
 
-`settings.py` has the root, and `cluster`, `storage`, `apis`, `monitoring`, `limits` and `tls` have the sections.
-Components declare further sections, so a file is loaded by impl/server/config_file.py, which knows them all.
-This package imports nothing that uses settings.
+`settings.py` has the root of the configuration. The sections are in `cluster`, `storage`, `tiers`, `recovery`, `apis`,
+`monitoring`, `limits` and `tls`. Components declare further sections, so a file is loaded by
+impl/server/config_file.py, which knows them all. This package imports nothing that uses settings.
 """

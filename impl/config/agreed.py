@@ -13,18 +13,21 @@ from impl.config.schema import Agreed, Section, full_key, settings_in
 from impl.config.settings import Settings
 
 VALUE_CHARS_MAX: Final = 120
-"""A longer value is cut, and ends with a digest: all values must fit into one HTTP header."""
+"""The length above which an agreed value is truncated and given a digest, so that all fit in one HTTP header."""
 RETIRED: Final = {"log.address": "None"}
-"""Settings that no longer exist, with their defaults: nodes and records of the previous version still have them."""
+"""The defaults of removed settings, by key. Nodes and records of the previous release still include them."""
 
 
 def agreed_values(settings: Settings) -> dict[str, str]:
-    """The values of the settings that are declared `Agreed`, as short texts by key. They contain no secrets."""
+    """Return the settings that must be equal on all nodes, as short strings by dotted key. None contains a secret."""
     return RETIRED | {key: _shortened(ascii(value)) for key, value in _canonical_values(type(settings), settings, "")}
 
 
 def _canonical_values(kind: type[Section], section: Section | None, parent: str) -> Iterator[tuple[str, object]]:
-    """All nodes have the same keys: the values of an absent section are None."""
+    """Yield the key and canonical value of each agreed setting in a section and its subsections.
+
+    The settings of an absent section have the value None, so that all nodes have the same keys.
+    """
     for setting in settings_in(kind):
         key, value = full_key(parent, setting.keys[0]), getattr(section, setting.name, None)
         if agreed := setting.marker(Agreed):

@@ -1,4 +1,4 @@
-"""The sections of the APIs that clients use, and of who may use them."""
+"""The configuration sections for the client APIs, bucket rules and access control."""
 
 import re
 from collections.abc import Iterable
@@ -11,7 +11,7 @@ from impl.config.schema import MIB, Agreed, Confidential, Match, Range, Seconds,
 from impl.config.source import Source
 
 PART_BYTES_MIN: Final = 5 * MIB
-"""AWS's minimum size of each part of a multipart upload but the last."""
+"""The minimum size that AWS requires for every part of a multipart upload except the last."""
 
 _LABEL: Final = "[a-z0-9](?:[a-z0-9-]*[a-z0-9])?"
 _REGION: Final = Match(rf"(?=.{{1,64}}\Z){_LABEL}", "use lower-case letters, digits and '-', such as us-east-1")
@@ -22,36 +22,37 @@ _TARGET_URL: Final = re.compile(r"https?://[\w.:\[\]-]+(/[!-~]*)?", re.ASCII)
 
 
 class TargetSettings(Section, frozen=True):
-    """A webhook or a file that gets notifications, or an S3 store that gets replicas.
+    """A destination that bucket rules may use: a webhook or file for notifications, or an S3 store for replicas.
 
-    Clients choose a target by name. Only the operator gives addresses, so a client cannot make a node call any other.
+    Clients select a target by name. Only the operator configures addresses, so a client cannot make a node contact any
+    other address.
     """
 
     name: Annotated[str, Match("[A-Za-z0-9_.-]{1,64}", "use up to 64 letters, digits, '.', '-' or '_'")]
-    """Its name in the rules of buckets (docs/use/notifications.md, docs/use/replication.md)."""
+    """The name by which bucket rules refer to the target (docs/use/notifications.md, docs/use/replication.md)."""
     kind: Literal["webhook", "file", "s3"] = "webhook"
-    """`webhook` and `file` take notifications, `s3` takes replicas."""
+    """The type of the target. `webhook` and `file` receive event notifications; `s3` receives replicated objects."""
     accounts: tuple[str, ...] = ()
-    """Required: the accounts whose buckets may use it; `*` for all."""
+    """The accounts whose buckets may use the target, or `["*"]` for all accounts. This setting is required."""
     url: Annotated[str, Confidential()] = ""
-    """The address of a webhook, or the endpoint of an S3 store."""
+    """The URL of a `webhook` target, or the endpoint of an `s3` target."""
     path: Path | None = None
-    """The file that each node appends to."""
+    """The file to which each node appends the notifications for a `file` target."""
     ca_file: Path | None = None
-    """PEM: the authority that signs the target's certificate, if the system does not know it."""
+    """A PEM file with the authority that signed the target's certificate, if the system does not already trust it."""
     token: str = ""
-    """Sent to a webhook as `Authorization: Bearer`; ideally as `${NAME}`."""
+    """The token that is sent to a webhook as `Authorization: Bearer`. Use `${NAME}` to keep it out of the file."""
     region: str = "us-east-1"
-    """The region of an S3 store."""
+    """The region of an `s3` target."""
     access_key_id: str = ""
-    """The key that writes replicas."""
+    """The id of the access key with which nodes write to an `s3` target."""
     secret_access_key: str = ""
-    """Its secret, ideally as `${NAME}`."""
+    """The secret access key for an `s3` target. Use `${NAME}` to keep it out of the file."""
     allow_http: bool = False
-    """Allow a URL without TLS."""
+    """Whether the target's `url` may use `http://`, which sends data unencrypted."""
 
     def serves(self, account: str, replicas: bool) -> bool:
-        """May a bucket of this account send it replicas, or else notifications?"""
+        """Return whether an account may use this target for replication or, if `replicas` is false, notifications."""
         return replicas == (self.kind == "s3") and not {account, "*"}.isdisjoint(self.accounts)
 
     def validated(self, source: Source) -> Self:
@@ -68,18 +69,24 @@ class TargetSettings(Section, frozen=True):
 
 
 class RuleSettings(Section, frozen=True):
-    """How often the rules of buckets are executed, and the targets that they may name."""
+    """The schedules and targets of bucket rules: lifecycle, access logging, notifications and replication."""
 
     lifecycle_every_s: Seconds = 3600.0
-    """The interval between passes of the lifecycle job (docs/use/lifecycle.md)."""
+    """The interval between passes of the job that applies lifecycle rules (docs/use/lifecycle.md)."""
     lifecycle_day_s: Annotated[float, Range(0.001, above=True), Agreed(float)] = 86_400.0
-    """The length of a day for lifecycle rules, by which one node deletes for all. Shorten it only in tests."""
+    """The length of a day in lifecycle rules.
+
+    Shorten it only in tests, because a node that considers an object expired deletes it for the whole cluster.
+    """
     access_logs_every_s: Seconds = 60.0
-    """How long a node buffers access logs (docs/use/access-logs.md)."""
+    """The time for which a node buffers access log records before it writes them (docs/use/access-logs.md)."""
     deliver_every_s: Seconds = 1.0
-    """The interval between scans for pending deliveries."""
+    """The interval between scans for notifications and replicated changes that have not been delivered yet."""
     backlog_max: Annotated[int, Range(1, 2**20)] = 100_000
-    """Pending deliveries of one bucket. Beyond it, the bucket's writes get 503 SlowDown."""
+    """The maximum number of undelivered notifications and replicated changes for one bucket.
+
+    Above this limit, writes to the bucket fail with 503 SlowDown.
+    """
     targets: tuple[TargetSettings, ...] = ()
 
     @property
@@ -94,28 +101,40 @@ class RuleSettings(Section, frozen=True):
 
 
 class S3Settings(Section, frozen=True):
-    """The S3 API."""
+    """The settings of the S3 API, including its access keys and the execution of bucket rules."""
 
     enabled: bool = True
-    """Serve the S3 API."""
+    """Whether the node serves the S3 API."""
     credentials_file: Path | None = None
-    """The access keys (docs/operate/access.md). Without them all requests are denied, unless `anonymous` is set."""
+    """The file that lists the access keys (docs/operate/access.md).
+
+    Without this file, all requests are denied unless `anonymous` is true.
+    """
     region: Annotated[str, _REGION] = "us-east-1"
-    """The region that clients sign for."""
+    """The region that clients must name in their request signatures."""
     anonymous: bool = False
-    """Anyone may do anything through S3. For tests and trusted networks."""
+    """Whether anyone may read, write and delete everything through S3 without credentials.
+
+    Enable this only for tests or on a trusted network.
+    """
     domains: Annotated[tuple[str, ...], _HOST_NAME] = ()
-    """Domains for virtual-hosted buckets: `BUCKET.DOMAIN`."""
+    """The domains under which a bucket can be addressed by host name.
+
+    For example, with `s3.example.org`, the bucket `photos` is served at `photos.s3.example.org`.
+    """
     simple_keys: bool = False
-    """Allow key and secret in the headers `x-access-key` and `x-secret-key`."""
+    """Whether clients may send their key in the headers `x-access-key` and `x-secret-key` instead of signing."""
     signature_v2: bool = True
-    """Allow AWS Signature Version 2, which boto3 uses by default to presign URLs and forms."""
+    """Whether to accept AWS Signature Version 2, which boto3 uses by default to presign URLs and forms."""
     part_bytes_min: Annotated[int, Range(1, PART_BYTES_MIN)] = PART_BYTES_MIN
-    """The minimum size of each part of a multipart upload but the last."""
+    """The minimum size of every part of a multipart upload except the last."""
     website_domains: Annotated[tuple[str, ...], _HOST_NAME] = ()
-    """Domains for websites: `BUCKET.DOMAIN` (docs/use/website.md)."""
+    """The domains under which buckets are served as static websites, at `BUCKET.DOMAIN` (docs/use/website.md)."""
     customer_keys_without_tls: bool = False
-    """Accept SSE-C keys over plain HTTP, as behind a proxy that terminates TLS."""
+    """Whether to accept customer-provided encryption keys (SSE-C) over plain HTTP.
+
+    Enable this if a proxy in front of the node terminates TLS.
+    """
     rules: RuleSettings = RuleSettings()
 
     def validated(self, source: Source) -> Self:
@@ -128,14 +147,17 @@ class S3Settings(Section, frozen=True):
 
 
 class NativeSettings(Section, frozen=True):
-    """The native API. It requires the same keys, and obeys the same policies, as S3."""
+    """The settings of Amberio's native HTTP API, which uses the same access keys and policies as the S3 API."""
 
     anonymous: bool = False
-    """Anyone may do anything through the native API. For tests and trusted networks."""
+    """Whether anyone may read, write and delete everything through the native API without credentials.
+
+    Enable this only for tests or on a trusted network.
+    """
 
 
 def is_secure(url: str) -> bool:
-    """Whether nobody on the network can alter what is fetched from a URL."""
+    """Return whether a URL is safe from tampering on the network: it uses HTTPS, or HTTP to a loopback address."""
     try:
         scheme, host = urlsplit(url).scheme, urlsplit(url).hostname
     except ValueError:
@@ -144,7 +166,7 @@ def is_secure(url: str) -> bool:
 
 
 def is_loopback(host: str) -> bool:
-    """Whether an address can only be reached from this machine."""
+    """Return whether a host is a loopback IP address or "localhost"."""
     try:
         return ip_address(host).is_loopback
     except ValueError:
@@ -152,9 +174,11 @@ def is_loopback(host: str) -> bool:
 
 
 def anonymous_access(open_sections: Iterable[str], addresses: Iterable[tuple[str, str]]) -> tuple[bool, str]:
-    """The log message about sections with `anonymous: true`, and whether other machines may reach the node.
+    """Return whether anonymous access is exposed to other machines, and the log message that describes the risk.
 
-    `addresses` are those that the node listens on, each as its host and as written in the configuration.
+    Args:
+        open_sections: The names of the sections that have `anonymous: true`.
+        addresses: The addresses on which the node listens, each as a pair of its host and the text to display.
     """
     exposed = [written for host, written in addresses if not is_loopback(host)]
     opened = " and ".join(f"{section}.anonymous" for section in open_sections)
@@ -175,9 +199,12 @@ def _is_network(text: str) -> bool:
 
 
 class AccessSettings(Section, frozen=True):
-    """Trusted proxies and identity providers. Nodes fetch keys from the latter, so the operator must list them."""
+    """The reverse proxies and identity providers that the cluster trusts.
+
+    Nodes fetch keys from identity providers, so accounts may use only those that the operator lists here.
+    """
 
     trusted_proxies: Annotated[tuple[str, ...], Match(_is_network, "use addresses or networks, as in 10.0.0.0/24")] = ()
-    """Addresses or networks whose `X-Forwarded-For` and `X-Forwarded-Proto` are trusted."""
+    """The addresses or networks of proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` headers are trusted."""
     oidc_issuers: Annotated[tuple[str, ...], Match(is_secure, "use https:// URLs; http:// only on this machine")] = ()
     """The URLs that accounts may register as OpenID Connect providers (docs/operate/iam.md#sessions)."""

@@ -20,53 +20,65 @@ WILDCARDS: Final = ("0.0.0.0", "::")
 
 
 class DiskSettings(Section, frozen=True):
-    """One disk of a node (docs/operate/disks.md)."""
+    """The settings of one data disk of a node (docs/operate/disks.md)."""
 
     path: Path
-    """A directory for data. One that is new to a node is added; only `amberio disk drain` removes one."""
+    """The directory in which the node stores this disk's data.
+
+    Listing a new directory adds a disk. Deleting the entry does not remove the disk; use `amberio disk drain` for that.
+    """
     weight: Annotated[float, Range(0, above=True)] = 1.0
     """The disk's share of the node's data, relative to the other disks. It is fixed when the disk is added."""
 
 
 class NodeSettings(Section, frozen=True):
-    """One node of the cluster."""
+    """The name, addresses and disks of one node of the cluster."""
 
     node_id: Annotated[str, Match(NODE_ID.pattern, "use 1 to 32 letters, digits, '-' or '_'")]
     """The node's name: 1 to 32 letters, digits, `-` or `_`."""
     bind_addr: Address
-    """Where it listens."""
+    """The address on which the node serves plain HTTP.
+
+    Other nodes also connect to it, unless `peer_bind_addr` is set.
+    """
     advertise_addr: Annotated[Address, Derived("`bind_addr`")]
-    """Where others reach it."""
+    """The address at which other machines reach the node's `bind_addr`.
+
+    Set it if the two differ, for example if the node listens on `0.0.0.0`.
+    """
     rack: Annotated[str, Derived("`node_id`")]
-    """Its failure domain: replicas are spread over racks."""
+    """The name of the node's failure domain. The replicas of an object are spread over different racks."""
     disks: Annotated[tuple[DiskSettings, ...], Derived("one below `storage.path`")]
     tls_bind_addr: Address | None = None
-    """Where it also serves clients over TLS. Needs the section `tls`."""
+    """An additional address on which the node serves clients over TLS. This requires the section `tls`."""
     peer_bind_addr: Address | None = None
-    """A port for other nodes and operators only. `bind_addr` then serves only clients."""
+    """A separate listening address for other nodes and operators. If it is set, `bind_addr` serves only clients."""
     peer_advertise_addr: Annotated[Address | None, Derived("`peer_bind_addr`")] = None
-    """Where others reach that port."""
+    """The address at which other nodes reach this node's `peer_bind_addr`."""
     grpc_bind_addr: Address | None = None
-    """A port for gRPC only; with TLS if the node has a `tls_bind_addr`."""
+    """A separate listening address that serves only gRPC. It uses TLS if the node has a `tls_bind_addr`."""
     nbd_bind_addr: Address | None = None
-    """Where it serves volumes over NBD, usually on port 10809 (docs/use/volumes.md)."""
+    """The address on which the node serves block volumes over NBD, usually with port 10809 (docs/use/volumes.md)."""
     iscsi_bind_addr: Address | None = None
-    """Where it serves volumes over iSCSI, usually on port 3260."""
+    """The address on which the node serves block volumes over iSCSI, usually with port 3260."""
     nvme_bind_addr: Address | None = None
-    """Where it serves volumes over NVMe/TCP, usually on port 4420."""
+    """The address on which the node serves block volumes over NVMe/TCP, usually with port 4420."""
     weight: Annotated[float | None, Range(0, above=True), Derived("the sum of its disks' weights")] = None
-    """Its share of the slots when the cluster was initialised. Set it before you edit `disks` later."""
+    """The node's share of the data, relative to the other nodes, when the cluster is initialised.
+
+    Before you edit `disks` later, set this to its original value.
+    """
     is_added: Annotated[bool, Key("added")] = False
-    """The cluster was initialised without this node (docs/operate/membership.md)."""
+    """Whether the node was added after the cluster had been initialised (docs/operate/membership.md)."""
 
     @property
     def peer_addr(self) -> Address:
-        """Where other nodes connect to this one, and where it serves the internal API."""
+        """The address at which other nodes reach this node's peer links and internal API."""
         return self.peer_advertise_addr or self.advertise_addr
 
     @property
     def block_bind_addrs(self) -> tuple[tuple[str, Address], ...]:
-        """Where it serves volumes, by protocol."""
+        """The protocol ("nbd", "iscsi" or "nvme") and address of each configured listener for block volumes."""
         addresses = {"nbd": self.nbd_bind_addr, "iscsi": self.iscsi_bind_addr, "nvme": self.nvme_bind_addr}
         return tuple((protocol, address) for protocol, address in addresses.items() if address)
 
@@ -87,7 +99,7 @@ class NodeSettings(Section, frozen=True):
 
 
 def check_nodes(cluster: Source, nodes: Sequence[NodeSettings]) -> None:
-    """Check the number of nodes, and that each has an id, addresses and disks of its own."""
+    """Validate the number of nodes, and that each has its own id, addresses and disks. Errors go to `cluster`."""
     if nodes and all(node.is_added for node in nodes):
         cluster.error("nodes", "a list of added nodes", "keep those that the cluster was initialised with, too")
     if sum(not node.is_added for node in nodes) > NODES_MAX:
@@ -111,17 +123,23 @@ def check_nodes(cluster: Source, nodes: Sequence[NodeSettings]) -> None:
 
 
 class Replication(Section, frozen=True):
-    """How many replicas each slot has, and how many of them are a write quorum."""
+    """The number of replicas of each object, the size of a write quorum, and the number of slots."""
 
     factor: Annotated[int, Range(1, 16), Derived("`3`, or the number of nodes if that is less")]
-    """Replicas of each object; at most the number of nodes."""
+    """The number of nodes that store each object. It cannot exceed the number of nodes in the cluster."""
     min_write_replicas: Annotated[int, Range(1, 16), Derived("a majority")]
-    """Replicas that have a write on disk when it is acknowledged; at least a majority."""
+    """The number of replicas that must have a write on disk before it is acknowledged.
+
+    The value must be more than half of `factor`, and at most `factor`.
+    """
     total_slots: Annotated[int, Range(1, 65536)] = TOTAL_SLOTS
-    """The number of slots that paths are hashed into. It is fixed at the first start."""
+    """The number of slots, which are the groups of objects that share the same replicas.
+
+    Objects are assigned to slots by a hash of their path. The number cannot change after the first start.
+    """
 
     def for_cluster(self, source: Source, nodes: int) -> Self:
-        """Validate this for a cluster that starts with this many nodes, and fill in the defaults."""
+        """Return a copy with the defaults for a cluster of `nodes` initial nodes, and record any errors in `source`."""
         size = f"the cluster has {nodes} node{'' if nodes == 1 else 's'}"
         factor = self.factor or min(3, max(nodes, 1))
         if nodes and factor > nodes:
@@ -141,30 +159,39 @@ class Replication(Section, frozen=True):
 _TOO_SHORT: Final = f"it is too short; use {SECRET_CHARS_MIN} characters or more, from `openssl rand -hex 32`"
 ClusterSecret = Annotated[str, Match(f".{{{SECRET_CHARS_MIN},}}", _TOO_SHORT)]
 FormerSecret = Annotated[str, Match(".{8,}", _TOO_SHORT)]
-"""Release 0.1 accepted shorter secrets, and a cluster needs its old secret while it changes to a new one."""
+"""The type of a cluster secret that is being replaced. It may be shorter, because release 0.1 allowed that."""
 
 
 class AuthSettings(Section, frozen=True):
-    """How nodes authenticate to each other."""
+    """The shared secret with which nodes authenticate to each other."""
 
     cluster_secret: ClusterSecret
-    """The same on all nodes; 15 random characters or more."""
+    """The secret that nodes use to prove to each other that they belong to the cluster.
+
+    Use the same value on all nodes, with at least 15 random characters, for example from `openssl rand -hex 32`.
+    """
     other_secret: FormerSecret | None = None
-    """Also accepted from other nodes, while the secret is [changed](../operate/nodes.md#change-the-secret)."""
+    """A second cluster secret that this node also accepts from other nodes.
+
+    Set it only while you [change the secret](../operate/nodes.md#change-the-secret).
+    """
 
     @property
     def secrets(self) -> tuple[str, ...]:
-        """The node's own, and then any other that it accepts."""
+        """The cluster secrets that this node accepts from its peers.
+
+        The first is the node's own. There is a second only while the secret is being changed.
+        """
         return (self.cluster_secret, self.other_secret) if self.other_secret else (self.cluster_secret,)
 
 
 class _RegistryLogin(Section, frozen=True, kw_only=True):
     username: str = ""
-    """The user, if the server requires one."""
+    """The user name with which nodes log in to the server, if the server requires one."""
     password: str = ""
-    """The password, ideally as `${NAME}`."""
+    """The password with which nodes log in to the server. Use `${NAME}` to keep it out of the file."""
     ca_file: Path | None = None
-    """PEM: the authority that signs the server's certificate."""
+    """A PEM file with the authority that signed the server's TLS certificate."""
 
     def validated(self, source: Source) -> Self:
         if self.username and not self.password:
@@ -173,10 +200,10 @@ class _RegistryLogin(Section, frozen=True, kw_only=True):
 
 
 class RedisSettings(_RegistryLogin, frozen=True):
-    """A registry in Redis."""
+    """The settings for connecting to a Redis server that is used as the registry."""
 
     url: str = "redis://127.0.0.1:6379/0"
-    """`redis://` or, for TLS, `rediss://`, with the number of the database."""
+    """The URL of the Redis server, ending with the database number. Use `rediss://` for TLS."""
 
     def validated(self, source: Source) -> Self:
         _check_url(source.at("url"), self.url, RedisSettings().url)
@@ -184,14 +211,14 @@ class RedisSettings(_RegistryLogin, frozen=True):
 
 
 class EtcdSettings(_RegistryLogin, frozen=True):
-    """A connection to etcd 3.4 or later."""
+    """The settings for connecting to an etcd cluster of version 3.4 or later."""
 
     endpoints: tuple[str, ...] = ("http://127.0.0.1:2379",)
     """The client URLs of the members of one etcd cluster. A node uses the first until it fails, and then the next."""
     certificate_file: Path | None = None
-    """PEM: a client certificate, if etcd requires one."""
+    """A PEM file with the client certificate that nodes present to etcd, if etcd requires one."""
     key_file: Path | None = None
-    """PEM: its private key."""
+    """A PEM file with the private key of the client certificate for etcd."""
 
     def validated(self, source: Source) -> Self:
         if (self.certificate_file is None) != (self.key_file is None):
@@ -205,12 +232,12 @@ class EtcdSettings(_RegistryLogin, frozen=True):
 
 
 class RegistrySettings(Section, frozen=True):
-    """Where the cluster's initial configuration is stored."""
+    """The registry, which records the cluster's initial nodes and replication settings at the first start."""
 
     backend: Literal["embedded", "redis", "etcd"] = "embedded"
-    """With `embedded`, on each node's own disk."""
+    """The kind of registry. With `embedded`, each node keeps the record on its own disks, and no server is needed."""
     namespace: str = "amberio"
-    """Separates clusters that share a registry."""
+    """A name that distinguishes this cluster from others in the same registry. It cannot be changed later."""
     timeout_s: Seconds = 5.0
     """The timeout of a request to the registry."""
     redis: RedisSettings = RedisSettings()
@@ -224,28 +251,43 @@ class RegistrySettings(Section, frozen=True):
 
 
 class HealingSettings(Section, frozen=True):
-    """Anti-entropy, scrubbing and garbage collection."""
+    """The background tasks that repair missed writes, detect corruption (scrubbing), and collect garbage."""
 
     enabled: bool = True
-    """Fetch from other replicas what this node has missed."""
+    """Whether the node regularly compares its data with other replicas, and fetches the writes that it has missed."""
     every_s: Seconds = 10.0
     """The interval between comparisons with the other replicas."""
     parts_every_s: Seconds = 3600.0
-    """The interval between scans for missing, corrupt and unreferenced parts; a minute while a disk is full."""
+    """The interval between scans for missing, corrupt and unreferenced parts of large objects.
+
+    While a disk is full, the scan runs every minute.
+    """
     parts_grace_s: Seconds = 86_400.0
-    """How long an unreferenced part is kept; ten minutes at most while a disk is full. No upload may take longer."""
+    """The time for which a part that no object refers to is kept before it is deleted.
+
+    No upload may take longer than this. While a disk is full, the time is at most ten minutes.
+    """
     scrub_bytes_per_s: Positive = 4 * MIB
-    """How fast parts are read and verified."""
+    """The rate at which a node reads the parts of large objects in the background to verify their checksums."""
     scrub_row_bytes_per_s: Positive = 4 * MIB
-    """How fast database rows are read and verified. Each counts as at least 1 KiB."""
+    """The rate at which a node reads its database in the background to verify checksums.
+
+    Each row counts as at least 1 KiB.
+    """
     tombstone_grace_s: Annotated[Seconds, Agreed(float)] = 86_400.0
-    """The minimum age of a tombstone that is collected. Retries at any node rely on it to find their write."""
+    """The minimum time for which a tombstone, the record of a deleted object, is kept.
+
+    A request that is retried at any node relies on the tombstone to find the outcome of its first attempt.
+    """
     tombstones_every_s: Seconds = 3600.0
-    """The interval between scans for tombstones that can be collected."""
+    """The interval between scans for tombstones (records of deleted objects) that can be removed."""
 
 
 def _check_url(source: Source, url: str, example: str) -> None:
-    """The URL must have the scheme of the example, or its TLS variant. One that may hold a password is not shown."""
+    """Record an error unless a URL has no credentials and uses the example's scheme or its TLS variant.
+
+    The error does not quote a URL that may contain a password.
+    """
     scheme = urlsplit(example).scheme
     try:
         parts = urlsplit(url)

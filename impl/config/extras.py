@@ -8,7 +8,7 @@ from impl.base.errors import ConfigError
 
 @contextmanager
 def importing(extra: str) -> Iterator[None]:
-    """Turns the failed import of a configured, optional feature into a ConfigError that says what to install."""
+    """Convert a missing module in a `with` block into a ConfigError that says to install `amberio[extra]`."""
     try:
         yield
     except ModuleNotFoundError as error:

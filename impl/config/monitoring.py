@@ -12,65 +12,77 @@ CONTINUOUS_SHARE: Final = 0.01
 
 
 class MonitoringSettings(Section, frozen=True):
-    """Access to the health check and the metrics."""
+    """The access rules for the health check and the Prometheus metrics."""
 
     anonymous: tuple[Literal["healthz", "metrics"], ...] = (HEALTH,)
-    """The endpoints that need no root key. `healthz` includes `/_health` and `/_ready`."""
+    """The monitoring endpoints that anyone may read without a root key.
+
+    `healthz` also covers `/_health` and `/_ready`.
+    """
 
 
 class OpenTelemetrySettings(Section, frozen=True):
-    """Spans of requests (docs/operate/monitoring.md#spans)."""
+    """The export of a span for each request to an OpenTelemetry collector (docs/operate/monitoring.md#spans)."""
 
     endpoint: Annotated[str, Match("https?://.*", "use the URL of a collector, such as http://127.0.0.1:4318")] = ""
-    """The URL of an OTLP/HTTP collector. Without it, there are no spans."""
+    """The URL of the OTLP/HTTP collector that receives spans. If it is not set, no spans are recorded."""
     sample_ratio: Annotated[float, Range(0, 1)] = 1.0
-    """The share of requests that get a span. A client's `traceparent` overrides it."""
+    """The fraction of requests that get a span. A client's `traceparent` header overrides the sampling decision."""
 
 
 class LoggingSettings(Section, frozen=True):
-    """The node's log."""
+    """The format and detail of the log that a node writes to standard error."""
 
     format: Literal["human", "json"] = "human"
-    """Aligned text, or one JSON object per line."""
+    """The format of the log: `human` for aligned text, or `json` for one JSON object per line."""
     level: Literal["debug", "info", "warning", "error"] = "info"
-    """The lowest level that is logged."""
+    """The lowest severity of the messages that are logged."""
     access_every: Annotated[int, Range(0, 2**31)] = 0
-    """Log every n-th request. 0: only those that fail."""
+    """The sampling interval for logging requests: 100 logs every hundredth request, and 0 turns sampling off.
+
+    Slow requests and those with a 5xx status are logged regardless of this setting.
+    """
 
 
 class AuditSettings(Section, frozen=True):
-    """The audit log (docs/operate/admin.md#audit-log)."""
+    """The scope, size and location of the audit log (docs/operate/admin.md#audit-log)."""
 
     objects: bool = False
-    """Record writes and deletes of objects, too."""
+    """Whether the audit log also records writes and deletions of objects."""
     events_max: Annotated[int, Range(10, 1_000_000)] = 100_000
-    """How many events of each kind a node keeps. Each takes about 400 bytes."""
+    """The maximum number of audit events of each kind that a node keeps. Each event takes about 400 bytes."""
     directory: Annotated[Path | None, Derived("`audit` on its first disk")] = None
-    """Where the node keeps them. No two nodes may share it."""
+    """The directory in which the node stores its audit log. Two nodes must not share the same directory."""
 
 
 class TraceSettings(Section, frozen=True):
-    """The trace of protocol events."""
+    """The recording of protocol events, so that they can be verified against the TLA+ specifications."""
 
     enabled: bool = False
-    """Write a trace that `checker` can verify."""
+    """Whether the node writes a trace of its protocol events, which `checker` can verify."""
     directory: Path | None = None
-    """Where traces are written. Required with `enabled`."""
+    """The directory into which traces are written. It is required if `enabled` is true."""
     verify_every_s: Annotated[float, Range(0, 1800)] = 0.0
-    """How often the cluster verifies its traces and deletes them (docs/verify/continuous.md). 0: never."""
+    """The interval at which the cluster verifies its own traces and then deletes them (docs/verify/continuous.md).
+
+    With 0, the cluster does neither.
+    """
     share: Annotated[float | None, Range(0, 1), Derived("0.01 with `verify_every_s`, else 1")] = None
-    """The share of paths that are traced. Use the same on all nodes."""
+    """The fraction of object paths whose events are traced. Use the same value on all nodes."""
     bytes_max: Annotated[int, Range(2**16, 2**40)] = 128 * 2**20
-    """With `verify_every_s`, the most that a node keeps. Beyond it, the oldest traces are deleted unverified."""
+    """The maximum size of the traces that a node keeps if `verify_every_s` is set.
+
+    Above this limit, the oldest traces are deleted without being verified.
+    """
 
     @property
     def is_continuous(self) -> bool:
-        """Does the cluster verify itself?"""
+        """Whether the cluster periodically verifies its own traces."""
         return self.enabled and self.verify_every_s > 0
 
     @property
     def traced_share(self) -> float:
-        """`share`, or its default."""
+        """The fraction of paths that are traced: `share` if set, or else 0.01 with continuous verification, or 1."""
         return self.share if self.share is not None else CONTINUOUS_SHARE if self.is_continuous else 1.0
 
     def validated(self, source: Source) -> Self:

@@ -1,4 +1,4 @@
-"""The sections for the loss of the whole site (docs/operate/recovery.md)."""
+"""The configuration sections for recovering from the loss of a whole site (docs/operate/recovery.md)."""
 
 from typing import Annotated, Final
 
@@ -7,49 +7,65 @@ from impl.config.tiers import OriginEncryption
 
 IDS_PER_EPOCH: Final = 10**12
 CLOCK_SKEW_MS_MAX: Final = 15 * 60 * 1000
-"""Beyond this, an origin refuses signatures."""
+"""The maximum difference between the clocks of a node and an origin, which refuses signatures beyond it."""
 
 
 class RecoverySettings(Section, frozen=True):
-    """What the cluster keeps at its exclusive origins, so that `amberio recover` can replace it."""
+    """The state that the cluster saves at its exclusive origins, so that `amberio recover` can rebuild a lost site."""
 
     enabled: Annotated[bool, Agreed()] = True
-    """Keep a checkpoint and a fence there. Without them, nothing stops two clusters from writing to one origin."""
+    """Whether the cluster keeps a checkpoint and a fence at its exclusive origins.
+
+    The checkpoint is a copy of the cluster's own state, and the fence names the only site that may write to the origin.
+    Without them, nothing stops two clusters from writing to the same origin.
+    """
     lease_s: Seconds = 10.0
-    """For how long a node trusts a read of a fence that this site sets. A recovery waits one and a half times that."""
+    """The time for which a node may write to an origin after reading that the fence still names its site.
+
+    A recovery waits one and a half times this long for the former site to stop writing.
+    """
     every_s: Seconds = 10.0
-    """How often the checkpoint gets the progress of write-back, and changes that could not be saved at once."""
+    """The interval at which the checkpoint is updated with the progress of write-back.
+
+    Changes that could not be saved immediately are saved at the same interval.
+    """
     volumes_every_s: Seconds = 60.0
-    """The pause between checkpoints of the volumes. What was flushed since the last one would be lost with the site."""
+    """The pause between checkpoints of block volumes.
+
+    If the site is lost, so are all writes to volumes since the last checkpoint, even flushed ones.
+    """
     verify_every_s: Seconds = 3600.0
-    """The interval between the cluster's own dry runs of a recovery."""
+    """The interval between the automatic dry runs with which the cluster verifies that a recovery would work."""
 
 
 class SiteSettings(Section, frozen=True):
-    """Where a recovered site comes from. `amberio recover` writes this section; keep it, and do not edit it."""
+    """The record of the recovery that created this site. `amberio recover` writes this section; keep it unchanged."""
 
     epoch: Annotated[int, Range(0, 10**5), Agreed()] = 0
-    """Higher than that of each site which this one replaces; 0 if there was none."""
+    """A number that is higher than that of every site which this one replaces, or 0 if it replaces none."""
     recovered_ms: Annotated[int, Range(0, 2**53)] = 0
-    """When the recovery began, in milliseconds since 1970."""
+    """The time at which the recovery began, in milliseconds since 1970."""
     url: str = ""
-    """The origin with the checkpoint, as `s3://bucket/prefix/`; empty for the section `archive`."""
+    """The origin from which the site was recovered, as `s3://bucket/prefix/`.
+
+    An empty value means the default origin, which the section `archive` defines.
+    """
     endpoint: str | None = None
-    """The URL of its store, unless that is AWS."""
+    """The endpoint URL of the origin from which the site was recovered, unless that origin is at AWS."""
     region: str = "us-east-1"
-    """Its region."""
+    """The region of the origin from which the site was recovered."""
     sse: OriginEncryption = "none"
-    """The encryption that writes ask that origin for."""
+    """The server-side encryption to request when writing to the origin from which the site was recovered."""
     sse_kms_key_id: str = ""
-    """The KMS key of that encryption."""
+    """The origin's KMS key, if `sse` is `aws:kms` or `aws:kms:dsse`."""
     requester_pays: bool = False
-    """Whether that origin is a Requester Pays bucket."""
+    """Whether the origin from which the site was recovered is a Requester Pays bucket."""
 
     @property
     def id_base(self) -> int:
-        """Above the id of each version that an earlier site has made."""
+        """The offset that is added to this site's version ids, so that they exceed those of all earlier sites."""
         return self.epoch * IDS_PER_EPOCH
 
     def may_precede(self, origin_ms: int) -> bool:
-        """May an earlier site have been running at this time, by an origin's clock?"""
+        """Return whether a site that this one replaced may still have been running at a time on an origin's clock."""
         return self.epoch > 0 and origin_ms < self.recovered_ms + CLOCK_SKEW_MS_MAX

@@ -29,12 +29,13 @@ GIB: Final = 1024 * MIB
 
 
 class Section(msgspec.Struct, frozen=True):
-    """A mapping in the configuration file. Its repr omits secrets."""
+    """The base class of a mapping in the configuration file, with one field per setting. Its repr omits secrets."""
 
     def validated(self, source: Source) -> Self:
-        """Report the errors that involve several settings, and fill in `Derived` defaults.
+        """Check the rules that involve several settings, and return the section with its `Derived` defaults set.
 
-        Runs even if a setting was invalid; that one then has its default, or a placeholder.
+        An override must record errors in `source` instead of raising them. The method is called even if a setting was
+        invalid, and that setting then has its default or a placeholder.
         """
         return self
 
@@ -44,7 +45,7 @@ class Section(msgspec.Struct, frozen=True):
 
 
 class Address(msgspec.Struct, frozen=True):
-    """Where to listen or connect."""
+    """A host and TCP port on which to listen, or to which to connect."""
 
     host: str = ""
     port: int = 0
@@ -54,7 +55,7 @@ class Address(msgspec.Struct, frozen=True):
 
     @classmethod
     def parse(cls, text: str) -> "Address | None":
-        """Read host:port, where an IPv6 host may be in brackets; None if the text has another form."""
+        """Parse "host:port", where an IPv6 host may be in brackets. Return None if the text is malformed."""
         host, _, port = text.rpartition(":")
         is_port = port.isascii() and port.isdigit() and 0 < int(port) < 65536
         return cls(host.strip("[]"), int(port)) if host and is_port else None
@@ -62,7 +63,7 @@ class Address(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True)
 class Range:
-    """The bounds of a number. They are inclusive, unless the number must be `above` the lower one."""
+    """An annotation with the inclusive bounds of a numeric setting. If `above` is true, `low` itself is excluded."""
 
     low: float
     high: float = math.inf
@@ -79,7 +80,7 @@ class Range:
 
 @dataclass(frozen=True)
 class Match:
-    """The pattern or predicate that a text must satisfy, and the remedy if it does not."""
+    """An annotation with the pattern or predicate that a text setting must satisfy, and the advice if it does not."""
 
     rule: str | Callable[[str], object]
     remedy: str
@@ -90,7 +91,10 @@ class Match:
 
 @dataclass(frozen=True)
 class Key:
-    """The key in the file, if it is not the field's name, and another spelling of it. See `Source.at` for the form."""
+    """An annotation that gives a setting a key other than its field's name, or an alternative key (`alias`).
+
+    A key may contain dots. It is relative to its section, or to the root of the file if it starts with a slash.
+    """
 
     name: str = ""
     alias: str = ""
@@ -98,21 +102,27 @@ class Key:
 
 @dataclass(frozen=True)
 class Derived:
-    """Describes a default that depends on other settings."""
+    """An annotation for a setting whose default depends on other settings. The manual shows `description`."""
 
     description: str
 
 
 @dataclass(frozen=True)
 class Agreed:
-    """Safety requires that all nodes have the same `canonical` form of this setting (agreed.py)."""
+    """An annotation for a setting that must be equal on all nodes for safety (agreed.py).
+
+    `canonical` converts a value into the form that nodes compare.
+    """
 
     canonical: Callable[[Any], object] = lambda value: value
 
 
 @dataclass(frozen=True)
 class Confidential:
-    """The value may contain a secret, although the name of the setting does not say so (secret_values.py)."""
+    """An annotation that keeps a setting's value out of errors and logs, although its name suggests no secret.
+
+    secret_values.py recognises all other secrets by their names.
+    """
 
 
 Seconds = Annotated[float, Range(0, above=True)]
@@ -124,7 +134,13 @@ _Section = TypeVar("_Section", bound=Section)
 
 @dataclass(frozen=True)
 class Setting:
-    """The declaration of one field. In a `container`, a tuple or a Mapping, `kind` is the type of each item."""
+    """The declaration of one setting, as extracted from a field of a `Section`.
+
+    Attributes:
+        kind: The type of the value, or of each item in a container.
+        container: `tuple` for a list, `Mapping` for a mapping, or None for a single value.
+        markers: The field's annotations, such as `Range` and `Agreed`.
+    """
 
     name: str
     kind: Any
@@ -133,7 +149,7 @@ class Setting:
     markers: tuple[object, ...]
 
     def marker(self, kind: type[_Marker]) -> _Marker | None:
-        """The annotation of this class, if the field has one."""
+        """Return the setting's annotation of the given class, or None if it has none."""
         return next((marker for marker in self.markers if isinstance(marker, kind)), None)
 
     @property
@@ -144,27 +160,27 @@ class Setting:
 
     @property
     def choices(self) -> tuple[str, ...]:
-        """The values of a Literal; empty for other types."""
+        """The allowed values if the setting's type is a Literal, and otherwise an empty tuple."""
         return get_args(self.kind) if get_origin(self.kind) is Literal else ()
 
     @property
     def is_section(self) -> bool:
-        """Does it consist of further settings?"""
+        """Whether the value, or each of its items, is a nested section."""
         return isinstance(self.kind, type) and issubclass(self.kind, Section)
 
     @property
     def is_required(self) -> bool:
-        """Must the file have a value for it?"""
+        """Whether the setting has no default, so that the configuration file must give a value."""
         return self.default is msgspec.NODEFAULT and self.marker(Derived) is None
 
     @property
     def is_secret(self) -> bool:
-        """Must its value stay out of error messages and logs?"""
+        """Whether the setting's value must be kept out of error messages and logs."""
         return names_a_secret(self.name) or self.marker(Confidential) is not None
 
     @property
     def expected(self) -> str:
-        """The valid values, in words."""
+        """A description of the valid values, such as "a whole number from 1 to 16"."""
         if self.kind in (int, float):
             return f"a {'whole ' if self.kind is int else ''}number {self.marker(Range)}"
         words = {bool: "true or false", str: "a text", Path: "a path", Address: "host:port"}
@@ -173,17 +189,20 @@ class Setting:
 
 @functools.cache
 def settings_in(section: type[Section]) -> tuple[Setting, ...]:
-    """The declarations of a section, in their order."""
+    """Return the declarations of a section's settings, in the order of its fields."""
     return tuple(map(_declaration, msgspec.structs.fields(section)))
 
 
 def full_key(parent: str, key: str) -> str:
-    """The dotted key from the root, for a key that is declared in the section at `parent`."""
+    """Return the dotted key of a setting in the section `parent`. A key with a leading slash ignores the parent."""
     return key[1:] if key.startswith("/") else f"{parent}.{key}".lstrip(".")
 
 
 def read(section: type[_Section], source: Source) -> _Section:
-    """Read a whole tree. Errors are reported to `source`, and the result is only valid if there are none."""
+    """Build and validate a section, with all its subsections, from parsed YAML.
+
+    Errors, including unknown keys, are recorded in `source` and not raised. The result is valid only if there are none.
+    """
     settings = _read_section(section, source)
     source.reject_unknown()
     return settings
@@ -209,7 +228,7 @@ def _read_section(section: type[_Section], source: Source) -> _Section:
 
 
 def _locate(setting: Setting, section: Source) -> Source:
-    """The position of whichever spelling of the key the file uses."""
+    """Return the position of a setting's key or alias, whichever is used. Conflicting values are an error."""
     source, *aliases = map(section.at, setting.keys)
     for alias in aliases:
         if source.value is None and alias.value is not None:
@@ -251,7 +270,7 @@ def _read_list(setting: Setting, source: Source) -> tuple[object, ...] | None:
 
 
 def _read_value(setting: Setting, source: Source) -> object:
-    """A section or a scalar; None if it is invalid."""
+    """Return the section or scalar at a position. For a wrong type or range, record an error and return None."""
     kind, value, bounds = setting.kind, source.value, setting.marker(Range)
     if setting.is_section:
         return _read_section(kind, source)
@@ -279,7 +298,11 @@ def _read_text(setting: Setting, source: Source, text: str) -> str | Path | Addr
 
 
 def _read_path(source: Source, text: str) -> Path:
-    """Resolve a path. If it was probably meant from the working directory, a node could start on an empty disk."""
+    """Resolve a path relative to the configuration file's directory.
+
+    An error is recorded if the path has content only relative to the working directory. That was probably meant, and
+    the node could otherwise start on an empty disk.
+    """
     path, other = source.directory / text, Path(text)
     if path != other and not _has_content(path) and _has_content(other):
         source.reject(

@@ -1,6 +1,6 @@
-"""Which values of a configuration are secrets, by the names of their keys, and a tree without them.
+"""Finds and removes the secrets in a parsed configuration.
 
-By name, so that the secrets of a new section are recognised without a change here.
+Secrets are recognised by the names of their keys, so a new section needs no change here.
 """
 
 import re
@@ -8,28 +8,30 @@ from collections.abc import Iterator
 from typing import Final
 
 VARIABLE: Final = re.compile(r"\$\{([A-Za-z_][A-Za-z0-9_]*)\}")
-"""`${NAME}`: taken from the environment of the node that reads it."""
+"""The pattern of `${NAME}`, a reference to an environment variable of the node that reads the configuration."""
 SECRET_CHARS_MIN: Final = 15
-"""For the cluster secret and master keys. Anyone who has a text that they sealed can test guesses offline.
+"""The minimum length of the cluster secret and of master keys.
 
-The number is the minimum length of a password in NIST SP 800-63B-4, section 3.1.1.2.
+Anyone who has data that such a secret has sealed can test guesses offline. The number is the minimum length of a
+password in NIST SP 800-63B-4, section 3.1.1.2.
 """
 _SECRET: Final = re.compile(r"(?:.*_)?(?:secret|password|token|credentials|access_key_id|secret_access_key)")
 _URL: Final = re.compile(r"""\b([a-z]+://)(?:[^\s"/]*@)?([^\s"'/?\\]*)[^\s"\\]*""")
 
 
 def written_secrets(tree: object, key: str = "") -> Iterator[tuple[str, str]]:
-    """The key and text of each secret that is written in the tree, not as a variable. Key ids do not count."""
+    """Yield the dotted key and value of each literal secret in a configuration, skipping `${NAME}` and key ids."""
     for name, value, is_secret in _texts(tree, key, False):
         if is_secret and value and not name.endswith("access_key_id") and not VARIABLE.fullmatch(value):
             yield name, value
 
 
 def without_secrets(tree: object, key: str = "", is_secret: bool = False) -> object:
-    """The tree with each literal secret replaced by a variable named after its key.
+    """Return a copy of a configuration in which each literal secret is replaced by a variable named after its key.
 
-    `archive.s3.credentials.secret_access_key` becomes `${AMBERIO_ARCHIVE_S3_CREDENTIALS_SECRET_ACCESS_KEY}`, and a
-    variable stays as it is. Reading the result without these variables in the environment is an error that names them.
+    For example, the value of `archive.s3.credentials.secret_access_key` becomes
+    `${AMBERIO_ARCHIVE_S3_CREDENTIALS_SECRET_ACCESS_KEY}`. Existing variables are kept. Loading the result fails, with
+    the variables' names, unless they are set in the environment.
     """
     if isinstance(tree, dict):
         return {
@@ -59,10 +61,10 @@ def _below(key: str, name: object) -> str:
 
 
 def names_a_secret(name: object) -> bool:
-    """Does a key with this name hold a secret?"""
+    """Return whether the name of a configuration key, such as `password` or `cluster_secret`, denotes a secret."""
     return isinstance(name, str) and _SECRET.fullmatch(name) is not None
 
 
 def only_hosts(text: str) -> str:
-    """The text with each URL cut down to its host: the rest may be a password, or a webhook's token."""
+    """Return a text with each URL reduced to its scheme, host and port, as the rest may hold a password or token."""
     return _URL.sub(r"\1\2", text)

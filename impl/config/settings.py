@@ -39,13 +39,13 @@ class JobSettings(Section, frozen=True):
     """Background jobs that may be switched off on a node."""
 
     key_rotation: bool = True
-    """Check the master keys at each start and reload, and finish their rotations."""
+    """Whether the node checks the master keys at each start and reload, and completes any key rotation."""
     upload_metrics: bool = True
-    """Count the multipart uploads in progress, for the metrics."""
+    """Whether the node counts unfinished multipart uploads for its metrics."""
 
 
 class ExternalLogSettings(Protocol):
-    """The facts that the node and origins need about a log that stores some buckets instead of the registers."""
+    """The settings that the core needs from the log tier, which stores some buckets in a log instead of registers."""
 
     @property
     def name(self) -> str:
@@ -61,14 +61,14 @@ class ExternalLogSettings(Protocol):
 
     @property
     def followers(self) -> tuple[str, ...]:
-        """The nodes that never ship the log."""
+        """The ids of the nodes that never ship the log to the origin."""
 
     @property
     def retention_s(self) -> float:
         """The time for which the log keeps replaced versions readable."""
 
     def decides(self, path: str) -> bool:
-        """Return whether the log stores this path."""
+        """Return whether a path is stored in the log instead of in a register."""
 
     def why_not_shared(self, members: int) -> str | None:
         """Return why a cluster of this many nodes cannot use the log, or None if it can."""
@@ -83,7 +83,7 @@ class ComponentSection(Section, frozen=True):
     """Whether the section names no machines or files, so that `amberio recover` can copy it from a lost site."""
 
     def check_cluster(self, source: Source, settings: "Settings") -> None:
-        """Report the errors that involve other sections. `source` is the position of this section."""
+        """Validate this section against all other settings, and record errors in `source`, the section's position."""
 
     def certificates(self, node: NodeSettings) -> Mapping[str, PeerTlsSettings]:
         """Return the certificates that the component uses on a node, by their keys, for `amberio doctor` to check."""
@@ -94,10 +94,16 @@ class ComponentSection(Section, frozen=True):
         return None
 
     def inherited(self, saved: Mapping[str, Any], successor: "Settings") -> dict[str, Any]:
-        """Return the section that a recovered site needs to find the component's data; it is empty if none is needed.
+        """Return the settings of this section that a recovered site must adopt to find the component's data.
 
-        This method is called on the section of the lost site, whose configuration file is `saved`. It raises
-        ConfigError if the settings of the `successor` would hide data.
+        This method is called on the lost site's section. An empty result means that nothing is needed.
+
+        Args:
+            saved: The lost site's parsed configuration file.
+            successor: The new site's settings.
+
+        Raises:
+            ConfigError: The new site's settings would hide data.
         """
         return {}
 
@@ -133,7 +139,7 @@ class Settings(Section, frozen=True):
     healing: HealingSettings = HealingSettings()
     jobs: JobSettings = JobSettings()
     routes: Mapping[str, Address] = msgspec.field(default_factory=dict)
-    """Where this node connects to another one, instead of that node's `advertise_addr`."""
+    """The address at which this node connects to the named node, in place of that node's advertised address."""
     monitoring: MonitoringSettings = MonitoringSettings()
     opentelemetry: OpenTelemetrySettings = OpenTelemetrySettings()
     logging: LoggingSettings = LoggingSettings()
@@ -144,12 +150,15 @@ class Settings(Section, frozen=True):
 
     @property
     def shipping(self) -> ShippingSettings:
-        """The limits in the section `archive`. `impl/origin/configured.py` reads the rest of that section."""
+        """The limits for shipping to exclusive origins, from the section `archive`.
+
+        `impl/origin/configured.py` reads the rest of that section.
+        """
         return self.archive
 
     @property
     def external_directories(self) -> Mapping[str, Path | None]:
-        """The directories that hold data but are no disks of a node, by their keys in the configuration."""
+        """The data directories of the default origin and the log tier, by configuration key. An unset one is None."""
         return {
             "archive.directory.path": self.archive.directory,
             **(self.external_log.directories if self.external_log else {}),
@@ -157,7 +166,10 @@ class Settings(Section, frozen=True):
 
     @property
     def is_recoverable(self) -> bool:
-        """Whether this cluster writes a checkpoint and fences. Followers only read another cluster's origin."""
+        """Whether this cluster keeps a recovery checkpoint and fences at its exclusive origins.
+
+        A cluster that consists only of log followers keeps none, because it only reads another cluster's origin.
+        """
         return self.recovery.enabled and not all(self.is_follower(node.node_id) for node in self.nodes)
 
     @property
@@ -183,7 +195,11 @@ class Settings(Section, frozen=True):
         return Settings(**{name: getattr(self, name) for name in Settings.__struct_fields__})
 
     def node(self, node_id: str | None) -> NodeSettings:
-        """The settings of one node; None means the only one. Raises ConfigError if there is no such node."""
+        """Return the settings of one node. In a cluster of one node, `node_id` may be None.
+
+        Raises:
+            ConfigError: No node has this id, or the id is None and there are several nodes.
+        """
         for node in self.nodes:
             if node.node_id == node_id or (node_id is None and len(self.nodes) == 1):
                 return node

@@ -8,13 +8,14 @@ from typing import Final
 from impl.base.errors import ConfigError
 
 HIDDEN: Final = "(hidden)"
-"""Stands for a secret in an error message."""
+"""The placeholder that error messages show instead of a secret value."""
 
 
 class Errors:
-    """Collects the errors of one file, so that the operator gets all of them at once.
+    """A collector of the errors in one configuration file, so that the operator gets all of them at once.
 
-    `hides_values` is for a file of secrets, where any value may be a misplaced one.
+    If `hides_values` is true, no value is quoted. Use that for a file of secrets, in which any value may be a misplaced
+    secret.
     """
 
     def __init__(self, file_name: str, *, hides_values: bool = False) -> None:
@@ -23,14 +24,17 @@ class Errors:
         self._lines: list[str] = []
 
     def add(self, key: str, value: object, remedy: str) -> None:
-        """Add an error. A remedy that starts with "but" continues the sentence: `factor is 4 but ...`."""
+        """Record an error in the form "FILE: KEY is VALUE: REMEDY".
+
+        A remedy that starts with "but" continues the sentence without a colon, as in `factor is 4 but ...`.
+        """
         if self._hides_values and value not in ("missing", "empty", "an unknown key"):
             value = HIDDEN
         separator = " " if remedy.startswith("but ") else ": "
         self._lines.append(f"{self._file_name}: {key} is {str(value)[:200]}{separator}{remedy}")
 
     def gather(self, check: Callable[[], object]) -> None:
-        """Add the errors of another check, which raises ConfigError."""
+        """Call `check`, and record any ConfigError from it instead of letting the error propagate."""
         try:
             check()
         except ConfigError as error:
@@ -43,9 +47,14 @@ class Errors:
 
 
 class Source:
-    """The `value` that a file has at `key`; None if it has none. Relative paths start at `directory`.
+    """A position in a parsed configuration file, through which values are read and errors are recorded.
 
-    Every key that is looked up counts as known, and `reject_unknown` reports the others.
+    Every key that is looked up counts as known, and `reject_unknown` reports all others.
+
+    Attributes:
+        key: The dotted key of this position.
+        value: The file's value at that key, or None if it has none.
+        directory: The directory at which relative paths start.
     """
 
     def __init__(
@@ -60,20 +69,23 @@ class Source:
         self._items: list[Source] = []
 
     def at(self, key: str) -> "Source":
-        """The position of a dotted key below this one, or below the root if the key starts with a slash."""
+        """Return the position of a dotted key below this one, or below the root if the key starts with a slash."""
         source = self._root if key.startswith("/") else self
         for name in key.removeprefix("/").split("."):
             source = source.child(name)
         return source
 
     def child(self, name: str) -> "Source":
-        """The position of one key of this mapping."""
+        """Return the position of a key directly within this mapping, and mark that key as known."""
         if name not in self._children:
             self._children[name] = self._below(self.mapping().get(name), f"{self.key}.{name}".lstrip("."))
         return self._children[name]
 
     def mapping(self) -> Mapping[str, object]:
-        """The value as a mapping. Anything else is an error, and then counts as an empty mapping."""
+        """Return the value as a mapping, which is empty if the value is absent.
+
+        A value of another type is recorded as an error, and is then treated as empty.
+        """
         if isinstance(self.value, Mapping):
             return {str(name): value for name, value in self.value.items()}
         if self.value is not None:
@@ -82,7 +94,7 @@ class Source:
         return {}
 
     def items(self, *, indexed: bool) -> "list[Source]":
-        """The positions of the items of this list. Unless they are `indexed`, their errors name the list."""
+        """Return the positions of this list's items. Their keys end in `[index]` only if `indexed` is true."""
         assert isinstance(self.value, list)
         self._items = [
             self._below(item, f"{self.key}[{index}]" if indexed else self.key) for index, item in enumerate(self.value)
@@ -90,19 +102,19 @@ class Source:
         return self._items
 
     def has(self, key: str) -> bool:
-        """Does the file have a value for this key?"""
+        """Return whether the file has a non-null value at a dotted key below this position."""
         return self.at(key).value is not None
 
     def reject(self, value: object, remedy: str) -> None:
-        """Report an error at this position."""
+        """Record an error at this position, with the value to show and a remedy. Nothing is raised."""
         self._errors.add(self.key, value, remedy)
 
     def error(self, key: str, value: object, remedy: str) -> None:
-        """Report an error at a key below this position."""
+        """Record an error at a key below this position, with the value to show and a remedy. Nothing is raised."""
         self._errors.add(f"{self.key}.{key}".lstrip("."), value, remedy)
 
     def reject_unknown(self) -> None:
-        """Report every key, here and below, that was never looked up."""
+        """Record an error for every key, here and below, that was never looked up."""
         for name in self.mapping() if self._children else ():
             if name not in self._children:
                 self.error(name, "an unknown key", suggest(name, self._children))
@@ -114,7 +126,7 @@ class Source:
 
 
 def suggest(name: str, known: Iterable[str]) -> str:
-    """The remedy for an unknown name: the most similar known one, and then all of them."""
+    """Return the advice for an unknown name: "did you mean" with any close match, followed by all known names."""
     names = list(known)
     guess = "".join(f"did you mean {similar}? " for similar in difflib.get_close_matches(name, names, n=1))
     return f"{guess}known here: {', '.join(names)}"

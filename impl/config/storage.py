@@ -13,9 +13,9 @@ from impl.config.source import HIDDEN, Source
 from impl.protocol.striping import WIDTH_MAX, tolerance
 
 RS_BACKEND: Final = "isa_l_cauchy"
-"""MDS for any k and m."""
+"""The default library for Reed-Solomon codes. Its codes are MDS for all k and m: any k shards restore the data."""
 LRC_BACKEND: Final = "isa_l_vandermonde"
-"""Its first parity is the XOR of the data."""
+"""The default library for locally repairable codes. Its first parity is the XOR of the data shards."""
 DEFAULT_KEY: Final = "default"
 """The name of the master key that is used unless a client names another."""
 KEY_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,127}")
@@ -25,53 +25,65 @@ CodingLibrary = Literal["isa_l_cauchy", "isa_l_vandermonde", "liberasurecode", "
 
 
 class StorageSettings(Section, frozen=True):
-    """The storage engine (docs/internals/engines.md)."""
+    """The storage engine of a node (docs/internals/engines.md), and the default location of its data."""
 
     engine: Annotated[EngineName, Key(alias="/storage_backend")] = "sqlite"
-    """What stores metadata and small bodies. Nodes may differ."""
+    """The engine that stores metadata and small bodies.
+
+    Nodes may use different engines. With `memory`, a node loses its data when it stops.
+    """
     memory_bytes_max: Annotated[int, Range(16 * MIB, 2**50)] = GIB
-    """The capacity of the engine `memory`, bodies included. Beyond it, the disk counts as full."""
+    """The capacity of the `memory` engine, including bodies. At this limit, the node acts as if its disk were full."""
     path: Annotated[Path | None, Key(alias="/storage_root")] = None
-    """A node without `disks` keeps its data in the directory `NODE_ID` below this one."""
+    """The parent directory for the data of nodes that list no `disks`. Each uses a subdirectory named by its id."""
     data_blocks: Annotated[int, Range(2, 19), Key("erasure.data_blocks", "/erasure_data_blocks")] = 4
-    """Another way to give `bodies.rs.k`."""
+    """The number of Reed-Solomon data shards. This is an alternative to setting `bodies.rs.k`."""
     parity_blocks: Annotated[int, Range(1, 18), Key("erasure.parity_blocks", "/erasure_parity_blocks")] = 2
-    """Another way to give `bodies.rs.m`."""
+    """The number of Reed-Solomon parity shards. This is an alternative to setting `bodies.rs.m`."""
     is_coded: Annotated[bool, Key("/enable_erasure_coding")] = False
-    """Use `erasure_data_blocks` and `erasure_parity_blocks` as `bodies.rs`. `storage.erasure` implies it."""
+    """Whether to erasure-code large bodies with `erasure_data_blocks` and `erasure_parity_blocks`.
+
+    This is an alternative to `bodies.rs`, and is implied if `storage.erasure` is present.
+    """
 
 
 class ReedSolomon(Section, frozen=True):
-    """A Reed-Solomon code."""
+    """The numbers of data and parity shards of a Reed-Solomon erasure code."""
 
     k: Annotated[int, Range(2, 19)] = 4
-    """Data shards of a Reed-Solomon code."""
+    """The number of data shards into which a Reed-Solomon code splits each part of a body."""
     m: Annotated[int, Range(1, 18)] = 2
-    """Its parity shards. This many shards may be lost."""
+    """The number of Reed-Solomon parity shards, which is also the number of shards that can be lost safely."""
 
 
 class LocallyRepairable(Section, frozen=True):
-    """A locally repairable code."""
+    """The parameters of a locally repairable erasure code, which can rebuild a lost data shard from its own group."""
 
     k: Annotated[int, Range(2, 18)] = 6
-    """Instead of `rs`: data shards of a locally repairable code."""
+    """The number of data shards of a locally repairable code. `lrc` is an alternative to `rs` and `replication`."""
     local: Annotated[int, Range(1, 9)] = 2
-    """The groups that they form, each with one parity."""
+    """The number of equal groups of data shards, each with one local parity shard. It must divide `k`."""
     m: Annotated[int, Range(1, 17), Key("global")] = 2
-    """Its parities over all data. One shard more than this may be lost."""
+    """The number of parity shards that cover all data shards.
+
+    The code survives the loss of one more shard than this number.
+    """
 
 
 class _CodeChoice(Section, frozen=True, kw_only=True):
     replication: Annotated[int | None, Range(1, WIDTH_MAX)] = None
-    """Instead of `rs`: this many copies, whatever the cluster's factor."""
+    """The number of full copies of each large body, regardless of the cluster's replication factor.
+
+    This is an alternative to `rs` and `lrc`.
+    """
     rs: ReedSolomon | None = None
     lrc: LocallyRepairable | None = None
     backend: Annotated[CodingLibrary | None, Derived(f"`{RS_BACKEND}`; for `lrc`, `{LRC_BACKEND}`")] = None
-    """The library that computes parities."""
+    """The erasure-coding library that computes the parity shards."""
 
     @property
     def code(self) -> Code | None:
-        """The chosen code. None means a copy on each replica of the slot."""
+        """The configured erasure code, or None if each replica of a slot stores a full copy."""
         if self.replication:
             return Code(1, 0, self.replication - 1, "")
         if self.rs:
@@ -86,10 +98,13 @@ class _CodeChoice(Section, frozen=True, kw_only=True):
 
 
 class CodeRule(_CodeChoice, frozen=True):
-    """The code of the paths with a prefix."""
+    """A rule that selects the erasure code for the objects whose paths start with a prefix."""
 
     prefix: str
-    """The paths of this rule, such as `photos/`. The longest prefix wins. A rule without a code replicates."""
+    """The path prefix to which the rule applies, starting with the bucket, as in `photos/`.
+
+    If several rules match, the longest prefix wins. A rule that names no code selects ordinary replication.
+    """
 
 
 class BodySettings(_CodeChoice, frozen=True):
@@ -97,15 +112,19 @@ class BodySettings(_CodeChoice, frozen=True):
 
     overrides: Annotated[tuple[CodeRule, ...], Key("rules")] = ()
     repair_bytes_per_s: Positive = 64 * MIB
-    """How fast each node reads for repair and conversion."""
+    """The maximum rate at which each node reads data to repair shards, or to convert bodies to another code."""
 
     @property
     def codes(self) -> dict[str, Code | None]:
-        """The code for each prefix. Empty if the section chooses none."""
+        """The configured code of each path prefix, with any default under "". None means ordinary replication."""
         return ({"": self.code} if self.code else {}) | {rule.prefix: rule.code for rule in self.overrides}
 
     def code_of(self, path: str) -> Code | None:
-        """The code of the rule with the longest prefix. Paths that are not objects are always replicated."""
+        """Return the erasure code for a path, or None if its body is replicated in the ordinary way.
+
+        The matching rule with the longest prefix wins, and the section's own code is the default. Internal paths are
+        always replicated.
+        """
         path = object_of(path)
         if path.startswith(SYSTEM_START):
             return None
@@ -121,9 +140,9 @@ class BodySettings(_CodeChoice, frozen=True):
         return super().validated(source)
 
     def check_cluster(self, source: Source, nodes: int, disks: int = 1) -> None:
-        """Check that each code fits a cluster of this size, or its only node's disks.
+        """Record an error in `source` for each code that is invalid, or needs more nodes than the cluster has.
 
-        `impl.bodies.codec.check_codes` tests the libraries.
+        In a cluster of one node, its disks count instead. `impl.bodies.codec.check_codes` tests the libraries.
         """
         for prefix, code in self.codes.items():
             if code and (remedy := _misfit(code, nodes, disks)):
@@ -131,30 +150,40 @@ class BodySettings(_CodeChoice, frozen=True):
 
 
 class KeySettings(Section, frozen=True, kw_only=True):
-    """One version of a master key."""
+    """The name and secret of one version of a master key."""
 
     name: Annotated[str, Match(KEY_NAME.pattern, "use 1 to 128 letters, digits, '-' or '_'")] = DEFAULT_KEY
-    """The name of a master key. Of those with the same name, the first encrypts and all decrypt."""
+    """The name of the master key.
+
+    Entries with the same name are versions of one key: the first encrypts new data, and all of them can decrypt.
+    """
     # no stricter than for the cluster's secret, since a former one must stay listed here while it is needed
     secret: Annotated[str, Match(".{8,}", "it is too short; use the output of `openssl rand -base64 32`")]
-    """32 random bytes as text, ideally as `${NAME}`. `auth.cluster_secret` is the last `default` key."""
+    """The key material, which should be 32 random bytes as text, for example from `openssl rand -base64 32`.
+
+    Use `${NAME}` to keep it out of the file. `auth.cluster_secret` acts as an implicit last entry for the key
+    `default`.
+    """
 
 
 class VaultSettings(Section, frozen=True):
-    """A Transit engine of Vault."""
+    """The settings for using the Transit engine of HashiCorp Vault as a key service."""
 
     address: Annotated[str, Match("https?://.*", "use a URL, such as https://vault.example.org:8200")]
-    """The URL of Vault, which has the SSE-KMS keys that are not in `keys`."""
+    """The URL of the Vault server. Vault is used for SSE-KMS keys that are not listed in `encryption.keys`."""
     token: str = ""
-    """A token for it, ideally as `${NAME}`."""
+    """The token with which nodes authenticate to Vault. Use `${NAME}` to keep it out of the file."""
     token_file: Path | None = None
-    """Instead of `token`: a file with the token, such as Vault Agent's sink. It is read for each request."""
+    """A file that contains the Vault token, such as the sink of Vault Agent.
+
+    The file is read for each request. Set either this or `token`.
+    """
     mount: str = "transit"
-    """The path of the Transit engine."""
+    """The path at which the Transit engine is mounted in Vault."""
     namespace: str = ""
-    """Its namespace, if Vault has any."""
+    """The Vault namespace that contains the Transit engine, if namespaces are in use."""
     ca_file: Path | None = None
-    """PEM: the authority that signs Vault's certificate."""
+    """A PEM file with the authority that signed Vault's TLS certificate."""
     timeout_s: Seconds = 5.0
     """The timeout of a request to Vault."""
 
@@ -165,15 +194,18 @@ class VaultSettings(Section, frozen=True):
 
 
 class EncryptionSettings(Section, frozen=True):
-    """Master keys (docs/operate/encryption.md)."""
+    """The master keys that protect encrypted objects and stored secrets (docs/operate/encryption.md)."""
 
     keys: tuple[KeySettings, ...] = ()
     vault: VaultSettings | None = None
     rotation_grace_s: Annotated[Seconds, Agreed(float)] = 60.0
-    """How long a rotation waits for writes in progress, on any node, that have sealed a secret with the old key."""
+    """The time for which a key rotation waits for writes in progress, on any node, that have used the old key."""
 
     def validated(self, source: Source) -> Self:
-        """Refuse a short key that would encrypt. An older version may be short, so that a rotation can replace it."""
+        """Record an error for each key whose first version, the one that encrypts, is too short.
+
+        Older versions may be short, so that a rotation can replace them.
+        """
         names = [key.name for key in self.keys]
         for index, key in enumerate(self.keys):
             if key.name not in names[:index] and len(key.secret) < SECRET_CHARS_MIN:
@@ -183,7 +215,7 @@ class EncryptionSettings(Section, frozen=True):
 
 
 def _misfit(code: Code, nodes: int, disks: int) -> str:
-    """Why a cluster of this many nodes cannot use a code, and what to do; "" if it can."""
+    """Return why a cluster of this size cannot use a code, with a remedy, or "" if it can."""
     if code.width > WIDTH_MAX:
         return f"that is {code.width} shards; use {WIDTH_MAX} at most"
     if code.local and code.k % code.local:

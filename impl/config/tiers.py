@@ -1,4 +1,4 @@
-"""The sections for the tiers behind the cluster: the default origin, and the import from it."""
+"""The configuration sections for origins: the default origin, limits on shipping, the cache, and imports."""
 
 import os
 from collections.abc import Sequence
@@ -27,48 +27,63 @@ DEFAULT_START: Final = "archive-"
 """The prefix of the ids of default origins: those that the section `archive` defines, or once defined."""
 LOOKUP_LIFETIME_S_MAX: Final = 60.0
 KEY_BYTES_MAX: Final = 1024
-"""The longest key of any origin, as in S3."""
+"""The maximum length of a key at any origin, which is the limit of S3."""
 UPLOAD_ID_END: Final = "L"
-"""The ids of uploads to logged buckets end in this, since the paths of their parts name no bucket."""
+"""The suffix that marks the id of an upload to a bucket in the log tier. The paths of its parts name no bucket."""
 
 Mode = Literal["none", "write_through", "write_back"]
 
 OriginEncryption = Literal["none", "AES256", "aws:kms", "aws:kms:dsse"]
 KMS: Final = "aws:kms"
-"""The beginning of the names of those encryptions that use a key of KMS."""
+"""The common prefix of the server-side encryption methods that use a KMS key."""
 KMS_KEY_ID: Final = "[!-~]{0,2048}"
-"""The pattern of such a key's id, alias or ARN."""
+"""The pattern of the id, alias or ARN of a KMS key."""
 
 
 class S3ArchiveSettings(Section, frozen=True):
-    """The location and credentials of an S3 bucket."""
+    """The location, credentials and connection settings of a default origin that is an S3 bucket."""
 
     bucket: Annotated[str, Agreed()] = ""
     """The bucket of the default origin. Required with `archive_type: s3`."""
     region: str = "us-east-1"
-    """Its region."""
+    """The region of the default origin's bucket."""
     endpoint_url: Annotated[str | None, Key("endpoint"), Match("https?://.*", "use a URL, such as https://host")] = None
-    """The URL of a store other than AWS. By default it is `AWS_ENDPOINT_URL_S3` or `AWS_ENDPOINT_URL`, if set."""
+    """The endpoint URL of the default origin, if it is not at AWS.
+
+    The default is taken from the environment variable `AWS_ENDPOINT_URL_S3` or `AWS_ENDPOINT_URL`.
+    """
     access_key_id: Annotated[str | None, Key("credentials.access_key_id")] = None
-    """Without a key, that of the environment is used, as by any AWS client."""
+    """The id of the access key for the default origin.
+
+    If it is not set, nodes find credentials in their environment, as any AWS client does.
+    """
     secret_access_key: Annotated[str | None, Key("credentials.secret_access_key")] = None
-    """Its secret, ideally as `${NAME}`."""
+    """The secret access key for the default origin. Use `${NAME}` to keep it out of the file."""
     session_token: Annotated[str | None, Key("credentials.session_token")] = None
-    """Its session token, if the key is temporary."""
+    """The session token for the default origin, if the access key is temporary."""
     addressing: Literal["auto", "path", "virtual"] = "auto"
-    """Whether the bucket is in the path or in the host name. With an `endpoint`, `auto` means the path."""
+    """The position of the bucket's name in the origin's URLs: in the `path`, or in the host name (`virtual`).
+
+    If `endpoint` is set, `auto` means `path`.
+    """
     sse: OriginEncryption = "none"
-    """The encryption that each write asks the origin for. With `none`, the origin applies its default."""
+    """The server-side encryption that each write requests from the origin.
+
+    With `none`, the origin applies its own default.
+    """
     sse_kms_key_id: Annotated[str, Match(KMS_KEY_ID, "use the id, alias or ARN of a key")] = ""
     """The origin's KMS key, if `sse` is `aws:kms` or `aws:kms:dsse`."""
     requester_pays: bool = False
-    """Accept the charges of a Requester Pays bucket."""
+    """Whether to accept the charges for requests to an origin that is a Requester Pays bucket."""
     connect_s: Seconds = 5.0
-    """The timeout for connecting."""
+    """The timeout for opening a connection to the default origin."""
     read_s: Seconds = 30.0
-    """How long the origin may take to begin its response to a read. Any other silence may last twice as long."""
+    """The time within which the default origin must begin its response to a read.
+
+    In all other cases, such as a write or a transfer in progress, the origin may be silent for twice as long.
+    """
     allow_http: bool = False
-    """Allow an endpoint without TLS."""
+    """Whether the origin's `endpoint` may use `http://`, which sends data unencrypted."""
 
     def validated(self, source: Source) -> Self:
         if (url := self.endpoint_url) and url.startswith("http://") and not self.allow_http:
@@ -82,12 +97,16 @@ class S3ArchiveSettings(Section, frozen=True):
 
 
 class ModeRule(Section, frozen=True, forbid_unknown_fields=True):
-    """The mode of the paths with a prefix."""
+    """A rule that selects when the objects under a path prefix are written to their origin."""
 
     prefix: str
-    """Paths with this prefix, bucket included, have their own mode. The longest prefix wins."""
+    """The prefix of the objects to which the rule applies.
+
+    For the default origin, it starts with the bucket, as in `photos/raw/`. If several rules match, the longest prefix
+    wins.
+    """
     mode: Mode = "none"
-    """Their mode."""
+    """The mode that objects under the rule's prefix use instead of the origin's general `mode`."""
 
 
 def mode_by_rules(rules: Sequence[ModeRule], key: str, default: Mode) -> Mode:
@@ -97,48 +116,74 @@ def mode_by_rules(rules: Sequence[ModeRule], key: str, default: Mode) -> Mode:
 
 
 class ShippingSettings(Section, frozen=True):
-    """A node's limits for shipping to exclusive origins, and for evicting what they have."""
+    """A node's limits for uploading (shipping) objects to exclusive origins, and for evicting local copies."""
 
     lag_bytes_max: Positive = 4 * GIB
-    """How much may wait on a node to be shipped. Beyond it, write-back writes get 503 SlowDown."""
+    """The maximum amount of data that may wait on a node to be uploaded to an origin.
+
+    Above this limit, writes in `write_back` mode fail with 503 SlowDown.
+    """
     lag_s_max: Seconds = 3600.0
-    """How long a write may wait to be shipped. Beyond it, write-back writes get 503 SlowDown."""
+    """The maximum time for which a write may wait to be uploaded to an origin.
+
+    While an older write is waiting, writes in `write_back` mode fail with 503 SlowDown.
+    """
     evict: Annotated[bool, Agreed()] = False
-    """Whether nodes keep only `cache.size_bytes` of what the default origin has, as for an attached origin."""
+    """Whether nodes may delete their local copies of objects that are stored at the default origin.
+
+    If true, each node keeps only up to `cache.size_bytes` of them, as it does for an attached origin.
+    """
     request_lifetime_s: Annotated[Seconds, Agreed(float)] = 900.0
-    """After this time a request to the origin can no longer take effect. S3 rejects signatures after 15 minutes."""
+    """The time after which a delayed request to an origin is assumed to be unable to take effect.
+
+    The default matches S3, which rejects signatures after 15 minutes.
+    """
     ship_concurrency: Annotated[int, Range(1, 256)] = 8
-    """How many objects a node ships concurrently."""
+    """The number of objects that a node uploads to an origin concurrently."""
     quarantine_retry_s: Seconds = 600.0
     """The interval between retries of a quarantined object: one that the origin refuses while it accepts others."""
 
     @property
     def lookup_lifetime_s(self) -> float:
-        """By how long a register outlasts the last change at its origin (spec: Lifetime of Lookup.tla)."""
+        """The minimum time for which a register is kept after the last change at its origin.
+
+        The register must outlast any lookup that saw the origin's earlier state (`Lifetime` in Lookup.tla).
+        """
         return min(self.request_lifetime_s, LOOKUP_LIFETIME_S_MAX)
 
     def is_cache(self, origin: str) -> bool:
-        """May the objects of the origin with this id be evicted?"""
+        """Return whether nodes may evict their local copies of the objects at the origin with the given id."""
         return bool(origin) and (self.evict or not origin.startswith(DEFAULT_START))
 
 
 class ArchiveSettings(ShippingSettings, frozen=True):
-    """The limits for each exclusive origin, followed by the default origin (docs/operate/origins.md).
+    """The default origin, and the limits that apply to every exclusive origin (docs/operate/origins.md).
 
-    Nodes must agree on the origin, since each evicts bodies and collects tombstones that another one has shipped.
-    They must agree on whether to evict, since a node that expects no evicted bodies would overwrite them there.
+    An exclusive origin is a bucket or directory to which only this cluster writes. The default origin is used for all
+    buckets that have no origin of their own.
+
+    All nodes must use the same default origin, because each evicts bodies and collects tombstones that other nodes have
+    uploaded. They must also agree on `evict`, because a node that does not expect evicted bodies would overwrite their
+    only copy at the origin.
     """
 
     kind: Annotated[Literal["none", "s3", "directory"], Key("archive_type"), Agreed()] = "none"
-    """The kind of default origin."""
+    """The type of the default origin: an S3 bucket, a directory, or `none` for no default origin."""
     mode: Annotated[Mode, Derived("`write_through` with an origin"), Agreed()] = "none"
-    """Whether a write is acknowledged after the origin has it, or before. With `none`, it is shipped on demand."""
+    """The policy for when writes are uploaded to the default origin.
+
+    `write_through` acknowledges a write only after the origin has stored it. `write_back` acknowledges first, and
+    uploads in the background. `none` uploads only on request.
+    """
     rules: Annotated[tuple[ModeRule, ...], Agreed(lambda rules: [f"{rule.prefix}: {rule.mode}" for rule in rules])] = ()
     s3: S3ArchiveSettings | None = None
     directory: Annotated[Path | None, Key("directory.path"), Agreed(os.path.abspath)] = None
-    """An existing directory. Required with `archive_type: directory`."""
+    """The existing directory that serves as the default origin. It is required with `archive_type: directory`."""
     key_prefix: Annotated[str, Key(alias="s3.key_prefix"), Agreed()] = ""
-    """The prefix of keys in the default origin, before the bucket's name."""
+    """The prefix of all keys at the default origin.
+
+    For example, with `site-7/`, the object `cat.jpg` in the bucket `photos` is stored as `site-7/photos/cat.jpg`.
+    """
 
     def validated(self, source: Source) -> Self:
         if self.kind == "none" and (self.mode != "none" or any(rule.mode != "none" for rule in self.rules)):
@@ -158,20 +203,24 @@ class ArchiveSettings(ShippingSettings, frozen=True):
 
 
 class CacheSettings(Section, frozen=True):
-    """What a node keeps of the objects at origins (docs/operate/cache.md)."""
+    """The size and location of each node's cache of the objects at origins (docs/operate/cache.md)."""
 
     size_bytes: Annotated[int, Range(1, 2**60)] = 10 * GIB
-    """The limit for all buckets together, on each node, with metadata."""
+    """The maximum size of the cache on each node, for all buckets together and including metadata."""
     directory: Annotated[Path | None, Derived("the node's first disk")] = None
     """An existing directory for the cache's files, `cache-NODE.db` and `cache-NODE/`."""
     trace_file: Path | None = None
-    """For tests on one machine: all nodes append the events of `Cache.tla` to this file."""
+    """A file to which all nodes append the events of `Cache.tla`. Use it only for tests on one machine."""
 
 
 class ScanSettings(Section, frozen=True):
-    """The use of objects that the default origin already holds."""
+    """The import of objects that already exist at the default origin."""
 
     enabled: Annotated[bool, Agreed()] = False
-    """The default origin's folders become buckets, and keys that the cluster does not have are looked up there."""
+    """Whether the cluster serves objects that already exist at the default origin.
+
+    If true, the origin's top-level folders become buckets, and keys that the cluster does not have are looked up at the
+    origin.
+    """
     page_size: Annotated[int, Range(1, 1000)] = 1000
-    """How many objects are listed at a time in the search for those folders."""
+    """The number of objects per listing request while the default origin is searched for folders to import."""

@@ -11,30 +11,33 @@ from impl.host.private_files import exposed_mode
 
 
 class TlsSettings(Section, frozen=True):
-    """TLS for clients, at each node's `tls_bind_addr`."""
+    """The TLS certificate that each node presents to clients at its `tls_bind_addr`."""
 
     certificate_file: Path
-    """PEM: the node's certificate, followed by its chain."""
+    """A PEM file with the node's certificate, followed by any intermediate certificates."""
     key_file: Path
-    """PEM: its private key (chmod 600)."""
+    """A PEM file with the certificate's unencrypted private key. Other users must not have access (`chmod 600`)."""
 
 
 class PeerTlsSettings(TlsSettings, frozen=True):
-    """Mutual TLS. Between nodes, it requires that each has a `peer_bind_addr`."""
+    """The certificates for mutual TLS, in which both sides authenticate.
+
+    To use mutual TLS between nodes, give every node a `peer_bind_addr`.
+    """
 
     ca_file: Path
-    """PEM: the authority that signs the certificates of the other side."""
+    """A PEM file with the authority that must have signed the certificate of the other side of a connection."""
 
 
 class TlsContext(ssl.SSLContext):
-    """A context that knows for how long its certificate is good."""
+    """An SSL context that also records when its certificate expires."""
 
     expires_at_s: float | None = None
-    """When the certificate, one in its chain or its authority expires; None if their dates cannot be read."""
+    """The earliest Unix time at which the certificate, its chain or its authority expires, or None if unknown."""
 
 
 class Certificate:
-    """The certificate of a listening socket, replaceable while it is open. Listen with `context`."""
+    """A holder that lets a listening socket's certificate be replaced while it is open. Listen with `context`."""
 
     def __init__(self, context: TlsContext) -> None:
         self.context = context
@@ -46,14 +49,17 @@ class Certificate:
         self.current = context
 
     def _choose(self, handshake: ssl.SSLObject, server_name: str | None, context: ssl.SSLContext) -> None:
-        """OpenSSL calls this in every handshake, whether the client has named a server or not."""
+        """Switch a new handshake to the current certificate. OpenSSL calls this even if the client sends no SNI."""
         handshake.context = self.current
 
 
 class PeerTls:
-    """Both ends of TLS between nodes, replaceable while the node runs. Raises ConfigError.
+    """The TLS contexts for incoming and outgoing peer links, which can be replaced while the node runs.
 
-    Listen with `listening`, and read `dialling` anew for each connection.
+    Listen with `listening`, and read the attribute `dialling` again for each outgoing connection.
+
+    Raises:
+        ConfigError: A certificate or key cannot be loaded.
     """
 
     def __init__(self, settings: PeerTlsSettings) -> None:
@@ -62,15 +68,18 @@ class PeerTls:
         self._certificate = Certificate(self.listening)
 
     def replace(self, contexts: tuple[TlsContext, TlsContext]) -> None:
-        """Use the result of `tested_peer_contexts` for all new connections."""
+        """Use new server and client contexts, from `tested_peer_contexts`, for all future connections."""
         self._certificate.replace(contexts[0])
         self.dialling = contexts[1]
 
 
 def tested_peer_contexts(settings: PeerTlsSettings | None) -> tuple[TlsContext, TlsContext]:
-    """The contexts for listening and for dialling, once they have accepted each other. Raises ConfigError.
+    """Return the server and client TLS contexts for peer links, after a test handshake between the two.
 
-    Open links outlast a reload, so a wrong certificate would otherwise show only when they are next broken.
+    Open links survive a reload, so without the test, a wrong certificate would go unnoticed until a link breaks.
+
+    Raises:
+        ConfigError: `settings` is None, a file is unusable, or the handshake fails.
     """
     if settings is None:
         raise ConfigError("peer_tls is missing, but this node uses it; restart all nodes together to end that")
@@ -96,14 +105,14 @@ def shake_hands(client: ssl.SSLContext, server: ssl.SSLContext, host: str | None
 
 
 def server_context(settings: TlsSettings) -> TlsContext:
-    """TLS 1.2 or above with this certificate. Raises ConfigError, which names the file and its error."""
+    """Return a context that serves TLS 1.2 or later with a certificate. Raises ConfigError if a file is unusable."""
     context = empty_server_context()
     _refuse(_load(context, settings, "tls"))
     return context
 
 
 def empty_server_context() -> TlsContext:
-    """The same, still without a certificate."""
+    """Return a server context for TLS 1.2 or later, with HTTP/1.1 and HTTP/2, that has no certificate yet."""
     context = TlsContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_alpn_protocols(["http/1.1", "h2"])  # in this order: only gRPC clients, which offer no other, get h2
@@ -111,10 +120,13 @@ def empty_server_context() -> TlsContext:
 
 
 def peer_context(settings: PeerTlsSettings, *, is_server: bool, section: str = "peer_tls") -> TlsContext:
-    """TLS 1.3 between nodes, for either end; both must present a certificate of the cluster's own authority.
+    """Return a context for mutual TLS 1.3, in which the other side needs a certificate from `settings.ca_file`.
 
-    Host names are not compared: the handshake of the link proves which node is at the other end. NBD's clients are
-    checked in the same way, with another `section` of the configuration. Raises ConfigError.
+    Host names are not checked, because the link's own handshake identifies the peer. NBD clients are authenticated in
+    the same way. `section` names the configuration section in error messages.
+
+    Raises:
+        ConfigError: A certificate or key cannot be loaded.
     """
     context = TlsContext(ssl.PROTOCOL_TLS_SERVER if is_server else ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
@@ -130,7 +142,7 @@ def _refuse(errors: Sequence[str]) -> None:
 
 
 def _load_authority(context: ssl.SSLContext, file: Path, section: str) -> Sequence[str]:
-    """Load the cluster's authority, and return the errors that prevent it."""
+    """Load the trusted authorities into a context, and return the error messages, which are empty on success."""
     if errors := [*_check(file, f"{section}.ca_file", b"-----BEGIN CERTIFICATE-----", "a certificate")]:
         return errors
     try:
@@ -141,7 +153,7 @@ def _load_authority(context: ssl.SSLContext, file: Path, section: str) -> Sequen
 
 
 def _load(context: TlsContext, settings: TlsSettings, section: str) -> Sequence[str]:
-    """Load certificate and key, and return the errors that prevent it."""
+    """Load a certificate and its key into a context, and return the error messages, which are empty on success."""
     certificate, key = settings.certificate_file, settings.key_file
     errors = [
         *_check(certificate, f"{section}.certificate_file", b"-----BEGIN CERTIFICATE-----", "a certificate"),

@@ -1,7 +1,7 @@
-"""Reads all YAML files of the server, within bounds on memory and time.
+"""Parses the server's YAML files, with bounds on memory and time.
 
-A few hundred bytes of aliases to aliases can stand for billions of values, and a program that walks through them never
-ends. So the values behind aliases are counted before anything is built, and bounded; and so is nesting.
+A few hundred bytes of nested aliases can expand to billions of values. The expansion of aliases and the depth of
+nesting are therefore checked against limits before any value is built.
 """
 
 from typing import Final
@@ -10,7 +10,7 @@ import yaml
 
 DEPTH_MAX: Final = 32
 ALIASED_MAX: Final = 10_000
-"""Values that all aliases of a file stand for."""
+"""The maximum total number of values to which the aliases in one file may expand."""
 _LOADER: Final = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
 
@@ -23,7 +23,7 @@ class BadYaml(Exception):
 
 
 def read_yaml(text: str) -> object:
-    """The content of the text. Raises BadYaml."""
+    """Parse YAML into plain Python values. Raises BadYaml if it is invalid, or exceeds the depth or alias limits."""
     try:
         _check(text)
         return yaml.load(text, Loader=_LOADER)
@@ -38,7 +38,7 @@ def _check(text: str) -> None:
     """Check that the text is not nested too deeply, and that its aliases do not expand too far."""
     values = aliased = 0
     open_at: list[tuple[str | None, int]] = []
-    """Of each collection that has begun: its anchor, and how many values there were before it."""
+    """The anchor of each collection that is still open, and the number of values that preceded it."""
     sizes: dict[str | None, int] = {}
     for event in yaml.parse(text, Loader=_LOADER):
         line = 0 if event.start_mark is None else event.start_mark.line + 1

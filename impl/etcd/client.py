@@ -1,7 +1,7 @@
-"""A client of etcd, for the registry and the log. It uses the JSON gateway, which etcd 3.4 and later serve under /v3.
+"""An etcd client for the registry and the log tier, using the JSON gateway (/v3) of etcd 3.4 and later.
 
-A request that fails at one member is sent to the next, although the first may have executed it, or may yet. So every
-write must be harmless to repeat: usually, a transaction whose condition holds only once.
+A request that fails at one member is sent to the next, although the first member may have executed it or may still do
+so. Every write must therefore be safe to repeat, usually by being a transaction whose condition can hold only once.
 """
 
 import asyncio
@@ -17,7 +17,10 @@ from impl.base.errors import ConfigError
 from impl.config.cluster import EtcdSettings
 
 ATTEMPTS_IN_TIMEOUT: Final = 3
-"""With several endpoints, one gets this fraction of the timeout: a member that is cut off may just stay silent."""
+"""The maximum number of endpoints among which a request's timeout is divided.
+
+A member that is cut off may never answer, so one attempt must not use up the whole timeout.
+"""
 RETRY_INTERVAL_S: Final = 0.05
 WATCH_SILENCE_S: Final = 60.0
 KEEP_ALIVE_S: Final = 60.0
@@ -30,7 +33,7 @@ FAILED_PRECONDITION: Final = 9
 OUT_OF_RANGE: Final = 11
 UNAUTHENTICATED: Final = 16
 _DENIALS: Final = (INVALID_ARGUMENT, PERMISSION_DENIED, FAILED_PRECONDITION, UNAUTHENTICATED)
-"""etcd calls a wrong password an invalid argument."""
+"""The gRPC status codes that are raised as EtcdDenied. etcd reports a wrong password as an invalid argument."""
 _BROKEN: Final = (aiohttp.ClientError, OSError)
 
 T = TypeVar("T")
@@ -39,7 +42,10 @@ Message = Mapping[str, object]
 
 
 class EtcdError(Exception):
-    """A request has failed. It `is_in_doubt` if it may have been executed, or may yet be."""
+    """A request to etcd has failed.
+
+    If `is_in_doubt` is true, the request may nevertheless have been executed, or may still be.
+    """
 
     def __init__(self, text: str, *, is_in_doubt: bool = False) -> None:
         super().__init__(text)
@@ -55,16 +61,21 @@ class EtcdFull(EtcdError):
 
 
 class KeyValue(msgspec.Struct, frozen=True):
-    """A key and its value."""
+    """A key and its value, as read from etcd."""
 
     key: bytes
     value: bytes = b""
 
 
 class TransactionResult(msgspec.Struct, frozen=True):
-    """`found` has the keys of each `get` of the branch that was taken.
+    """The result of an etcd transaction.
 
-    If the transaction `was_repeated`, an earlier attempt may have succeeded although this one has not.
+    Attributes:
+        has_succeeded: Whether the condition held.
+        found: The keys and values that each `get` in the executed branch returned, in order.
+        revision: The revision of the store after the transaction.
+        was_repeated: Whether an earlier attempt had an unknown outcome. That attempt may have succeeded even if
+            `has_succeeded` is false.
     """
 
     has_succeeded: bool
@@ -74,22 +85,25 @@ class TransactionResult(msgspec.Struct, frozen=True):
 
 
 def get(key: bytes, end: bytes = b"", limit: int = 0) -> Message:
-    """The operation that reads a key, or the first `limit` of those from it up to `end`. It is linearizable."""
+    """Return an operation for `transact` that reads `key` or, if `end` is given, the keys in [key, end).
+
+    `limit` is the maximum number of keys, or 0 for no limit. The read is linearizable.
+    """
     return {"request_range": {"key": key, "range_end": end, "limit": limit}}
 
 
 def put(key: bytes, value: bytes) -> Message:
-    """The operation that writes a key."""
+    """Return an operation for `transact` that sets the value of a key."""
     return {"request_put": {"key": key, "value": value}}
 
 
 def delete(key: bytes, end: bytes) -> Message:
-    """The operation that deletes the keys from `key` up to `end`, exclusive."""
+    """Return an operation for `transact` that deletes the keys from `key` up to, but not including, `end`."""
     return {"request_delete_range": {"key": key, "range_end": end}}
 
 
 def has_value(key: bytes, value: bytes | None) -> Message:
-    """The condition that a key has this value; with None, that it does not exist."""
+    """Return a condition for `transact` that a key has this value or, if `value` is None, does not exist."""
     if value is None:
         return {"key": key, "target": "CREATE", "result": "EQUAL", "create_revision": 0}
     return {"key": key, "target": "VALUE", "result": "EQUAL", "value": value}
@@ -144,14 +158,21 @@ class _Failure(msgspec.Struct, frozen=True):
 
 
 class EtcdClient:
-    """It stays with one member until that fails. `section` is the key of `settings`, for messages.
+    """An etcd client that uses one member until it fails, and then retries the request on the next member.
 
-    Raises ConfigError if the files for TLS cannot be used. Its methods raise EtcdError, within `timeout_s`.
+    A write may therefore be executed more than once. A request that fails raises EtcdError.
+
+    Args:
+        section: The name of the configuration section that holds `settings`, for error messages.
+        timeout_s: The time limit of one request, including its retries.
+
+    Raises:
+        ConfigError: The TLS files cannot be loaded.
     """
 
     def __init__(self, settings: EtcdSettings, section: str, timeout_s: float) -> None:
         self.endpoint = settings.endpoints[0]
-        """The member that gets the next request."""
+        """The URL of the etcd member that gets the next request."""
         self._settings = settings
         self._section = section
         self._timeout_s = timeout_s
@@ -163,18 +184,32 @@ class EtcdClient:
     async def transact(
         self, operations: Sequence[Message], condition: Message | None = None, otherwise: Sequence[Message] = ()
     ) -> TransactionResult:
-        """Execute the operations atomically if the condition holds, and else those of `otherwise`."""
+        """Atomically execute `operations` if `condition` holds or is None, or else the operations in `otherwise`.
+
+        Retries may execute the transaction more than once (`TransactionResult.was_repeated`).
+
+        Raises:
+            EtcdDenied: etcd refused the credentials or the request.
+            EtcdFull: etcd has reached its space quota.
+            EtcdError: No member answered in time. `is_in_doubt` shows whether the transaction may have been executed.
+        """
         request = {"compare": [condition] if condition else [], "success": operations, "failure": otherwise}
         response, was_repeated = await self._call("kv/txn", request, _Transaction)
         found = [each.response_range.kvs for each in response.responses if each.response_range is not None]
         return TransactionResult(response.succeeded, found, response.header.revision, was_repeated)
 
     async def write(self, key: bytes, value: bytes) -> None:
-        """Write a key, perhaps more than once. The gateway parses a large value faster outside a transaction."""
+        """Set the value of a key unconditionally, or raise EtcdError. Retries may write the value more than once.
+
+        The gateway parses a large value faster in this request than in a transaction.
+        """
         await self._call("kv/put", {"key": key, "value": value}, _Empty)
 
     async def watch(self, key: bytes) -> AsyncGenerator[list[KeyValue], None]:
-        """Yields an empty list once the watch has begun, and then the key's new values. It ends with its connection."""
+        """Watch a key, yielding an empty list once the watch has begun, and then each batch of new values.
+
+        The generator ends without an error if the connection fails, or is silent for `WATCH_SILENCE_S`.
+        """
         endpoint, timeout = self.endpoint, aiohttp.ClientTimeout(connect=self._timeout_s, sock_read=WATCH_SILENCE_S)
         request = msgspec.json.encode({"create_request": {"key": key}})
         try:
@@ -190,7 +225,10 @@ class EtcdClient:
             return
 
     async def compact(self, revision: int, *, waits: bool = False) -> None:
-        """Discard the history of all keys before this revision. Unless it `waits`, the space is freed afterwards."""
+        """Discard the history of all keys before a revision. A revision that is already compacted is not an error.
+
+        If `waits` is true, the call returns only after the space is freed. Otherwise etcd frees it in the background.
+        """
         await self._call("kv/compaction", {"revision": revision, "physical": waits}, _Empty)
 
     async def reclaim_space(self) -> None:
@@ -212,7 +250,7 @@ class EtcdClient:
             await self._session.close()
 
     async def _call(self, target: str, request: Message, kind: type[T]) -> tuple[T, bool]:
-        """The response, and whether an earlier attempt is in doubt."""
+        """Send a request with failover, and return the response and whether an earlier attempt may have run too."""
         endpoints, clock, body = self._settings.endpoints, asyncio.get_running_loop().time, msgspec.json.encode(request)
         attempt_s = self._timeout_s / min(len(endpoints), ATTEMPTS_IN_TIMEOUT)
         end_s, is_in_doubt, failures = clock() + self._timeout_s, False, dict[str, EtcdError]()
@@ -279,7 +317,7 @@ class EtcdClient:
         raise EtcdError(text, is_in_doubt=True)
 
     def _headers(self) -> dict[str, str]:
-        """A member without a leader then refuses at once, instead of holding the request."""
+        """Return the request headers: any login token, and a flag that makes a member without a leader fail at once."""
         return {"grpc-metadata-hasleader": "true"} | ({"authorization": self._token} if self._token else {})
 
     def _opened(self) -> aiohttp.ClientSession:

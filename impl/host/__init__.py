@@ -1,1 +1,1 @@
-"""Integration with the host: file permissions, safe terminal output, and returning freed memory."""
+"""Integration with the operating system: files, processes, threads, memory, terminal output and systemd."""

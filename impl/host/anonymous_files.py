@@ -1,4 +1,4 @@
-"""Files without a name, for what must have a descriptor but should not be on a disk."""
+"""Files without a name, for data that needs a file descriptor but should not be stored on a disk."""
 
 import os
 import tempfile
@@ -6,7 +6,10 @@ from typing import BinaryIO
 
 
 def anonymous_file(content: bytes) -> BinaryIO:
-    """An open file with this content: in memory on Linux, elsewhere a temporary file that is deleted already."""
+    """Return an open, nameless file with the given content, positioned at its start.
+
+    On Linux the file is in memory. Elsewhere it is a temporary file that has already been unlinked.
+    """
     is_linux = hasattr(os, "memfd_create")
     file = os.fdopen(os.memfd_create("amberio"), "w+b") if is_linux else tempfile.TemporaryFile()  # noqa: SIM115
     file.write(content)

@@ -14,5 +14,5 @@ def module_command(module: str, *arguments: str) -> list[str]:
 
 
 def module_path() -> dict[str, str]:
-    """Return the variable that lets a child find this process's modules, even in a checkout that is not installed."""
+    """Return a PYTHONPATH variable with which a child finds this process's modules, even if they are not installed."""
     return {"PYTHONPATH": os.pathsep.join(map(os.path.abspath, sys.path))}

@@ -10,5 +10,8 @@ T = TypeVar("T")
 
 
 async def in_control_thread(work: Callable[[], T]) -> T:
-    """Run a blocking function that the node itself, or its operator, has asked for."""
+    """Run a blocking function in a thread that client requests cannot occupy, and return its result.
+
+    Use this only for work that the node itself or its operator has requested.
+    """
     return await asyncio.get_running_loop().run_in_executor(_THREADS, work)

@@ -1,4 +1,4 @@
-"""The event loop and the garbage collector of a process that serves."""
+"""Sets up the event loop and Python's garbage collector for a server process."""
 
 import asyncio
 import gc
@@ -6,11 +6,17 @@ from collections.abc import Coroutine
 from typing import Any, Final
 
 YOUNG_OBJECTS_MAX: Final = 10_000
-"""With Python's 700, each page of a list would start several cycle collections, although it creates no cycles."""
+"""The threshold of the youngest generation of Python's garbage collector.
+
+With the default of 700, each page of a listing would trigger several collections, although it creates no cycles.
+"""
 
 
 def run(main: Coroutine[Any, Any, int]) -> int:
-    """Run on uvloop if it is installed (measured: a third less time in the loop), else on asyncio's own loop."""
+    """Run a coroutine on a new event loop, and return its result.
+
+    uvloop is used if it is installed, because it was measured to spend a third less time in the loop.
+    """
     try:
         import uvloop
     except ImportError:
@@ -20,6 +26,9 @@ def run(main: Coroutine[Any, Any, int]) -> int:
 
 
 def tune_garbage_collector() -> None:
-    """Call this once the process has started: the objects so far live as long as it does, and can be skipped."""
+    """Exempt all existing objects from garbage collection, and make collections less frequent.
+
+    Call this once startup is complete, because the objects created so far live as long as the process.
+    """
     gc.freeze()
     gc.set_threshold(YOUNG_OBJECTS_MAX)

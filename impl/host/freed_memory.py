@@ -1,4 +1,4 @@
-"""Has glibc reuse the buffers of bodies, and returns memory to the system after a peak, as glibc keeps most of it."""
+"""Tunes glibc's allocator to reuse the buffers of bodies, and to return free memory to the system after a peak."""
 
 import asyncio
 import ctypes
@@ -12,16 +12,18 @@ from impl.base.environment import Clock
 EVERY_S: Final = 5.0
 EVERY_MOST_S: Final = 60.0
 PEAK_BYTES: Final = 64 * 1024 * 1024
-"""How far above its minimum memory use must be before trimming. Trimming takes milliseconds, so it backs off if futile.
+"""The growth of resident memory above its lowest value at which the heap is trimmed.
+
+Trimming takes milliseconds, so it is tried less often while it frees little.
 """
 REUSED_BYTES_MAX: Final = 32 * 1024 * 1024
-"""The free memory at the end of the heap that is kept for the next buffers; a buffer of half this size gets its own."""
+"""The free memory that is kept at the end of the heap for reuse. Buffers of half this size or more use mmap."""
 _PAGE_BYTES: Final = resource.getpagesize()
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD, _M_ARENA_MAX = -1, -3, -8  # malloc.h
 
 
 def resident_bytes() -> int:
-    """Resident memory of this process."""
+    """Return the resident memory of this process, or its peak on a system without /proc."""
     try:
         return int(Path("/proc/self/statm").read_text().split()[1]) * _PAGE_BYTES
     except OSError:
@@ -41,7 +43,7 @@ def reuse_freed_memory() -> None:
 
 
 class FreedMemory(Job):
-    """Has freed memory reused, and gives it back after peaks, if the C library has malloc_trim."""
+    """A job that makes the allocator reuse freed memory, and releases it after peaks if malloc_trim is available."""
 
     def __init__(self, clock: Clock) -> None:
         reuse_freed_memory()
@@ -51,7 +53,7 @@ class FreedMemory(Job):
         self._wait_s = EVERY_S
 
     async def trim(self) -> None:
-        """Trim if memory use is far above its minimum."""
+        """Return free heap memory to the system if resident memory is at least PEAK_BYTES above its lowest value."""
         before_bytes = resident_bytes()
         self._least_bytes = min(self._least_bytes, before_bytes)
         if self._trim is None or before_bytes < self._least_bytes + PEAK_BYTES:

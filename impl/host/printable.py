@@ -9,19 +9,19 @@ import re
 
 
 def printable(text: str, keep: str = "") -> str:
-    """The text with escapes such as `\\x1b` for unprintable characters. `keep` are characters that may stay."""
+    r"""Return the text with each unprintable character replaced by an escape such as `\x1b`, except those in `keep`."""
     if text.isprintable():
         return text
     return "".join(char if char.isprintable() or char in keep else ascii(char)[1:-1] for char in text)
 
 
 def printable_json(encoded: str) -> str:
-    """The same JSON value, written in one line without unprintable characters."""
+    """Return compact JSON text with its unprintable characters escaped. The value that it encodes is unchanged."""
     if encoded.isprintable():
         return encoded
     return "".join(char if char.isprintable() else json.dumps(char)[1:-1] for char in encoded)
 
 
 def brief(error: Exception) -> str:
-    """An error's text without the reprs of urllib3's objects at its start."""
+    """Return an error's message without urllib3's leading object reprs, or the class name if nothing is left."""
     return re.split("[>)]: ", str(error))[-1] or type(error).__name__

@@ -1,4 +1,4 @@
-"""File permissions for files with secrets, and for those with the objects."""
+"""Checks and restricts the permissions of files with secrets, and of data directories."""
 
 import os
 import stat
@@ -6,7 +6,9 @@ from pathlib import Path
 from typing import Final
 
 PRIVATE_UMASK: Final = 0o077
-"""What a node writes is private to its user. A directory's default ACLs override this, for a group that makes backups.
+"""The umask that makes a node's files private to its user.
+
+A directory's default ACL overrides the umask, for example to let a group make backups.
 """
 _OTHERS: Final = 0o077
 _EVERYBODY: Final = 0o007
@@ -14,10 +16,13 @@ _MORE_THAN_GROUP_READS: Final = 0o037
 
 
 def exposed_mode(file: Path) -> str | None:
-    """The mode of a file that others may read, such as 0644; None if it is private. Raises OSError.
+    """Return a file's mode, such as "0644", if it is too permissive for a secret, and otherwise None.
 
-    A file of another user, such as root, may be readable by its group, as otherwise the node could not read it at all
-    (PostgreSQL has the same rule for its keys). Kubernetes mounts secrets like this with an `fsGroup`.
+    A file that belongs to another user, such as root, may be readable by its group, because the node could not read it
+    otherwise. PostgreSQL has the same rule for its keys, and Kubernetes mounts secrets in this way with an `fsGroup`.
+
+    Raises:
+        OSError: The file's status cannot be read.
     """
     status = file.stat()
     mode = stat.S_IMODE(status.st_mode)
@@ -26,9 +31,10 @@ def exposed_mode(file: Path) -> str | None:
 
 
 def close_to_everybody(directory: Path) -> None:
-    """Make a data directory private to its owner if all users may enter it, as older versions created them.
+    """Make a data directory private to its owner if it is open to all users, as older releases left it.
 
-    One that only a group may enter is left alone, as that was deliberate; so is one that belongs to another user.
+    A directory that is open only to a group is not changed, because that was deliberate. Neither is a directory that
+    belongs to another user.
     """
     status = directory.stat()
     if status.st_mode & _EVERYBODY and status.st_uid == os.geteuid():

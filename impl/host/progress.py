@@ -1,6 +1,7 @@
-"""The progress of an `amberio` command, on standard error: one changing line on a terminal, else occasional lines.
+"""Shows the progress of an `amberio` command on standard error.
 
-It looks like that of `checker/progress.py`, which the server must not import.
+A terminal gets one line that is updated in place, and any other stream gets a new line every few seconds. The format is
+that of `checker/progress.py`, which the server must not import.
 """
 
 import os
@@ -22,13 +23,13 @@ _ERASE: Final = "\r\x1b[K"
 
 @dataclass(eq=False)
 class Step:
-    """What a command is doing, and since when."""
+    """A step of a command in the progress display, with its description and monotonic start time."""
 
     text: str
     began_s: float = field(default_factory=time.monotonic)
 
     def update(self, text: str) -> None:
-        """Replace the text."""
+        """Change the displayed description without resetting the elapsed time."""
         self.text = text
 
 
@@ -38,7 +39,7 @@ _writing: Final = threading.RLock()
 
 @contextmanager
 def progress(text: str) -> Iterator[Step]:
-    """A context in which this text is shown with the elapsed time. Of nested ones, the innermost is shown."""
+    """Show a text and the elapsed time on standard error during a `with` block. The innermost block is shown."""
     step, ended = Step(text), threading.Event()
     heartbeat = None if _steps else threading.Thread(target=_beat, args=(ended,), name="progress", daemon=True)
     _steps.append(step)
@@ -56,7 +57,7 @@ def progress(text: str) -> Iterator[Step]:
 
 @contextmanager
 def progress_hidden() -> Iterator[None]:
-    """A context in which other output can be printed."""
+    """Hide the progress line during a `with` block, so that other output can be printed."""
     with _writing:
         if _steps and _is_terminal():
             _write(_ERASE)

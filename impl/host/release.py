@@ -5,7 +5,7 @@ from functools import cache
 
 @cache  # an upgrade replaces the installed package while the process still runs
 def release() -> str:
-    """The version of the installed package."""
+    """Return the version of the installed `amberio` package, or a phrase that says that it is not installed."""
     from importlib import metadata  # lazy import: slow to import
 
     try:

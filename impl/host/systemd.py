@@ -6,7 +6,10 @@ from contextlib import suppress
 
 
 def report_started(status: str) -> None:
-    """End `systemctl start`, and set the text that `systemctl status` shows. It may be called again."""
+    """Notify systemd that the service is ready, and set the text that `systemctl status` shows.
+
+    The function may be called repeatedly, and does nothing if systemd did not start this process.
+    """
     if address := os.environ.get("NOTIFY_SOCKET"):
         # the variable may be left over from another service
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender, suppress(OSError):

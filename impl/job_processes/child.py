@@ -1,4 +1,4 @@
-"""A worker process. Its standard input is a socket to the node, and its argument is its memory limit in bytes."""
+"""The main program of a job worker. Standard input is a socket to the node; the argument is a memory limit in bytes."""
 
 import os
 import pickle
@@ -20,7 +20,13 @@ T = TypeVar("T")
 
 
 def blocking(call: Awaitable[T]) -> T:
-    """The result of a call to the job's host, for code that cannot await. In a worker, such calls never suspend."""
+    """Run an awaitable that never suspends, and return its result.
+
+    In a worker process, calls to the job's host never suspend, so synchronous code can make them in this way.
+
+    Raises:
+        RuntimeError: The awaitable did suspend.
+    """
     try:
         next(call.__await__())
     except StopIteration as stop:
@@ -39,7 +45,7 @@ class _Channel:
         self._socket.sendall(encode(message))
 
     def receive(self) -> Any:
-        """The next message. After a partial one, the stream cannot be used, so the process exits."""
+        """Return the next message from the node. Exit the process if reading fails, as the stream is then unusable."""
         try:
             (size_bytes,) = LENGTH.unpack(self._reader.read(LENGTH.size))
             frame = self._reader.read(size_bytes)
@@ -49,7 +55,7 @@ class _Channel:
 
 
 class _RemoteHost:
-    """Stands in for the host of one job: each method is a call to the node."""
+    """A worker's proxy for the host object of one job, which sends each method call to the node."""
 
     def __init__(self, channel: _Channel) -> None:
         self._channel = channel
@@ -80,7 +86,10 @@ def _run(start: Start, host: _RemoteHost) -> Result:
 
 
 def main(memory_bytes_max: int) -> None:
-    """Run jobs until the node closes the socket. The limits hold even if the node is killed."""
+    """Run jobs one at a time, until the node closes the socket or a job leaves the process unfit for reuse.
+
+    The kernel enforces the limits on memory and time, so they hold even if the node is killed.
+    """
     for kind, most in ((resource.RLIMIT_DATA, memory_bytes_max), (resource.RLIMIT_CORE, 0)):
         resource.setrlimit(kind, (most, most))
     channel, exits = _Channel(), False

@@ -12,21 +12,21 @@ LENGTH: Final = struct.Struct("<Q")
 
 
 class Start(NamedTuple):
-    """To the worker: run this job, and exit if it takes longer than `timeout_s`."""
+    """The node's order to a worker to run a job, and to exit if the job takes longer than `timeout_s`."""
 
     job: Callable[[Any], Awaitable[object]]
     timeout_s: float
 
 
 class HostCall(NamedTuple):
-    """To the node: call a method of the job's host, and reply with its Result."""
+    """A worker's request that the node call a method of the job's host object, and reply with a `Result`."""
 
     method: str
     arguments: tuple[object, ...]
 
 
 class Result(NamedTuple):
-    """The end of a job or of a HostCall. With `exits`, the worker takes no further job."""
+    """The value or error with which a job or a `HostCall` ended. If `exits` is true, the worker takes no more jobs."""
 
     value: Any = None
     error: AmberioError | None = None
@@ -40,7 +40,7 @@ class Result(NamedTuple):
 
 
 def encode(message: Start | HostCall | Result) -> bytes:
-    """The frame of a message."""
+    """Return a message as a frame: an 8-byte length, followed by the pickled message."""
     frame = io.BytesIO()
     frame.seek(LENGTH.size)
     _Pickler(frame).dump(message)
@@ -49,7 +49,7 @@ def encode(message: Start | HostCall | Result) -> bytes:
 
 
 def pickled(value: object) -> bytes:
-    """Like `pickle.dumps`, but right for our errors, too."""
+    """Pickle a value like `pickle.dumps`, but also support AmberioErrors whose constructors take other arguments."""
     out = io.BytesIO()
     _Pickler(out).dump(value)
     return out.getvalue()
@@ -57,7 +57,7 @@ def pickled(value: object) -> bytes:
 
 class _Pickler(pickle.Pickler):
     def reducer_override(self, value: Any) -> Any:
-        """By default an error is rebuilt by its constructor, which may need other arguments than its `args`."""
+        """Pickle an AmberioError so that it is rebuilt without its constructor, which may not accept its `args`."""
         return (_error, (type(value), value.args), vars(value)) if isinstance(value, AmberioError) else NotImplemented
 
 

@@ -28,11 +28,14 @@ from impl.job_processes.frames import LENGTH, HostCall, Result, Start, encode
 LONG_JOB_FACTOR: Final = 10
 """The timeout multiplier for jobs that rewrite a table."""
 PREEMPT_AFTER_S: Final = 5.0
-"""How long a job runs before it may be killed for an account that has fewer workers."""
+"""The running time after which a job may be killed in favour of an account that has fewer workers."""
 CHECK_EVERY_S: Final = 1.0
-"""How often a job's client is checked. A shorter job is never cancelled: a new worker would cost more."""
+"""The interval between checks of whether a job's client has disconnected.
+
+A shorter job is never cancelled, because starting a new worker would cost more than finishing it.
+"""
 IDLE_S: Final = 300.0
-"""How long a worker is kept without a job."""
+"""The time after which an idle worker process is stopped."""
 _ENVIRONMENT: Final = {  # pools of memory and the stacks of threads count against the limit
     "ARROW_DEFAULT_MEMORY_POOL": "system",
     **dict.fromkeys(("ARROW_IO_THREADS", "MALLOC_ARENA_MAX", "OMP_NUM_THREADS", "PYICEBERG_MAX_WORKERS"), "1"),
@@ -43,19 +46,31 @@ T = TypeVar("T")
 
 
 class Workers(Protocol):
-    """Where jobs run."""
+    """An executor of jobs whose cost a client controls, such as queries, under limits on memory and time."""
 
     async def run(self, job: Callable[[Host], Awaitable[T]], host: Host, *, is_long: bool = False) -> T:
-        """The job's result, which counts as a document of the current request.
+        """Run `job(host)`, and return its result, whose size counts against the current request's memory.
 
-        Raises what the job does; JobLimitExceeded; DocumentTooLarge; and Overloaded if it got no worker, or lost it.
+        An AmberioError from the job is raised again in the caller.
+
+        Args:
+            job: A module-level async function, or a `functools.partial` of one. Its arguments and result are pickled.
+            host: An object that stays in the node. The job may await only this object's methods, with positional
+                arguments.
+            is_long: Whether to multiply the time limit by LONG_JOB_FACTOR.
+
+        Raises:
+            JobLimitExceeded: The job ran out of memory or time.
+            DocumentTooLarge: The result needs more memory than a request may use.
+            Overloaded: No worker became free in time, or the job's worker was killed.
         """
 
 
 class WorkerPool(background.Job):
-    """Up to `count` processes, started on demand. An account uses at most half of them, as do all anonymous clients.
+    """A pool of up to `count` worker processes, which are started on demand and run one job at a time.
 
-    A job may use `memory_bytes_max` and `timeout_s`, and waits for a worker for half that time.
+    An account may use at most half of the workers, and so may all anonymous clients together. A job may use
+    `memory_bytes_max` of memory and run for `timeout_s`. It waits up to half that time for a worker.
     """
 
     def __init__(self, count: int, memory_bytes_max: int, timeout_s: float) -> None:
@@ -67,11 +82,11 @@ class WorkerPool(background.Job):
         self._busy: dict[Loan, _Worker] = {}
 
     def collect(self) -> Iterator[Metric]:
-        """The number of running jobs, for Prometheus."""
+        """Yield the metric of the number of running jobs."""
         yield metrics.WORKERS_BUSY.of(len(self._busy))
 
     async def run(self, job: Callable[[Host], Awaitable[T]], host: Host, *, is_long: bool = False) -> T:
-        """See `Workers`."""
+        """Run `job(host)` in a worker process, and return its result. `Workers.run` lists the rules and errors."""
         client = Client(account=CLIENT.get().account)
         slot: Loan = Loan(self._slots, client, lambda: slot in self._busy and self._busy[slot].preempt())
         try:
@@ -118,7 +133,11 @@ class WorkerPool(background.Job):
 
 
 class _Worker:
-    """One process. It gets none of the node's environment. Its output, which might quote data, is dropped."""
+    """The node's handle on one job worker process.
+
+    The process inherits only the search paths from the node's environment. Its output is discarded, because it might
+    quote user data.
+    """
 
     def __init__(self, memory_bytes_max: int) -> None:
         self._memory_bytes_max = memory_bytes_max
@@ -170,7 +189,11 @@ class _Worker:
         threading.Thread(target=self._process.wait, daemon=True).start()
 
     def _cause(self, exit_code: int, start: Start) -> AmberioError:
-        """Native libraries abort or crash when they get no memory, so any other exit is attributed to that."""
+        """Return the error to report for a worker that exited during a job.
+
+        Any exit other than a kill or a timeout is attributed to the memory limit, because native libraries abort or
+        crash when an allocation fails.
+        """
         if -exit_code in (signal.SIGKILL, signal.SIGTERM):
             return Overloaded(f"the work was stopped, as {self._killed_because or 'its worker was killed'}; try again")
         if -exit_code == signal.SIGALRM:

@@ -1,1 +1,1 @@
-"""The cluster's master keys, which seal small secrets: the data keys of objects, and credentials."""
+"""The cluster's master keys, which seal (encrypt and authenticate) the data keys of objects, and credentials."""

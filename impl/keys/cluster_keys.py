@@ -1,9 +1,8 @@
-"""Seals and unseals secrets for a whole cluster.
+"""Sealing (encryption) of secrets, so that every node of the cluster can open them (spec: KeyRotation.tla).
 
-Keys come from each node's configuration and are never stored. The canary is a register with the ids of all keys in use:
-a key is recorded there before it seals anything. So a node can tell that it has a wrong key, or lacks one, before a
-client does; and it then seals nothing, as the other nodes might be unable to open it.
-Spec: KeyRotation.
+Master keys come from each node's configuration, and are never stored. The *canary* is a register that lists the ids of
+all keys in use, and a key is recorded there before it seals anything. A node can therefore detect a wrong or missing
+key before a client does. Such a node refuses to seal, because the other nodes might be unable to open the result.
 """
 
 from collections.abc import Callable
@@ -24,17 +23,21 @@ TRIES_MAX: Final = 8
 
 
 class KeyWriteResult(Protocol):
-    """The result of a write."""
+    """The result of `KeyRegisters.write`. Its `outcome` is "refused" if the write's condition was false."""
 
     @property
     def outcome(self) -> Outcome: ...
 
 
 class KeyRegisters(Protocol):
-    """The part of a node that `ClusterKeys` needs."""
+    """The operations of a node through which `ClusterKeys` reads and updates the replicated list of keys in use."""
 
-    def has(self, feature: Feature) -> bool: ...
-    async def head(self, path: str) -> Head | None: ...
+    def has(self, feature: Feature) -> bool:
+        """Return whether the cluster's version allows a feature to be used."""
+
+    async def head(self, path: str) -> Head | None:
+        """Return the current head of a path with its inline body, or None if the path was never written."""
+
     async def write(
         self,
         path: str,
@@ -44,18 +47,21 @@ class KeyRegisters(Protocol):
         write_id: str | None,
         content_type: str,
         attributes: Attributes = (),
-    ) -> KeyWriteResult: ...
+    ) -> KeyWriteResult:
+        """Atomically write a body to a path if `condition` holds, and otherwise return the outcome "refused"."""
 
 
 State = Literal["active", "retiring", "retired", "abandoned"]
-"""Only an active key may seal, and none becomes active again. No current data needs a retired one.
+"""The stage of a master key in its rotation.
 
-Data may need an abandoned one, but nodes do without it. If it is found again, a rotation retires it.
+Only an active key may seal, and no key becomes active again. A retiring key is still needed to open secrets. No current
+data needs a retired key. Data may need an abandoned key, but nodes run without it. If an abandoned key is found again,
+a rotation retires it.
 """
 
 
 class KeyUse(msgspec.Struct, frozen=True):
-    """The canary's record of a key. `retired_ms` is when it was retired, by the cluster's time."""
+    """The cluster's record of one master key. `retired_ms` is the cluster time of its retirement, or 0."""
 
     name: str
     state: State = "active"
@@ -63,37 +69,59 @@ class KeyUse(msgspec.Struct, frozen=True):
 
 
 Canary = dict[str, KeyUse]
-"""The keys that the cluster has used, by id."""
+"""The content of the canary register: the record of each master key that the cluster has used, by key id."""
 
 
 class ClusterKeys:
-    """The master keys of one node, checked against those that the cluster uses."""
+    """The service that seals and opens secrets with a node's master keys.
+
+    Before it seals anything, it checks the keys against the *canary*, the replicated list of the keys that the cluster
+    uses.
+    """
 
     def __init__(self, node: KeyRegisters, keys: MasterKeys) -> None:
         self._node = node
         self.keys = keys
 
     async def seal(self, secret: bytes, context: str, name: str = DEFAULT_KEY) -> str:
-        """A small secret as an ASCII text that any node can open with the same `context`, which says what it is for.
+        """Encrypt a small secret with the master key `name`, and return ASCII text that any node can `open`.
 
-        Equal secrets with equal contexts give equal texts. Raises KeyUnavailable, and the errors of reads and writes.
+        `context` states the secret's purpose, and `open` requires the same context. The encryption is deterministic, so
+        equal secrets with equal contexts give equal texts. Errors from reading or writing the cluster's list of keys
+        propagate.
+
+        Raises:
+            KeyUnavailable: This node lacks a needed version of the key, or its current version is no longer active.
         """
         return (await self.sealing_key(name)).seal(secret, context)
 
     async def seal_token(self, secret: bytes, context: str) -> str:
-        """Seal a secret that is given to a client, in a text without the key's fingerprint. Raises as `seal` does.
+        """Encrypt a secret with the default key, and return a token for a client that hides the key's fingerprint.
 
-        Until an upgrade from release 0.1 is finalized, the text is that of `seal`, which all nodes can open.
+        Until an upgrade from release 0.1 is finalized, the result has the format of `seal`, which all nodes can open.
+        The errors are those of `seal`.
         """
         key = await self.sealing_key(DEFAULT_KEY)
         return key.seal_token(secret, context) if self._node.has(Feature.OPAQUE_TOKENS) else key.seal(secret, context)
 
     def open(self, sealed: str, context: str) -> bytes:
-        """The secret. Raises KeyUnavailable; BadSeal if the text was altered, or sealed with another context."""
+        """Decrypt a result of `seal` or `seal_token`, and return the secret.
+
+        Raises:
+            KeyUnavailable: This node lacks the master key that the text names.
+            BadSeal: The text was altered, was sealed with another context, or is a token whose key has been removed.
+        """
         return self.keys.open(sealed, context)
 
     async def resealed(self, text: str) -> str:
-        """The text, with each sealed secret in it under the current version of its key. Raises as `seal`, `open` do."""
+        """Return `text` with every sealed secret in it re-encrypted under the current version of its master key.
+
+        Tokens are left unchanged.
+
+        Raises:
+            KeyUnavailable: This node lacks the old key, or may not seal with the current one.
+            BadSeal: A secret was altered.
+        """
         for found in SEALED.finditer(text):
             old = self.keys.key_of(found[0])
             if (new := await self.sealing_key(old.name)) is not old:
@@ -101,14 +129,24 @@ class ClusterKeys:
         return text
 
     async def sealing_key(self, name: str) -> MasterKey:
-        """The current version of a key, once the canary has it (spec: Record, Seal). Raises KeyUnavailable."""
+        """Return the current version of a master key, after recording it in the cluster's list of keys in use.
+
+        Spec: Record, Seal.
+
+        Raises:
+            KeyUnavailable: This node lacks a needed version of the key, or its current version is no longer active.
+        """
         if (key := self.keys.current.get(name)) is None:
             raise KeyUnavailable(f"this node has no master key named {name!r}; add it to encryption.keys")
         await self.change_canary(lambda canary: self.recorded(canary, key))
         return key
 
     def recorded(self, canary: Canary, key: MasterKey) -> Canary:
-        """The canary with an active key. Raises KeyUnavailable if this node must not seal with it."""
+        """Return the cluster's list of keys with `key` included as an active key. Nothing is written.
+
+        Raises:
+            KeyUnavailable: The key is no longer active, or this node lacks another needed version of the same name.
+        """
         self.require({key_id: use for key_id, use in canary.items() if use.name == key.name})
         use = canary.get(key.key_id, KeyUse(key.name))
         if use.state != "active":
@@ -118,12 +156,15 @@ class ClusterKeys:
         return canary | {key.key_id: use}
 
     def missing(self, canary: Canary) -> list[str]:
-        """The ids of the keys that the cluster needs and this node lacks."""
+        """Return the ids of the active and retiring keys in the cluster's list that this node lacks."""
         needed = (key_id for key_id, use in canary.items() if use.state in ("active", "retiring"))
         return [key_id for key_id in needed if key_id not in self.keys.by_id]
 
     def require(self, canary: Canary) -> None:
-        """Raises KeyUnavailable if any key is missing. Clients may see the message, so it has no fingerprints."""
+        """Raise KeyUnavailable if this node lacks any active or retiring key in the cluster's list.
+
+        Clients may see the message, so it has the names of the keys but not their fingerprints.
+        """
         if missing := sorted({canary[key_id].name for key_id in self.missing(canary)}):
             raise KeyUnavailable(
                 f"the cluster uses master keys that this node lacks: {', '.join(missing)}; add them to "
@@ -131,11 +172,17 @@ class ClusterKeys:
             )
 
     async def canary(self) -> Canary:
-        """Read the canary."""
+        """Read the canary, the replicated record of each master key that the cluster has used, by key id."""
         return _canary_in(await self._node.head(CANARY))
 
     async def change_canary(self, edit: Callable[[Canary], Canary]) -> None:
-        """Change the canary atomically; nothing is written if it stays the same. Raises Overloaded."""
+        """Atomically replace the cluster's list of keys with the result of `edit`, unless that result is unchanged.
+
+        `edit` is called again after a concurrent change, and must not modify its argument.
+
+        Raises:
+            Overloaded: All `TRIES_MAX` attempts conflicted with concurrent changes.
+        """
         for _ in range(TRIES_MAX):
             head = await self._node.head(CANARY)
             canary, generation = _canary_in(head), 0 if head is None else head.generation

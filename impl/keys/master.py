@@ -33,7 +33,10 @@ _CONTEXT_BYTES: Final = 16
 
 
 class MasterKey:
-    """One version of a named key. `key_id` is a fingerprint: nodes agree on it exactly if they have the same key."""
+    """A version of a named master key, which encrypts small secrets.
+
+    `key_id` is a fingerprint, which is equal on two nodes exactly if they have the same key.
+    """
 
     def __init__(self, settings: KeySettings) -> None:
         purpose = f"amberio master key {settings.name}".encode()
@@ -43,20 +46,27 @@ class MasterKey:
         self._cipher = AESSIV(derived[:_KEY_BYTES])
 
     def seal(self, secret: bytes, context: str) -> str:
-        """The secret as a text that opens only with this key and the same context."""
+        """Encrypt a secret, and return text that can be opened only with this key and the same `context`."""
         return self.encrypt(_digest(context) + secret)
 
     def seal_token(self, secret: bytes, context: str) -> str:
-        """Return the secret as a token for a client. This key must be a version of the default key."""
+        """Encrypt a secret as a token for a client, `amk2.BASE64URL`, which omits the key's id.
+
+        This key must be a version of the default key.
+        """
         assert self.name == DEFAULT_KEY
         return "amk2." + self.seal(secret, context).rpartition(".")[2]
 
     def encrypt(self, plaintext: bytes) -> str:
-        """The sealed text of a context's digest and a secret."""
+        """Encrypt `plaintext`, a context's digest followed by a secret, and return `amk1.KEY_ID.BASE64URL`."""
         return f"amk1.{self.key_id}.{base64.urlsafe_b64encode(self._cipher.encrypt(plaintext, None)).decode()}"
 
     def decrypt(self, sealed: str) -> bytes:
-        """The inverse of `encrypt`. Raises BadSeal."""
+        """Decrypt a sealed text or token, and return the context's digest followed by the secret.
+
+        Raises:
+            BadSeal: The text was altered, or was sealed with another key.
+        """
         try:
             return self._cipher.decrypt(base64.urlsafe_b64decode(sealed.rpartition(".")[2]), None)
         except (InvalidTag, ValueError):
@@ -64,27 +74,37 @@ class MasterKey:
 
 
 class MasterKeys:
-    """The keys in one node's configuration."""
+    """All versions of the master keys in one node's configuration. The first version of each name is current."""
 
     def __init__(self, keys: Sequence[KeySettings]) -> None:
         self.by_id = {key.key_id: key for key in map(MasterKey, keys)}
         self.current = {key.name: key for key in reversed(self.by_id.values())}
-        """The version that seals, by name."""
+        """The version of each key that seals new secrets, by key name."""
         self._settings = keys
 
     def __reduce__(self) -> tuple[type["MasterKeys"], tuple[Sequence[KeySettings]]]:
-        """For the node's HTTP workers. Ciphers cannot be pickled."""
+        """Pickle the keys as their settings, for the node's HTTP workers, because ciphers cannot be pickled."""
         return MasterKeys, (self._settings,)
 
     def open(self, sealed: str, context: str) -> bytes:
-        """The secret. Raises KeyUnavailable; BadSeal if the text was altered, or sealed with another context."""
+        """Decrypt a sealed text or token, and return the secret.
+
+        Raises:
+            KeyUnavailable: This node lacks the master key that the text names.
+            BadSeal: The text was altered, was sealed with another context, or is a token whose key has been removed.
+        """
         plaintext = self._decrypt_token(sealed) if _TOKEN.fullmatch(sealed) else self.key_of(sealed).decrypt(sealed)
         if not hmac.compare_digest(plaintext[:_CONTEXT_BYTES], _digest(context)):
             raise BadSeal("a secret was sealed for another purpose")
         return plaintext[_CONTEXT_BYTES:]
 
     def key_of(self, sealed: str) -> MasterKey:
-        """The key that sealed a text. Raises KeyUnavailable, BadSeal."""
+        """Return the master key whose id appears in a sealed text.
+
+        Raises:
+            BadSeal: The text does not have the form `amk1.KEY_ID.BASE64URL`.
+            KeyUnavailable: This node lacks that key.
+        """
         parsed = SEALED.fullmatch(sealed)
         if parsed is None:
             raise BadSeal("a text is not a sealed secret")
@@ -101,16 +121,20 @@ class MasterKeys:
 
 
 def key_ids_in(name: str, value: str) -> set[str]:
-    """The keys that an attribute needs if it is an envelope, or one sealed secret and nothing else.
+    """Return the ids of the master keys that are needed to open the secrets in one attribute of a head.
 
-    Any other attribute may quote a client, who can make a tag or a policy look like a secret.
+    Only an encryption envelope, or a value that consists of exactly one sealed secret, is searched. Any other attribute
+    may contain text from a client, who could make a tag or a policy look like a secret.
     """
     is_ours = name == ENVELOPE or SEALED.fullmatch(value)
     return {found["key_id"] for found in SEALED.finditer(value)} if is_ours else set()
 
 
 def configured(settings: EncryptionSettings, *cluster_secrets: str) -> MasterKeys:
-    """A node's keys. The cluster's secrets are the last versions of the default key, so there always is one."""
+    """Return a node's master keys: the configured keys, followed by one derived from each cluster secret.
+
+    The cluster secrets act as the oldest versions of the default key, so a default key always exists.
+    """
     return MasterKeys((*settings.keys, *(KeySettings(secret=each) for each in cluster_secrets)))
 
 

@@ -1,7 +1,7 @@
-"""Data keys from the Transit secrets engine of HashiCorp Vault, whose master keys never leave it.
+"""A client that gets data keys from the Transit secrets engine of HashiCorp Vault, which keeps the master keys.
 
-Nothing is cached, so revoking a key there takes effect immediately. It uses `datakey` rather than `encrypt`, which
-would create any key that a client names.
+Nothing is cached, so revoking a key in Vault takes effect immediately. The client uses the endpoint `datakey`, because
+`encrypt` would create any key that a user names.
 """
 
 import asyncio
@@ -30,7 +30,11 @@ class _Response(msgspec.Struct):
 
 
 class Vault:
-    """A client of one Transit engine. Its calls raise KeyUnavailable, or NoSuchMasterKey if Vault rejects the key."""
+    """A client that creates and unwraps data keys with one Transit secrets engine of HashiCorp Vault.
+
+    Its methods raise NoSuchMasterKey if Vault rejects the request with status 400, and KeyUnavailable for any other
+    failure.
+    """
 
     def __init__(self, settings: VaultSettings) -> None:
         import urllib3  # lazy import: most nodes need no HTTP client
@@ -46,14 +50,26 @@ class Vault:
         )
 
     async def new_key(self, name: str, context: str) -> tuple[bytes, str]:
-        """A new data key, and the same wrapped by the key `name`. Only derived keys bind it to `context`."""
+        """Generate a 32-byte data key, and return it both in plaintext and wrapped by Vault's master key `name`.
+
+        The wrapped key is bound to `context` only if the master key has key derivation enabled.
+
+        Raises:
+            NoSuchMasterKey: Vault rejected the key.
+            KeyUnavailable: The request failed for another reason.
+        """
         key = await self._ask(f"datakey/plaintext/{name}", {}, context)
         if not key.ciphertext:
             raise KeyUnavailable("Vault returned no wrapped key; is encryption.vault.mount a Transit engine?")
         return key.plaintext, key.ciphertext
 
     async def open(self, name: str, wrapped: str, context: str) -> bytes:
-        """The data key that `new_key` wrapped."""
+        """Unwrap a data key from `new_key` with Vault's master key `name`, and return its plaintext.
+
+        Raises:
+            NoSuchMasterKey: Vault rejected the key, the wrapped text or the context.
+            KeyUnavailable: The request failed for another reason.
+        """
         return (await self._ask(f"decrypt/{name}", {"ciphertext": wrapped}, context)).plaintext
 
     async def _ask(self, target: str, fields: dict[str, str], context: str) -> _Key:

@@ -1,1 +1,1 @@
-"""Serves client requests from start to end: the coordinator, the reader, the lister, and the replica they ask."""
+"""The reference node: the coordinator, reader and lister that serve clients, and the replica that they ask."""

@@ -1,4 +1,7 @@
-"""What all parts of a node share: its settings, its open disks, its links, and the guards that rest on these alone."""
+"""The state that all components of a node share: its settings, its open disks, and its links to other nodes.
+
+This module also has the readiness checks that depend on nothing but that state.
+"""
 
 from contextlib import ExitStack
 from functools import partial
@@ -42,7 +45,10 @@ ROLLED_BACK: Final = (
 
 
 class NodeContext:
-    """The open resources of one node. `bodies` holds parts."""
+    """The open resources that all components of one node share, such as its disks, its links and its trace.
+
+    `open_node` creates the context. The argument `bodies` is the file system in which parts and shards are stored.
+    """
 
     def __init__(
         self,
@@ -68,7 +74,7 @@ class NodeContext:
         self.store = store
         self.directories = directories
         self.new_disks = found.new
-        """The disks of the configuration that the node does not have yet."""
+        """The disks that the configuration lists, but that have not been added to the node yet."""
         self.found_table = found.table
         """The table of disks as the node found it at its start, or None if there was none."""
         self.found_labels = found.labels
@@ -119,23 +125,35 @@ class NodeContext:
         self.peers = Peers(self.endpoint, others)
 
     def facts(self) -> NodeFacts:
-        """What this node's pings say about it."""
+        """Return this node's release and its number of failed disks, which its pings report to other nodes."""
         return NodeFacts(self.release, list(self.disk_health().values()).count(False))
 
     @property
     def first_directory(self) -> DataDirectory:
-        """The disk for what a node has only once, such as its audit log: the first in service that is not draining."""
+        """The data directory for files of which a node has only one, such as its audit log.
+
+        This is the first disk that is in service and not draining. If there is none, a draining disk is preferred to a
+        failed one.
+        """
         table, each = self.directories.table, self.directories.by_number.values()
         active = dict(table.weights)
         return min(each, key=lambda directory: (bool(directory.failure), directory.number not in active))
 
     def disk_health(self) -> dict[int, bool]:
-        """Whether each disk and its database are in service, by number."""
+        """Return, for each disk number, whether both the disk and its database are in service."""
         databases, directories = self.store.disks.health, sorted(self.directories.by_number.items())
         return {number: not each.failure and databases.get(number, True) for number, each in directories}
 
     def not_ready(self, slot: int | None = None) -> str | None:
-        """Why this node must not coordinate yet, at all or in this slot; None if it may."""
+        """Return the reason why this node must not coordinate operations now, or None if it may.
+
+        A node must be a member of the cluster. After it has lost a disk, all other nodes must also have confirmed that
+        they know of the loss.
+
+        Args:
+            slot: The slot of the operation, or None to ask about all slots. If a disk was replaced while the node
+                served, only the slots of that disk wait for the confirmations.
+        """
         if not self.topology.is_serving:
             node_id = self.topology.node_id
             return f"{node_id} is not a member of the cluster; use another node, or run `amberio members add`"
@@ -147,23 +165,34 @@ class NodeContext:
         return f"it lost its disk, and {', '.join(missing)} must learn of that first; start any that is stopped"
 
     def is_replica(self, slot: int) -> bool:
-        """Does this node hold the slot, on a disk that is in service?"""
+        """Return whether this node is a replica of the slot, and the slot's disk is in service."""
         return self.topology.node_id in self.topology.groups[slot].nodes and self.store.disks.is_serving(slot)
 
     def knows_its_claims(self) -> bool:
-        """Does this node have a record of every path it ever claimed? Not on a replaced or rolled-back disk."""
+        """Return whether this node is certain to have a record of every path that it has ever claimed.
+
+        A claim is the first proposal of a register, and must never be made twice. The result is False if a disk was
+        ever lost, and until other nodes have confirmed that no disk was rolled back.
+        """
         return self.store.records.disk_generation == FIRST and self.marks.is_confirmed
 
     def is_epoch_final(self) -> bool:
-        """Has the node recorded an epoch in which no move can begin? Otherwise any node may hold any path."""
+        """Return whether the current membership epoch is durable here, and no move of slots can begin in it.
+
+        If the result is False, the caller must assume that any node may hold any path.
+        """
         return self.record.is_kept and self.epochs.current.is_stable
 
     def slots_behind(self) -> int:
-        """How many of its slots this node has lost, and not recovered yet."""
+        """Return the number of this node's slots that it lost with a disk, and has not recovered yet."""
         return len(self.store.disks.behind.intersection(self.topology.slots))
 
     async def quiesce(self) -> None:
-        """Before this node reports what it holds: wait until its epoch is durable, and no floor is about to rise."""
+        """Wait until the membership epoch is durable, and no tombstone is in the middle of being collected.
+
+        Call this before reporting this node's contents to another node, because collecting a tombstone raises the floor
+        of its slot. Raises NotReady if the epoch cannot be written.
+        """
         await self.record.keep()
         await self.fence.forgetting.idle.wait()
 
@@ -177,34 +206,41 @@ class NodeContext:
         self.locks.close()
 
     def abandon(self) -> None:
-        """Drop all files without writing anything more, as a kill does; for a simulator."""
+        """Close all files without writing anything more, to simulate a killed process."""
         self.tracer.abandon()
         self.store.abandon()
         self.locks.close()
 
 
 class Fence:
-    """Voids all replies received so far when another node loses its disk, or the membership changes (spec: FenceDisk).
+    """A counter that invalidates the replies which this node has received from replicas (spec: FenceDisk).
 
-    A reply counts only while `epoch` is what it was when the request was sent.
+    The counter `epoch` advances when a node loses a disk, and when the membership changes. A caller notes `epoch`
+    before it sends a request, and may count the reply only while the value is unchanged.
     """
 
     def __init__(self) -> None:
         self.epoch = 0
         self.confirmations: dict[str, str] = {}
-        """The nodes that have fenced this node's own lost disk, each with the trace event that says so."""
+        """The nodes that have confirmed the loss of this node's disk, each with the id of its FenceDisk event."""
         self.is_partial = False
-        """Was that disk replaced while the node served? Then only its slots wait for the confirmations."""
+        """True if this node's lost disk was replaced while the node served.
+
+        In that case, only the slots of that disk wait for the confirmations.
+        """
         self.forgetting = InProgress()
-        """The tombstones that are being forgotten, perhaps because of replies that are void by now."""
+        """The collections of tombstones that are in progress. They may rely on replies that are invalid by now."""
 
     def advance(self) -> None:
-        """Void all replies so far."""
+        """Invalidate the replies to all requests that have been sent so far."""
         self.epoch += 1
 
 
 class LoadMeter:
-    """A context for each request. It measures how busy the node is, so that background work can yield to clients."""
+    """Measures how busy the node is with client requests, so that background work can yield to them.
+
+    Enter the meter as a context manager for the duration of each request.
+    """
 
     def __init__(self, clock: Clock) -> None:
         self._now_s = clock.monotonic_s
@@ -224,7 +260,10 @@ class LoadMeter:
             self._busy_s += self._now_s() - self._busy_since_s
 
     def share(self) -> float:
-        """The busy share of the time, from 0 to 1, since this was last computed."""
+        """Return the recent fraction of time, from 0 to 1, in which at least one request was in progress.
+
+        The value is computed at most once in LOAD_WINDOW_S, and covers the time since the previous computation.
+        """
         now_s = self._now_s()
         if now_s - self._window_began_s >= LOAD_WINDOW_S:
             busy_s = self._busy_s + (now_s - self._busy_since_s if self._requests else 0.0)

@@ -1,4 +1,4 @@
-"""Everything that a node gets from outside. The program passes the real things, and the simulator its own."""
+"""A node's access to time, randomness, disks and the network, which the simulator can replace."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -17,15 +17,23 @@ class HeldLock(Protocol):
 
 @dataclass(frozen=True, kw_only=True)
 class NodeEnvironment:
-    """The interfaces of `impl/base/environment.py`, and the functions that open data directories."""
+    """The clock, random source, file system and network that a node uses, either real or simulated.
+
+    The interfaces are defined in `impl/base/environment.py`.
+    """
 
     clock: Clock
     random: Random
     disk: Disk
     network: Network
     disk_at: Callable[[Path], Disk]
+    """A function that returns the file system of a data directory."""
     space_at: Callable[[Path], Space]
+    """A function that returns an object which measures the space of a data directory."""
     lock: Callable[[Path], HeldLock]
-    """These three take a data directory."""
+    """A function that locks a data directory, and raises DirectoryInUse if another process has done so."""
     is_new: bool = False
-    """The caller's assurance that the disks were never used (startup/bootstrap.py)."""
+    """True if the caller guarantees that the disks were never used.
+
+    The node then does not ask other nodes whether it has lost an earlier disk (startup/bootstrap.py).
+    """

@@ -1,13 +1,13 @@
-"""Limits and timeouts of a request inside the node; the timeouts can be configured."""
+"""The memory limits and the timeouts of requests inside a node."""
 
 import msgspec
 
 PARTS_IN_FLIGHT_MAX = 2
-"""Parts of one upload that may be in flight to a quorum at a time: bounds its memory to about three parts."""
+"""The maximum number of parts that one upload sends at a time, which bounds its memory to about three parts."""
 
 
 class MemoryLimits(msgspec.Struct, frozen=True):
-    """How many bytes of parts all uploads, and all downloads, may keep in memory."""
+    """The maximum bytes of parts that a node keeps in memory for all its uploads, and for all its downloads."""
 
     uploads_bytes_max: int = 128 * 1024 * 1024
     downloads_bytes_max: int = 128 * 1024 * 1024
@@ -17,11 +17,18 @@ USUAL_MEMORY = MemoryLimits()
 
 
 class Timing(msgspec.Struct, frozen=True):
-    """Timeouts in seconds. An attempt waits `step_s` for each quorum, a request `request_s` in all.
+    """The timeouts and retry delays of a node's requests, in seconds.
 
-    Once a quorum has answered but disagrees, the remaining replicas have `last_s` to decide it: one of them may hang,
-    and a retry costs less than waiting to find out. A client's write that is older than `attempt_lifetime_s` may have
-    outlived a tombstone that recorded its retry (impl/protocol/write_ids.py).
+    Attributes:
+        request_s: The time for a whole operation, including its retries.
+        step_s: The time for one round trip to a quorum.
+        last_s: The time that the remaining replicas get once a quorum has responded but disagrees. One of them may
+            hang, and a retry costs less than waiting to find out.
+        part_s: The time for sending or fetching one part.
+        backoff_first_s: The mean delay before the first retry. The delay doubles with each retry.
+        backoff_most_s: The limit of that mean delay.
+        attempt_lifetime_s: The age above which a client's write may have outlived a tombstone that recorded its retry
+            (impl/protocol/write_ids.py).
     """
 
     request_s: float = 5.0

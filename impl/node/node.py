@@ -38,11 +38,15 @@ from impl.protocol.upgrade import Feature
 from impl.protocol.write_ids import Attempt
 
 LIST_LIMIT_MAX = 1001
-"""A page of a thousand, and one more to see whether there are more."""
+"""The largest `limit` of a list: a page of 1000 paths, and one more to see whether the list continues."""
 
 
 class Node:
-    """The operations of one node on the paths of `store`."""
+    """The entry point through which the APIs read, write and list the objects in `store`.
+
+    Any node can serve any path, and the operations on one path are linearizable (spec: LinearRegister.tla).
+    `ObjectWriter` describes the conditions, write ids and errors that all changes have in common.
+    """
 
     def __init__(self, context: NodeContext, store: ObjectStore) -> None:
         self.node_id = context.topology.node_id
@@ -59,27 +63,30 @@ class Node:
         self._loading = AttemptQueues(self.advanced)
 
     def locate(self, path: str) -> tuple[int, ReplicaSet]:
-        """The slot of a path and the nodes that hold it."""
+        """Return the slot of a path, and the replica set of that slot."""
         return self._locate(path)
 
     def members(self) -> Sequence[MemberStatus]:
-        """All nodes of the cluster, including this one."""
+        """Return the address and the health of each node of the cluster, including this one."""
         return status.members(self._context)
 
     def has(self, feature: Feature) -> bool:
-        """Does the cluster version allow this feature?"""
+        """Return whether the cluster version allows the use of a feature."""
         return self._context.version.has(feature)
 
     def membership(self) -> Membership:
-        """The membership in this node's epoch."""
+        """Return the latest membership that this node knows, without asking other nodes."""
         return self._context.epochs.current
 
     def disks(self) -> Mapping[int, DiskStatus]:
-        """The status of each disk of this node, by number."""
+        """Return the status of each disk of this node, by disk number."""
         return status.disks(self._context)
 
     def not_ready(self) -> str | None:
-        """Why clients should use another node; None if they need not. A draining node still serves requests."""
+        """Return the reason why clients should use another node, or None if this node is ready.
+
+        The result is advice for load balancers. A draining node, for example, still serves requests.
+        """
         if self._context.liveness.draining:
             return "draining: an operator has taken this node out of service"
         if self.node_id in self.membership().nodes("leaving"):
@@ -87,26 +94,57 @@ class Node:
         return self._context.liveness.clocks.error() or self._context.not_ready() or status.catching_up(self._context)
 
     def no_quorum(self) -> str | None:
-        """Why this node can serve nothing though it is ready: it cannot reach enough others. None if it can serve."""
+        """Return a message that names the unreachable nodes if this node has a quorum for no slot, else None.
+
+        A node can be ready, and yet be unable to serve anything for this reason.
+        """
         return status.no_quorum(self._context)
 
     def quorum_time(self) -> QuorumTime:
-        """The time by the clocks of most nodes, for whatever one wrong clock must not destroy."""
+        """Return bounds on the current time that rest on the clocks of a majority of the nodes.
+
+        Use them where one wrong clock must not destroy data, as for retention and expiry.
+        """
         return self._context.liveness.clocks.quorum_time()
 
     def by_preference(self, nodes: Sequence[str]) -> Sequence[str]:
-        """The nodes of a replica set, live ones that are not draining first. For routing, never for safety."""
+        """Return the nodes sorted for routing, beginning with those that are alive and not draining.
+
+        The order is a guess, so safety must not depend on it.
+        """
         return self._context.liveness.by_preference(nodes)
 
     async def put(
         self, path: str, body: bytes | BodySource, *, condition: Condition, write_id: str | None, content_type: str
     ) -> Written:
-        """Write an object; acknowledged once its parts, and then its head, are fsynced on a write quorum."""
+        """Store a body, and write it as the path's unversioned object if `condition` holds.
+
+        The call returns once the body's parts, and then its head, are fsynced on a write quorum. If the condition does
+        not hold, the outcome is "refused".
+
+        Args:
+            body: A stream of any size, or bytes, which are stored inside the head and must be small.
+            write_id: An idempotency key, with which a retry returns the first result. None selects a random id.
+
+        Raises:
+            NoQuorum: Too few replicas responded, and nothing was written.
+            OutcomeUnknown: The write may have taken effect. A retry with the same write id finds out.
+            Locked: An object lock forbids the write.
+        """
         stored = inline(body) if isinstance(body, bytes) else await self.store(path, body)
         return await self.write(path, stored, condition=condition, write_id=write_id, content_type=content_type)
 
     async def store(self, path: str, body: BodySource, inline_bytes_max: int = INLINE_BODY_BYTES_MAX) -> Stored:
-        """Make a body durable in the path's slot, for `write` to refer to; a small body is only returned."""
+        """Read a body to its end, make it durable in the path's slot, and return the reference for `write`.
+
+        A body of up to `inline_bytes_max` is only returned, and becomes durable with its head. Readers see nothing
+        until `write` succeeds.
+
+        Raises:
+            BodyCutShort: The client sent fewer bytes than it declared.
+            TooLarge: The body exceeds `limits.object_bytes_max`.
+            NoQuorum: Too few replicas stored a part. The error is DiskFull if one of them lacked space.
+        """
         await self.check_free_space(path)
         return await self._store.store_body(path, body, inline_bytes_max)
 
@@ -125,7 +163,11 @@ class Node:
         attributes: Attributes = (),
         versioned: bool = False,
     ) -> Written:
-        """Write an object whose body is already durable in the path's slot; as a new version if `versioned`."""
+        """Write an object whose body `store` has prepared for this path, if `condition` holds.
+
+        If `versioned` is true, a new version is added. Otherwise the null version is replaced. The write id, the
+        outcomes and the errors are as for `put`.
+        """
         await self.check_free_space(path)
         change = Put(
             write_id=write_id or self._random.token(),
@@ -143,9 +185,10 @@ class Node:
         return await self._change(path, change)
 
     async def prepare(self, path: str) -> None:
-        """Have the path's head chosen again, which leaves this node with the promises for its next write there.
+        """Get the replicas' promises for a path in advance, so that this node's next write takes one round trip.
 
-        That write takes one round trip, unless another node has prepared since. Raises NoQuorum, NotReady, Overloaded.
+        The current head is chosen again, unchanged. The promises last until another node prepares the path. Raises
+        NoQuorum, NotReady or Overloaded if the round cannot be completed.
         """
         await self._store.apply_internal(path, READ, None)
 
@@ -158,9 +201,17 @@ class Node:
         version: int = NULL_VERSION,
         bypass: bool = False,
     ) -> Written:
-        """Remove a version; `unchanged` if it does not exist. A path without versions becomes a tombstone.
+        """Remove one version of a path permanently, if `condition` holds.
 
-        Like every change, it raises Locked if a lock forbids it. `bypass` overrides a retention in governance mode.
+        The outcome is "unchanged" if the version does not exist. A path that has no versions left becomes a tombstone.
+
+        Args:
+            write_id: An idempotency key, with which a retry returns the first result. None selects a random id.
+            version: The id of the version. The default is the null version, which an unversioned write creates.
+            bypass: If true, a retention in governance mode does not prevent the removal.
+
+        Raises:
+            Locked: An object lock protects the version. The other errors are as for `put`.
         """
         change = Delete(
             write_id=write_id or self._random.token(),
@@ -175,7 +226,11 @@ class Node:
     async def mark(
         self, path: str, *, condition: Condition, write_id: str | None, versioned: bool, attributes: Attributes = ()
     ) -> Written:
-        """Write a delete marker: the path is deleted, but older versions are kept."""
+        """Write a delete marker if `condition` holds, so that the path reads as deleted but keeps older versions.
+
+        If `versioned` is true, the marker is a new version. Otherwise it replaces the null version. The write id, the
+        outcomes and the errors are as for `put`.
+        """
         change = Mark(
             attributes=attributes,
             write_id=write_id or self._random.token(),
@@ -196,7 +251,11 @@ class Node:
         attributes: Attributes,
         bypass: bool = False,
     ) -> Written:
-        """Replace the attributes of a version; `unchanged` if it does not exist."""
+        """Replace the attributes of a version, and keep its body, if `condition` holds.
+
+        The outcome is "unchanged" if the version does not exist. If `bypass` is true, a retention in governance mode
+        does not prevent the change. The write id and the errors are as for `put`.
+        """
         change = Amend(
             write_id=write_id or self._random.token(),
             attempt=_attempt(write_id),
@@ -209,11 +268,21 @@ class Node:
         return await self._change(path, change)
 
     async def head(self, path: str) -> Head | None:
-        """The path's head, with its inline body if it has one: None if never written, `deleted` for a tombstone."""
+        """Return the current head of a path: its metadata, and its body if that is stored inline.
+
+        A deleted path has a head whose `deleted` is true. The result is None if the path was never written, or if its
+        tombstone has been collected. Raises NoQuorum if too few replicas respond.
+        """
         return await self._store.head(path)
 
     def body(self, path: str, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]:
-        """The bytes [start, end) of a body that is not inline; never a byte that does not match its digest."""
+        """Yield the bytes [start, end) of a body that is not inline in its head, verified against their digests.
+
+        Raises:
+            ChecksumMismatch: No intact copy of some part exists.
+            ReplacedMeanwhile: A part is gone because the object was replaced. Read the head again.
+            NoQuorum: The nodes that may have a part do not respond.
+        """
         if head.is_indexed:
             return indexed_body(self, path, head, start, end)
         return self._store.body(path, head, start, end)
@@ -227,17 +296,31 @@ class Node:
         with_older: bool = False,
         is_abridged: bool = False,
     ) -> Listing:
-        """A page of paths with their heads, in the order of their UTF-8 bytes. See `ListQuery` for the arguments."""
+        """Return a page of up to `limit` paths with their heads, in the order of the paths' UTF-8 bytes.
+
+        Args:
+            after: The path after which the page begins, or None for the first page.
+            include_deleted: If true, deleted paths are included.
+            with_older: If true, heads include older versions, and deleted paths are included if they have versions.
+            is_abridged: If true, the store may omit all but the ETag, the size and the time of each head.
+
+        Raises:
+            InvalidArgument: `limit` is not between 1 and LIST_LIMIT_MAX.
+            NoQuorum: Too few replicas of some slot responded.
+        """
         _check_limit(limit)
         return await self._store.list(ListQuery(prefix, limit, after, include_deleted, with_older, is_abridged))
 
     async def list_objects(self, prefix: str, limit: int, after: str | None) -> ObjectListing:
-        """As `list` without deleted paths, but with only the fields that S3's lists show."""
+        """Return a page of up to `limit` objects that are not deleted, with only the fields that S3 lists show.
+
+        The paths start with `prefix`, and sort after `after` unless that is None. The errors are as for `list`.
+        """
         _check_limit(limit)
         return await self._store.list_objects(prefix, limit, after)
 
     async def _change(self, path: str, change: Write) -> Written:
-        """Make a change, with the versions that it turns out to need."""
+        """Apply a change. If it needs versions that have left the head, load those and try again."""
         try:
             return await self._apply(path, change)
         except VersionNotLoaded:
@@ -276,7 +359,7 @@ class Node:
         )
 
     def _is_id_taken(self, change: Write, result: Result) -> bool:
-        """Was nothing done because an earlier, different write used the same write id?"""
+        """Return whether nothing was done because an earlier, different write used the same write id."""
         applied = result.applied
         # not `Chosen.outcome`, which is "applied" if an earlier proposal of this very call may have made the change
         if result.outcome != "replayed" or applied is None:
@@ -285,7 +368,7 @@ class Node:
 
 
 def _attempt(write_id: str | None, etag: str = "") -> Attempt | None:
-    """The current request as an attempt of a write; None for a write that no client can repeat."""
+    """Describe the current request as one attempt of a write. Return None if no client can repeat the write."""
     arrival = ARRIVAL.get()
     return Attempt(write_id, arrival.at_ms, etag) if write_id and arrival and arrival.at_ms else None
 
@@ -296,7 +379,10 @@ def _check_limit(limit: int) -> None:
 
 
 def _time_written_ms(head: Head | None, applied: Applied | None) -> int:
-    """A retry may find that later writes have hidden, replaced or removed its version."""
+    """Return the modification time to report for a write.
+
+    This need not be the head's time, because a retry may find its version hidden, replaced or removed by later writes.
+    """
     if head is None or applied is None or applied.generation == head.generation:
         return head.updated_at_ms if head else 0
     version = head.at(applied.version)

@@ -22,7 +22,7 @@ from impl.protocol.retention import NO_LOCK
 
 @dataclass(frozen=True)
 class RequestHandlers:
-    """What runs the requests of clients: changes and reads of one path, lists, and bodies too large for a head."""
+    """The components that execute client requests: changes, reads, lists, large bodies, and read leases."""
 
     coordinator: Coordinator
     reader: Reader
@@ -32,7 +32,10 @@ class RequestHandlers:
 
 
 class RegisterStore:
-    """The `ObjectStore` of a plain cluster. The stores that wrap it also use its other public methods."""
+    """The `ObjectStore` that keeps each path in a replicated register, and large bodies in parts.
+
+    A cluster without tiers uses this store directly. The stores that wrap it also use its other public methods.
+    """
 
     def __init__(self, context: NodeContext, requests: RequestHandlers) -> None:
         self.requests = requests
@@ -79,7 +82,10 @@ class RegisterStore:
         return (await self.requests.coordinator.run(path, change, confirm=confirm)).result
 
     def committed(self, path: str, change: Write, chosen: Chosen) -> Committed:
-        """Return the result of `apply` for a write that the coordinator has run. Raises Locked if a lock forbade it."""
+        """Convert the coordinator's result of a write to a `Committed`, and trace any check of an object lock.
+
+        Raises Locked if a lock forbade the write, or NoQuorum if too few clocks were known to check the retention.
+        """
         if chosen.result.lock is not NO_LOCK:
             change = resolved(change, chosen.result.head)
             self._tracer.emit(locks.guard_event(path, change, chosen.result))

@@ -51,15 +51,16 @@ from impl.node.upgrades import Upgrades
 from impl.protocol import events
 
 WATERMARKS_EVERY_S: Final = 1.0
-"""How often to record the watermarks of other nodes' disks."""
+"""The interval at which the node records the watermarks of other nodes' disks."""
 FREE_SPACE_EVERY_S: Final = 1.0
-"""How often to check whether disks are full."""
+"""The interval at which the node checks whether its disks are full."""
 
 
 class RequestPath:
-    """Holds the parts of a node that serve requests: its replica, its coordinator, and the store that uses them.
+    """The components of a node that serve requests: its replica, its coordinator, and the store that uses them.
 
-    `external_source` is `ExternalCopies.source`. A replica calls it if no other replica has a part that it needs.
+    `external_source` returns a function that fetches the parts of a head from outside the cluster, or None
+    (`ExternalCopies.source`). The replica uses it if no other replica has a part that it needs.
     """
 
     def __init__(self, context: NodeContext, external_source: Callable[[str, Head], Source | None]) -> None:
@@ -106,21 +107,25 @@ class RequestPath:
 
 @dataclass(frozen=True, kw_only=True)
 class Extensions:
-    """What the layers above supply to a node's maintenance and to its links."""
+    """The hooks and jobs that higher layers, such as origins and the cache, supply to a `NodeRuntime`."""
 
     views: Sequence[Node]
-    """A view of the node for each store that has heads, beginning with the registers."""
+    """A `Node` for each store that has heads. The first must be that of the register store."""
     copies: ExternalCopies
     end_uploads: EndUploads
     relocations: Sequence[Relocate]
     serve_cache: Callable[[bytes], Awaitable[tuple[bytes, bytes]]]
-    """Responds to the calls of other nodes that the node only carries, and does not interpret."""
+    """The handler of other nodes' calls to the cache, which the node passes on without interpreting them."""
     jobs: Job
-    """The work of the stores. It starts before the maintenance, and closes after it."""
+    """The background jobs of the stores. They start before the node's maintenance, and close after it."""
 
 
 class NodeRuntime(JobGroup):
-    """A node with its background jobs. `failed` is set when its disks have failed, and it must stop."""
+    """A complete node, with its background jobs and the server for other nodes' requests.
+
+    Call `prepare`, then `start`, and finally `close`. `failed` is set when the disks have failed, and the node must
+    stop.
+    """
 
     def __init__(self, path: RequestPath, node: Node, extensions: Extensions) -> None:
         self.context = context = path.context
@@ -194,7 +199,7 @@ class NodeRuntime(JobGroup):
         await self.context.close()
 
     def in_use(self) -> dict[str, int]:
-        """How much requests hold of each limited resource. Whatever an idle node still holds has leaked."""
+        """Return, by name, how much of each limited resource requests hold. On an idle node, any amount is a leak."""
         return {
             **self._uploads.in_use(),
             **self._striping.in_use(),
@@ -211,7 +216,7 @@ class NodeRuntime(JobGroup):
         yield metrics.SLOTS_WITHOUT_QUORUM.of(slots_without_quorum(context))
 
     def _fence_disk(self, node: str, cause: str, slots: tuple[int, ...] | None) -> str:
-        """Another node has lost its disk: void all replies so far, and trace that (spec: FenceDisk)."""
+        """Invalidate all replies because `node` has lost a disk, and return the id of the FenceDisk event."""
         self.context.fence.advance()
         causes, total_slots = (cause,) if cause else (), len(self.context.topology.groups)
         return self.context.tracer.emit(events.FenceDisk(cause=causes, of=node, slots=slots, total_slots=total_slots))

@@ -1,4 +1,4 @@
-"""What a node reports of itself and of the others, for operators and load balancers. Safety never depends on it."""
+"""Reports the health of a node and its peers to operators and load balancers. Safety never depends on it."""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -10,7 +10,7 @@ from impl.node.topology import described
 
 
 def members(context: NodeContext) -> Sequence[MemberStatus]:
-    """All nodes of the cluster, including this one."""
+    """Return the address and the health of each node that has not been removed, including this one."""
     others = context.peers.statuses()
     nodes = [described(context.settings, each) for each in context.epochs.current.members if each.state != "removed"]
     seen = [(node, others.get(node.node_id) or context.liveness.status(node.node_id)) for node in nodes]
@@ -18,22 +18,25 @@ def members(context: NodeContext) -> Sequence[MemberStatus]:
 
 
 def disks(context: NodeContext) -> Mapping[int, DiskStatus]:
-    """The status of each disk of this node, by number."""
+    """Return "healthy", "full" or "failed" for each disk of this node, by disk number."""
     full = context.free_space.full
     return {disk: _of_disk(is_up, disk in full) for disk, is_up in context.disk_health().items()}
 
 
 def catching_up(context: NodeContext) -> str | None:
-    """What this node has yet to recover after the loss of a disk. Meanwhile, no other must be stopped."""
+    """Return a message with the number of slots that this node must still recover after a lost disk, or None.
+
+    No other node must be stopped while there is such a message.
+    """
     behind = context.slots_behind()
     return f"catching up: {behind} slots are being recovered from other nodes" if behind else None
 
 
 def no_quorum(context: NodeContext) -> str | None:
-    """Why this node can serve no slot at all, with the error of each missing node; None if it can serve one.
+    """Return a message with each unreachable node's error if this node has a quorum for no slot, else None.
 
     A node that serves some slots stays in service. In a large cluster, two nodes that are down cost every node the
-    quorum of some slots, and a load balancer would have no node left.
+    quorum of some slots, and a stricter rule would leave a load balancer without any node.
     """
     if slots_without_quorum(context) < len(context.topology.groups):
         return None
@@ -42,7 +45,7 @@ def no_quorum(context: NodeContext) -> str | None:
 
 
 def slots_without_quorum(context: NodeContext) -> int:
-    """The number of slots of which this node reaches no write quorum."""
+    """Return the number of slots for which this node cannot reach a write quorum."""
     away = context.peers.unreachable()
     return sum(
         slots

@@ -16,11 +16,11 @@ from impl.protocol.events import Outcome
 from impl.protocol.operations import Change, Write
 
 Confirm = Callable[[], Awaitable[None]]
-"""Raises an exception if a change is no longer wanted. See `Coordinator.run`."""
+"""A check that runs just before a change is proposed, and raises to cancel it. See `Coordinator.run`."""
 
 
 class Committed(NamedTuple):
-    """A write that is durable on `replicas` nodes, and the `outcome` that its client is to get."""
+    """The durable result of a write, the outcome to report to its client, and the number of nodes that have it."""
 
     result: Result
     outcome: Outcome
@@ -35,7 +35,7 @@ class ListQuery(NamedTuple):
     after: str | None
     include_deleted: bool = False
     with_older: bool = False
-    """If true, the page includes the deleted paths that still have versions."""
+    """If true, heads include their older versions, and the page includes deleted paths that have versions."""
     is_abridged: bool = False
     """If true, the caller needs only the ETag, the size and the time of each head."""
 
@@ -47,7 +47,7 @@ class ObjectStore(Protocol):
     """
 
     async def head(self, path: str) -> Head | None:
-        """Return the path's head, which is None if the path was never written."""
+        """Return the current head of a path, or None if it was never written or its tombstone was collected."""
 
     def body(self, path: str, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]:
         """Yield the bytes [start, end) of a body that is not in its head. Raises ChecksumMismatch if it is lost."""
@@ -56,7 +56,7 @@ class ObjectStore(Protocol):
         """Return a page of paths with their heads, in the order of the paths' UTF-8 bytes."""
 
     async def list_objects(self, prefix: str, limit: int, after: str | None) -> ObjectListing:
-        """Return a page without deleted paths, and with only the fields that the lists of S3 show."""
+        """Return a page of up to `limit` objects that are not deleted, with only the fields that S3 lists show."""
 
     async def admit_write(self, path: str) -> None:
         """Raise an AmberioError if the store cannot take a new body for this path now."""
@@ -74,32 +74,42 @@ class ObjectStore(Protocol):
         """
 
     async def apply_internal(self, path: str, change: Change, confirm: Confirm | None) -> Result:
-        """Apply a change that the node makes for itself, such as a step of a flush. It only has to be durable here."""
+        """Apply a change that the node makes for itself, such as a step of a flush, and return its result.
+
+        The change only has to be durable in the cluster, and not at an origin. If the register may have been forgotten,
+        `confirm` is awaited before the proposal, and may raise an exception to cancel the change.
+        """
 
 
 class ExternalCopies(Protocol):
-    """The copies of objects that exist outside the cluster. Each coroutine raises AmberioError if it cannot tell."""
+    """The interface through which a node's maintenance uses copies of objects outside the cluster, at origins.
+
+    A coroutine that cannot find out the answer must raise AmberioError, and not guess.
+    """
 
     def source(self, path: str, head: Head) -> Source | None:
         """Return a function that fetches the parts of a head from outside, or None if they cannot be there."""
 
     async def import_all(self) -> None:
-        """Give a register to each object that exists only outside."""
+        """Create a register for each object that exists only at an origin."""
 
     async def verify(self, path: str, generation: int) -> bool:
-        """Read the copy of this generation. Returns False if the path has changed; raises ChecksumMismatch."""
+        """Read the origin's copy of a generation of a path, and return True if the copy is intact.
+
+        Return False if the path has changed meanwhile. Raises ChecksumMismatch if the copy is damaged.
+        """
 
     async def has_amended_body(self, path: str) -> bool:
-        """Return whether a path's last write changed only attributes, and the copy of its body is intact."""
+        """Return whether a path's last write changed only attributes, and the origin's copy of its body is intact."""
 
     async def replace_copy(self, path: str) -> int:
-        """Replace a damaged copy, and return the generation that the new copy has."""
+        """Send an object to its origin again in place of a damaged copy, and return the new copy's generation."""
 
     async def may_forget(self, path: str, tombstone: Register) -> bool:
-        """Return whether the path stays deleted without this tombstone."""
+        """Return whether a tombstone can be removed without a copy at the origin bringing the object back."""
 
     def may_have_copy(self, path: str) -> bool:
-        """Return whether writes of this path were copied, when the node last checked."""
+        """Return whether writes of this path were being copied to an origin when the node last checked."""
 
     async def queue_versions(self, path: str, head: Head) -> None:
-        """Give all versions of a head their own registers, if these are needed to copy the versions."""
+        """Give all versions of a head their own registers, if those are needed to ship the versions to an origin."""

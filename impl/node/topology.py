@@ -28,10 +28,17 @@ from impl.storage.layout import MEMBERSHIP, replacement
 
 
 class Topology:
-    """Where everything is in the node's `epoch`. The lists change in place, so copy one before awaiting in its loop.
+    """A node's view of the members and the placement of slots in its current membership epoch.
 
-    `nodes` may hold slots, `others` are the other nodes that may coordinate, and `groups` has the replica set of each
-    slot. This node holds `slots`, and may have parts of `stored_slots`. If it `is_serving`, it may coordinate.
+    The lists are updated in place in each new epoch, so copy a list before a loop over it awaits anything.
+
+    Attributes:
+        nodes: The nodes that may hold slots.
+        others: The other nodes that may coordinate operations.
+        groups: The replica set of each slot.
+        slots: The slots of which this node is a replica.
+        stored_slots: The slots of which this node may have parts.
+        is_serving: True if this node may coordinate operations.
     """
 
     def __init__(self, identity: NodeIdentity, nodes: Sequence[str], groups: Sequence[ReplicaSet]) -> None:
@@ -46,7 +53,7 @@ class Topology:
         self.stored_slots = list(range(len(groups) if self.is_serving else 0))  # any node caches what is imported
 
     def follow(self, membership: Membership) -> None:
-        """Enter a later epoch."""
+        """Update all attributes, and the lists in place, to describe a later membership."""
         self.epoch = membership.epoch
         self.is_serving = self.node_id in membership.serving
         self.nodes[:] = membership.present
@@ -59,22 +66,29 @@ class Topology:
         return [slot for slot, group in enumerate(self.groups) if self.node_id in group.nodes]
 
     def is_foreign(self, path: str) -> bool:
-        """Is the path in a slot that this node does not hold, though it may have once?"""
+        """Return whether the path's slot may have moved away from this node.
+
+        That is so if the membership has ever changed, and this node is not a replica of the slot now.
+        """
         return self.epoch > 0 and self.node_id not in self.locate(path)[1].nodes
 
     def locate(self, path: str) -> tuple[int, ReplicaSet]:
-        """The slot of a path, and its replica set."""
+        """Return the slot of a path, and the replica set of that slot."""
         slot = slot_of(path, len(self.groups))
         return slot, self.groups[slot]
 
     def read_ids(self, purpose: str) -> Iterator[str]:
-        """Names for this node's reads in traces, unique in the cluster; each `purpose` is used by one reader."""
+        """Return an endless iterator of ids for this node's reads in traces, such as "n1.3.r17".
+
+        An id has the node, its incarnation, `purpose` and a number. The ids are unique in the cluster, provided that
+        each caller passes a different `purpose`.
+        """
         prefix = f"{self.node_id}.{self.identity.incarnation}.{purpose}"
         return (f"{prefix}{number}" for number in count(1))
 
 
 def topology_of(identity: NodeIdentity, epochs: Epochs) -> Topology:
-    """The cluster as this node sees it, now and in later epochs."""
+    """Return a node's `Topology`, which is updated automatically whenever the node enters a new epoch."""
     topology = Topology(identity, epochs.current.present, epochs.current.groups)
     epochs.follow(topology.follow)
     return topology
@@ -84,7 +98,7 @@ _HOST_NAME: Final = re.compile(r"([\w-]{1,63}\.)*[\w-]{1,63}\.?", re.ASCII)
 
 
 def described(settings: Settings, member: Member) -> NodeSettings:
-    """A member with its addresses; without disks if the configuration does not have it."""
+    """Return a member's settings from the configuration, or else build them, without disks, from the member."""
     configured = next((node for node in settings.nodes if node.node_id == member.node), None)
     if configured is not None:
         return configured
@@ -94,14 +108,14 @@ def described(settings: Settings, member: Member) -> NodeSettings:
 
 
 def addresses(settings: Settings, membership: Membership, nodes: Iterable[str]) -> dict[str, tuple[str, int]]:
-    """The host and port at which to dial each of these nodes, which are members or in the configuration."""
+    """Return the (host, port) at which to connect to each node. Each must be a member or in the configuration."""
     known = (*settings.nodes, *(described(settings, member) for member in membership.members))
     dialled = {node.node_id: node.peer_addr for node in known} | dict(settings.routes)
     return {node: (dialled[node].host, dialled[node].port) for node in nodes}
 
 
 def check_distinct(settings: Settings, membership: Membership, node: str) -> None:
-    """Raises MembershipConflict if another node has this one's address, unless that node is dead or removed."""
+    """Raise MembershipConflict if a member that is neither dead nor removed has the same address as `node`."""
     address_of = {member.node: described(settings, member).advertise_addr for member in membership.members}
     for other in membership.serving:
         if other != node and address_of[other] == address_of[node]:
@@ -111,7 +125,7 @@ def check_distinct(settings: Settings, membership: Membership, node: str) -> Non
 
 
 def check_address(text: str) -> None:
-    """Raises InvalidArgument unless another node could dial this."""
+    """Raise InvalidArgument unless `text` is a well-formed "host:port" whose host is no wildcard address."""
     address = Address.parse(text)
     if address is None or not _is_host(address.host):
         raise InvalidArgument(f"{text[:80]!r} cannot be dialled; give a host and a port, such as 10.0.0.4:8080")
@@ -128,10 +142,17 @@ CHECKSUM_BYTES: Final = 8
 
 
 class MembershipRecord:
-    """A node's durable copy of its membership: a file with a checksum on each of `disks`, by directory.
+    """A node's durable copy of the membership, kept as a file with a checksum in each data directory.
 
-    A node enters an epoch immediately, and records it soon after; whatever relies on its staying there waits for
-    `keep`. There is no file in epoch 0, whose membership is `first`. Raises ConfigError.
+    A node enters an epoch immediately, and records it soon after. Code that relies on the node staying in the epoch
+    after a restart must await `keep`.
+
+    Args:
+        disks: The file system of each data directory.
+        first: The membership of epoch 0, for which no file is written.
+
+    Raises:
+        ConfigError: A file cannot be read, or is corrupt.
     """
 
     def __init__(self, disks: Mapping[Path, Disk], first: Membership) -> None:
@@ -143,11 +164,11 @@ class MembershipRecord:
 
     @property
     def is_kept(self) -> bool:
-        """Would the node be in this epoch after a restart?"""
+        """True if the current epoch is known to be durable, so that the node would be in it after a restart."""
         return self._kept == self.epochs.current.epoch
 
     async def keep(self) -> None:
-        """Return once the current epoch is durable (spec: Keep). Raises NotReady."""
+        """Make the current membership epoch durable (spec: Keep). Raises NotReady if no disk can be written."""
         async with self._writing:
             while not self.is_kept:
                 membership = self.epochs.current
@@ -155,14 +176,17 @@ class MembershipRecord:
                 self._kept = membership.epoch
 
     async def keep_again(self) -> None:
-        """Write the record to the disks that the node has now. If that fails, the others still have it."""
+        """Write the membership again, so that a new disk gets it. Errors are ignored, as the other disks have it."""
         async with self._writing:
             if self._kept:
                 with suppress(NotReady):
                     await asyncio.to_thread(self._write, wire.encode(self.epochs.current))
 
     def _write(self, content: bytes) -> None:
-        """One disk is enough: a node that loses it learns the epoch from all others before it votes again."""
+        """Write the record to every disk, and raise NotReady only if all of them fail.
+
+        A single disk is enough, because a node that loses it learns the epoch from all others before it votes again.
+        """
         reasons, disks = [], self.disks
         for directory, disk in disks.items():
             try:

@@ -19,20 +19,26 @@ from impl.protocol import site_events as events
 from impl.protocol.upgrade import NEWEST, obstacles
 
 RESUME_S: Final = 3.0
-"""How long a node that has prepared waits for the version, before it tries to complete the finalization itself."""
+"""The time that a node waits after it has prepared a version, before it completes the finalization itself."""
 
 log = structlog.get_logger(__name__)
 
 
 class Finalized(msgspec.Struct, frozen=True):
-    """The cluster version `before` the request, and the one that it has now, or would have after a dry run."""
+    """The result of finalizing an upgrade: the cluster version `before` the request, and the `version` after it.
+
+    For a dry run, `version` is the one that the cluster would have.
+    """
 
     before: int
     version: int
 
 
 class Upgrades(Job):
-    """Finalizes on request. In the background, it follows other nodes, and resumes what was interrupted."""
+    """Finalizes an upgrade on request, by raising the cluster version to the newest that this release supports.
+
+    In the background, the job enters a version that other nodes report, and resumes an interrupted finalization.
+    """
 
     def __init__(self, context: NodeContext, register: MembershipRegister) -> None:
         self._context = context
@@ -43,20 +49,28 @@ class Upgrades(Job):
 
     @property
     def version(self) -> int:
-        """The cluster version."""
+        """The cluster version that this node has entered, which selects the formats that it may use."""
         return self._version.current
 
     @property
     def is_finalizing(self) -> bool:
-        """Has this node prepared a version that it has not entered yet?"""
+        """True if this node has prepared a newer cluster version, and has not entered it yet."""
         return self._version.prepared > self._version.current
 
     def facts_of(self, node: str) -> NodeFacts | None:
-        """What the last ping of another node said about it."""
+        """Return the release and the failed disks that another node's last ping reported, or None if unknown."""
         return self._context.liveness.facts.get(node)
 
     async def finalize(self, *, is_dry_run: bool = False) -> Finalized:
-        """Raise the version, unless it is the newest. Raises UpgradeIncomplete, NoQuorum, DiskFull."""
+        """Raise the cluster version to the newest of this release, and return the versions before and after.
+
+        Nothing happens if the version is already the newest. A dry run only checks that all members are able.
+
+        Raises:
+            UpgradeIncomplete: A member is down, or runs an older release.
+            NoQuorum: The membership cannot be read.
+            DiskFull: This node cannot record the version.
+        """
         before = self._version.current
         if before < NEWEST:
             others = await self._capable_nodes()
@@ -74,7 +88,7 @@ class Upgrades(Job):
         yield metrics.CLUSTER_VERSION_SUPPORTED.of(NEWEST)
 
     async def _capable_nodes(self) -> set[str]:
-        """The other members that are not dead; raises UpgradeIncomplete unless all are up with this release."""
+        """Return the other members that are not dead. Raise UpgradeIncomplete unless all are up with this release."""
         context = self._context
         self._check(context.topology.others)  # names the nodes that are down, even if there is no quorum
         others = set((await self._register.read()).serving) - {context.topology.node_id}
@@ -91,7 +105,10 @@ class Upgrades(Job):
             raise self._incomplete("; ".join(found))
 
     async def _prepare(self, others: set[str]) -> None:
-        """The first phase. A node that has gone back since the check fails it, and so nobody uses the version."""
+        """Have all members prepare the new version, as the first phase of finalizing, or raise UpgradeIncomplete.
+
+        A node that has returned to an older release since the check makes this fail, so that no node uses the version.
+        """
         await self._version.prepare(NEWEST)
         if failures := await self._ask_all(others):
             raise self._incomplete("; ".join(failures))
@@ -99,7 +116,7 @@ class Upgrades(Job):
             raise self._incomplete(f"{', '.join(added)} joined meanwhile")
 
     async def _ask_all(self, nodes: Collection[str]) -> list[str]:
-        """Have these nodes prepare, and enter this node's version; returns the failures."""
+        """Ask nodes to prepare the newest version and to enter this node's current one. Return the error messages."""
 
         async def ask(node: str) -> str:
             try:

@@ -25,12 +25,12 @@ from impl.origin.exclusive.tier import was_there_before
 
 @dataclass(frozen=True)
 class OriginAccess:
-    """One node's access to all origins."""
+    """The components with which one node finds and reads all origins."""
 
     context: NodeContext
     registers: RegisterStore
     node: Node
-    """The node on its plain registers, for the cluster's own records. It never waits for an origin."""
+    """A node that uses only the registers, and so never waits for an origin. It stores the cluster's own records."""
     resolver: Resolver
     fetcher: Fetcher
     cache: Cache
@@ -40,9 +40,13 @@ class OriginAccess:
 async def open_origins(
     context: NodeContext, environment: OriginEnvironment, registers: RegisterStore, unseal: Unseal
 ) -> OriginAccess:
-    """Open the default origin if there is one. Other origins are opened at their first use.
+    """Build the components with which a node reads origins, and open the default origin if there is one.
 
-    Raises ConfigError, or OriginRefused if the default origin is a directory that holds something else.
+    Other origins are opened at their first use. `unseal` decrypts their stored access keys.
+
+    Raises:
+        ConfigError: A setting cannot be used, such as a `cache.trace_file` that is not writable.
+        OriginRefused: The default origin is a directory that contains something other than an origin.
     """
     node, requests, store = Node(context, registers), registers.requests, open_store(context)
     site, origins = SiteRegister(context, node), Origins(context, environment, node, unseal, store)

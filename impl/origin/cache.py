@@ -1,4 +1,4 @@
-"""One node's cache of clean data, which an origin has too: builds its parts, and answers the calls of other nodes."""
+"""Builds a node's cache of clean data, which origins also have, and responds to the cache calls of other nodes."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -30,7 +30,10 @@ from impl.tracing.tracer import open_shared_trace
 
 
 class Cache(Job):
-    """It does nothing, and opens nothing, until a bucket with an origin is used."""
+    """A node's cache of the pages and the metadata of objects at origins.
+
+    The cache opens no file and sends no request until a bucket with an origin is used.
+    """
 
     def __init__(
         self,
@@ -64,11 +67,11 @@ class Cache(Job):
         )
 
     def shared(self, bucket: str, origin: Origin) -> SharedBucket:
-        """Gives one request access to a bucket whose origin is in shared mode."""
+        """Return the handle through which one request reads and writes a bucket whose origin is in shared mode."""
         return SharedBucket(bucket, origin, self.origins, self.owners, self.pages, self._trace)
 
     def traffic(self, bucket: str) -> Traffic:
-        """This node's counters for a bucket with an origin."""
+        """Return this node's counters of reads, misses and origin requests for a bucket."""
         return self.origins.link(bucket).traffic
 
     async def close(self) -> None:
@@ -77,7 +80,10 @@ class Cache(Job):
         await self.store.close()
 
     async def relocate(self, first: Path, others: Sequence[Path]) -> None:
-        """Move the cache's files to the node's `first` disk, unless `cache.directory` names a place for them."""
+        """Continue with an empty cache on the node's `first` disk, if the cache is on another disk now.
+
+        Nothing changes if the setting `cache.directory` names a place for the cache.
+        """
         if self._context.settings.cache.directory is None:
             await self.store.move_to(first, self._context.environment.disk_at(first))
 
@@ -90,7 +96,7 @@ class Cache(Job):
         return self._fetch_exclusive(body, start, stop) if body.path else fetch_range(self.origins, body, start, stop)
 
     async def respond(self, call: CacheCall) -> object:
-        """Return this node's response to a call. Raises AmberioError."""
+        """Execute a cache call from this or another node, and return its response. Raises AmberioError."""
         match call:
             case calls.Lookup():
                 return await self.entries.lookup(call)

@@ -49,7 +49,10 @@ def default_origin(settings: Settings) -> Origin | None:
 
 
 def configured_key(settings: Settings) -> AccessKey | None:
-    """Return the key of the origin whose credentials are `configuration`. A record itself never contains a secret."""
+    """Return the default origin's access key from the section `archive.s3`, or None if the section has none.
+
+    The key is kept apart because an `Origin` record never contains a secret.
+    """
     s3 = settings.archive.s3
     if s3 is None or not s3.access_key_id or not s3.secret_access_key:
         return None

@@ -39,11 +39,14 @@ from impl.origin.environment import OriginEnvironment
 PROBE_S: Final = 5.0
 
 Unseal = Callable[[str, str], bytes]
-"""See `ClusterKeys.open`."""
+"""A function that decrypts a sealed secret, given the sealed text and its context; see `ClusterKeys.open`."""
 
 
 class Origins(Job):
-    """The origins of one node. Each is named by its bucket, and the `default` origin by ALL_BUCKETS."""
+    """A node's access to the records, credentials, clients and health of all origins.
+
+    Methods name an origin by the bucket that it is attached to, and the default origin by ALL_BUCKETS.
+    """
 
     def __init__(
         self,
@@ -64,7 +67,7 @@ class Origins(Job):
         self.links: dict[str, OriginLink] = {}
 
     def taken_locations(self) -> Iterator[tuple[str, Location]]:
-        """Yield the places that this node uses apart from the origins of buckets, each after its name for messages."""
+        """Yield (description, location) for the default origin and each disk, to check new origins for overlaps."""
         if self.default is not None:
             yield "the default origin", without_links(self.default.location)
         for disk in self._directories.by_number.values():
@@ -77,7 +80,10 @@ class Origins(Job):
         return self.links[bucket]
 
     async def of(self, bucket: str) -> Origin | None:
-        """The current origin of a bucket, usually from memory. Raises NoQuorum."""
+        """Return a bucket's own origin, or None if it has none. ALL_BUCKETS gives the default origin.
+
+        The bucket is usually read from memory. Raises NoQuorum if it cannot be read.
+        """
         if bucket == ALL_BUCKETS:
             return self.default
         if (origin := origin_of(await self._registers.head(BUCKETS_START + bucket))) is not None:
@@ -85,13 +91,19 @@ class Origins(Job):
         return origin
 
     async def current_client(self, bucket: str, origin_id: str) -> OriginClient:
-        """The client for a bucket, provided that it still has this origin. Raises what `of` and `client` do."""
+        """Return a client for a bucket's origin, provided that the origin still has the id `origin_id`.
+
+        Raises OriginUnavailable if the bucket has been detached from that origin, and the errors of `of` and `client`.
+        """
         if (origin := await self.of(bucket)) is None or origin.id != origin_id:
             raise OriginUnavailable(f"the bucket {bucket} has just been detached from its origin; try again")
         return await self.client(bucket, origin)
 
     async def client(self, bucket: str, origin: Origin) -> OriginClient:
-        """Return a client for the next few requests. Raises what `key_of` and `Connector.client` do."""
+        """Return a client with an origin's current credentials, to be used for the next few requests.
+
+        Raises OriginUnavailable, KeyUnavailable or NoQuorum if the credentials cannot be obtained.
+        """
         try:
             return await self.connector.client(origin, await self.key_of(origin), self.link(bucket))
         except (OriginUnavailable, KeyUnavailable) as error:
@@ -99,13 +111,23 @@ class Origins(Job):
             raise
 
     def open(self, bucket: str, current: Callable[[], Origin], *, was_there: bool = True) -> RemoteBucket:
-        """Open an exclusive origin as `Connector.open_with` does. Each request uses the key of its `current` record."""
+        """Return an exclusive origin as a bucket of objects, which the caller must close. This sends no request.
+
+        `current` returns the origin's latest record, from which each request takes its credentials. If `was_there` is
+        true, an empty directory counts as a missing mount, and is not made into an origin.
+        """
         return self.connector.open_with(
             current(), self.link(bucket), lambda: self.client(bucket, current()), was_there=was_there
         )
 
     async def key_of(self, origin: Origin) -> AccessKey | None:
-        """Return the `key` that `Connector.client` takes. Raises OriginUnavailable, KeyUnavailable, NoQuorum."""
+        """Return an origin's stored or configured access key, or None if it is anonymous or uses the machine's.
+
+        Raises:
+            OriginUnavailable: The stored key has been replaced.
+            KeyUnavailable: The stored key cannot be decrypted.
+            NoQuorum: The key's register cannot be read.
+        """
         if not isinstance(origin.credentials, StoredKey):
             return self._configured_key if origin == self.default else None
         head = await self._registers.head(origin.credentials.path)
@@ -115,7 +137,7 @@ class Origins(Job):
         return msgspec.json.decode(opened, type=AccessKey)
 
     def trouble(self) -> str | None:
-        """Return the name and the trouble of an origin that cannot be used, or None if all can."""
+        """Return a message that names one unusable origin and the reason, or None if all origins can be used."""
         troubled = (link for link in self.links.values() if link.traffic.trouble)
         return next((f"{link.traffic.trouble} (bucket {link.name})" for link in troubled), None)
 

@@ -22,7 +22,10 @@ from impl.origin.environment import OriginEnvironment, origin_environment
 
 
 class Connector:
-    """Opens origins on one transport, which is opened at its first use. Close the buckets before the connector."""
+    """A factory for the clients and buckets of origins, which all share one HTTP transport.
+
+    The transport is opened at its first use. Close the buckets before the connector.
+    """
 
     def __init__(self, environment: OriginEnvironment, clock: Clock, random: Random) -> None:
         self._environment = environment
@@ -53,7 +56,11 @@ class Connector:
         return OriginClient(origin, key, link or OriginLink(self._clock), transport, self._clock)
 
     def open(self, origin: Origin, key: AccessKey | None, *, was_there: bool = True) -> RemoteBucket:
-        """Like `open_with`, with a fixed `key` as in `client`, and on a link of its own."""
+        """Return an origin as a bucket with a fixed access key and its own counters. This sends no request.
+
+        `key` is None if the origin is anonymous, or uses this machine's credentials. If `was_there` is true, an empty
+        directory counts as a missing mount, and is not made into an origin.
+        """
         link = OriginLink(self._clock)
         return self.open_with(origin, link, partial(self.client, origin, key, link), was_there=was_there)
 
@@ -101,7 +108,10 @@ async def machine_connector() -> AsyncIterator[Connector]:
 
 @asynccontextmanager
 async def open_default_origin(settings: Settings) -> AsyncIterator[tuple[RemoteBucket, str]]:
-    """Yield the default origin and the prefix of its keys, for such a command. The settings must define one."""
+    """Open the default origin for a command that runs without a node, and yield its bucket and key prefix.
+
+    The settings must define a default origin.
+    """
     origin = default_origin(settings)
     assert origin is not None
     async with machine_connector() as connector:

@@ -18,36 +18,49 @@ ATTRIBUTE: Final = "origin"
 REGION: Final = "[A-Za-z0-9_-]{1,63}"
 """The pattern of a region's name."""
 DECODED_MAX: Final = 1024
-"""How many origins are kept decoded: every request needs that of its bucket."""
+"""The maximum number of decoded origin records that are cached. Every request needs the record of its bucket."""
 KEYS_START: Final = CONTROL_START + "origin-keys/"
 SEALED_KEY: Final = "sealed"
-"""The attribute of a register below KEYS_START: an `AccessKey` as JSON, sealed."""
+"""The attribute in which a register below KEYS_START holds an `AccessKey`, as sealed JSON."""
 SHIPPED_BY: Final = ("PutObject ", "CompleteMultipartUpload ", "DeleteObject ")
 """The operations on whose conditions the exclusive modes rely (spec/tiering/Tiering.tla)."""
 RESERVED: Final = ".amberio/"
-"""Below this, after an origin's prefix, a cluster keeps versions and its own state. No client can name such a key."""
+"""The folder, below an origin's prefix, for the cluster's versions and own state. No client can name a key in it."""
 SITE_START: Final = RESERVED + "site/"
-"""There, the prefix of the fence and the checkpoint."""
+"""The folder, below an origin's prefix, that holds the fence and the checkpoint."""
 UNPACKING: Final = "x-amz-meta-snowball-auto-extract"
-"""With this metadata, MinIO unpacks a body into objects anywhere in its bucket. It is never sent."""
+"""The metadata that makes MinIO unpack a body into objects anywhere in its bucket. The cluster never sends it."""
 
 ALL_BUCKETS: Final = "*"
-"""Stands for the default origin in commands, URLs and metrics that name an origin by its bucket."""
+"""The name of the default origin in commands, URLs and metrics that name an origin by its bucket."""
 
 OriginMode = Literal["shared", Mode]
-"""In `shared`, the origin decides the order of writes. The other modes are exclusive: this cluster's registers decide.
-In `none`, an object is shipped only on demand."""
+"""The ways in which a cluster can use an origin.
+
+In `shared`, the origin decides the order of writes. The other modes are exclusive: this cluster's registers decide. In
+`none`, an object is shipped only on demand.
+"""
 
 Detachment = Literal["fetch", "leave", "abandon"]
-"""How an exclusive origin is detached. `fetch`: the cluster gets what is only there. `leave`: all is shipped, and then
-removed from the cluster. `abandon`: no request is sent, and the cluster keeps the objects whose bodies it has."""
+"""The ways to treat a bucket's objects when its exclusive origin is detached.
+
+- `fetch`: The cluster fetches everything that only the origin has.
+- `leave`: Everything is shipped, and then removed from the cluster.
+- `abandon`: No request is sent, and the cluster keeps the objects whose bodies it has.
+"""
 Transfer = Literal["", "attach", "move", Detachment]
-"""What is being done with the objects of an exclusive bucket. `attach`: those that it had are shipped. `move`: all go
-from the previous location to the new one."""
+"""The bulk operation that is running on the objects of an exclusive bucket, or "" if there is none.
+
+`attach` ships the objects that the bucket already had. `move` takes all objects from the previous location to the new
+one. The other values detach the origin.
+"""
 
 
 class Location(msgspec.Struct, frozen=True, omit_defaults=True):
-    """An S3 bucket or a `directory`, and the prefix of our keys there. A bucket without `endpoint_url` is at AWS."""
+    """The place of an origin: an S3 bucket or a directory, and the prefix of the cluster's keys in it.
+
+    A bucket without `endpoint_url` is at AWS.
+    """
 
     bucket: str = ""
     prefix: str = ""
@@ -55,10 +68,11 @@ class Location(msgspec.Struct, frozen=True, omit_defaults=True):
     region: str = "us-east-1"
     addressing: Literal["auto", "path", "virtual"] = "auto"
     directory: str = ""
-    """An absolute path. Every node must reach the same files there."""
+    """The absolute path of an origin that is a directory, or "". Every node must reach the same files there."""
     sse: OriginEncryption = "none"
+    """The server-side encryption that each write asks for. If it is `none`, the origin's bucket decides."""
     sse_kms_key_id: str = ""
-    """The encryption that each write asks the bucket for, and its KMS key. With `none`, the bucket decides."""
+    """The KMS key that each write names for its server-side encryption, or "" to name none."""
     requester_pays: bool = False
     """Whether each request accepts the charges of a Requester Pays bucket."""
 
@@ -68,7 +82,7 @@ class Location(msgspec.Struct, frozen=True, omit_defaults=True):
         return f"file://{self.directory}" if self.directory else f"s3://{self.bucket}/{self.prefix}"
 
     def overlaps(self, other: "Location") -> bool:
-        """Whether both may have the same object, as far as their names show."""
+        """Return whether two locations may contain the same object, as far as their names show."""
         if self.directory or other.directory:
             shared = self.directory and other.directory and posixpath.commonpath((self.directory, other.directory))
             return bool(shared) and shared in (self.directory, other.directory)
@@ -84,12 +98,12 @@ class StoredKey(msgspec.Struct, frozen=True):
 
     @property
     def path(self) -> str:
-        """The path of that register. It is also the context of the seal."""
+        """The path of the register that holds the sealed secret. The path is also the context of the seal."""
         return KEYS_START + self.name
 
 
 class AccessKey(msgspec.Struct, frozen=True):
-    """What signs requests to an origin."""
+    """The AWS credentials that sign requests to an origin."""
 
     access_key_id: str
     secret: str
@@ -103,78 +117,93 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     """An origin: where it is, how the cluster uses it, and what it was found to support."""
 
     id: str
-    """Names what is cached from it. It is unique to one attachment of one location, and outlasts other changes."""
+    """The identifier of one attachment of one location, which names its cached data and outlasts other changes."""
     location: Location
     credentials: StoredKey | Literal["environment", "configuration", "anonymous"] = "environment"
-    """With `environment`, each node finds a key as any AWS client does. With `configuration`, its file has one."""
+    """The source of the access key that signs requests.
+
+    `environment` means that each node finds a key as any AWS client does. `configuration` means that the key is in the
+    node's configuration file.
+    """
     scope: Literal["bucket", "all"] = "bucket"
-    """The origin with the scope `all` is the *default origin*. It serves each bucket that has no origin of its own, and
-    its keys begin with the name of their bucket."""
+    """The buckets that the origin serves: a single one, or all that have no origin of their own.
+
+    The origin with the scope `all` is the *default origin*. Its keys begin with the name of their bucket.
+    """
     mode: OriginMode = "shared"
     rules: tuple[ModeRule, ...] = ()
-    """In an exclusive mode, other modes for the keys with certain prefixes. The longest matching prefix wins."""
+    """The exceptions from an exclusive `mode` for keys with certain prefixes. The longest matching prefix wins."""
     lookups: Literal["all", "own", "none"] = "all"
-    """In an exclusive mode, which objects are imported when a key has no register: all of them, only those that this
-    site or a predecessor has shipped, or none."""
+    """The objects that an exclusive mode imports from the origin when a key has no register.
+
+    `own` means only the objects that this site or a predecessor has shipped.
+    """
     connect_timeout_s: float = 5.0
     read_timeout_s: float = 30.0
-    """How long the origin may take to begin its response to a read. Any other silence may last twice as long."""
+    """The maximum time until the origin begins its response to a read. Any other silence may last twice as long."""
     is_read_only: bool = False
     ttl_s: float = 60.0
-    """In shared mode, how long a response of the origin is trusted."""
+    """The time for which a cached response of the origin is trusted in shared mode."""
     serves_stale: bool = False
     """In shared mode, whether expired entries are served while the origin is unreachable."""
     is_tested: bool = True
-    """Whether the next three fields are results of a test (client/probe.py). Otherwise they are unknown."""
+    """Whether a test (client/probe.py) has set `ignored_conditions`, `merges_slashes` and `has_md5_etags`.
+
+    Otherwise those properties are unknown.
+    """
     ignored_conditions: tuple[str, ...] = ()
-    """Conditions that the origin accepts without checking them, such as `DeleteObject If-Match`. They are refused."""
+    """The conditions that the origin accepts without checking them, such as `DeleteObject If-Match`.
+
+    The cluster refuses to relay a request that has such a condition.
+    """
     merges_slashes: bool = False
     """Whether the origin may treat keys as paths: two slashes, or a backslash, are then one slash to it."""
     has_md5_etags: bool = False
     """Whether the ETag of a single PUT is the MD5 of its body, unless the origin encrypts it with a key of KMS."""
     upload_bytes_per_s: int = 0
+    """The maximum rate at which each node sends to the origin, or 0 for no limit."""
     download_bytes_per_s: int = 0
-    """The bandwidth of each node to and from the origin; 0 is unlimited."""
+    """The maximum rate at which each node reads from the origin, or 0 for no limit."""
     pins: tuple[str, ...] = ()
     """The prefixes of keys that are evicted only if nothing else is left."""
     accepts_ignored_conditions: bool = False
     """Whether an operator has allowed an exclusive mode although the origin ignores conditions of shipments."""
     exclusive_since_ms: int = 0
-    """By the origin's clock, the time after which only this cluster should have written there; 0 if unknown."""
+    """The time, by the origin's clock, after which only this cluster should have written there, or 0 if unknown."""
     transfer: Transfer = ""
     previous: "Origin | None" = None
-    """During a `move`, where the objects come from."""
+    """The origin from which the objects come during a `move`, or None."""
     accepts_other_site: bool = False
     """Whether an operator has allowed reading the origin although another site owns it."""
 
     @property
     def is_detaching(self) -> bool:
-        """Whether it is detached once its transfer is done."""
+        """Whether the origin will be detached from its bucket once the running transfer is done."""
         return self.transfer in get_args(Detachment)
 
     @property
     def is_partial(self) -> bool:
-        """Whether its bucket may have objects that are neither there nor queued for it."""
+        """Whether the attached bucket may have objects that are neither at this origin nor queued for it."""
         return self.transfer not in ("", "move") or "none" in self.modes
 
     @property
     def modes(self) -> set[OriginMode]:
-        """All modes that its keys can have."""
+        """The modes that keys at this origin can have: `mode`, and the mode of each prefix rule."""
         return {self.mode, *(rule.mode for rule in self.rules)}
 
     @property
     def may_have_md5_etags(self) -> bool:
-        """Whether an ETag that looks like an MD5 should be compared with the body's."""
+        """Whether an ETag of this origin that looks like an MD5 should be compared with the MD5 of the body."""
         return self.has_md5_etags or not (self.is_tested or self.location.sse.startswith(KMS))
 
     @property
     def unsafe_conditions(self) -> list[str]:
-        """The ignored conditions that its mode relies on."""
+        """The request conditions that the origin ignores although shipments rely on them. Shared mode has none."""
         return [name for name in self.ignored_conditions if name.startswith(SHIPPED_BY) and not self.is_shared]
 
     @property
     def is_shared(self) -> bool:
-        """Whether the origin decides, and others may write there."""
+        """Whether the origin is in shared mode, in which it orders all writes and others may write there too."""
         return self.mode == "shared"
 
     def may_mistake(self, key: str) -> bool:
@@ -187,24 +216,31 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def is_reserved(key: str) -> bool:
-    """Whether a key is below RESERVED, or would be that folder or below it in a store that makes a path of it."""
+    """Return whether a key is in the cluster's reserved folder `.amberio/`.
+
+    Keys also count if a store that treats them as paths would resolve them to that folder or into it, such as
+    `a/../.amberio/x`.
+    """
     if RESERVED[:-1] not in key:
         return False
     return key.startswith(RESERVED) or (posixpath.normpath("./" + key.replace("\\", "/")) + "/").startswith(RESERVED)
 
 
 def has_dot_segment(name: str) -> bool:
-    """Whether a key or an id leads elsewhere in a store that makes a path of it."""
+    """Return whether a key or an id has a segment `.` or `..` between slashes or backslashes.
+
+    Such a name leads elsewhere in a store that treats it as a path.
+    """
     return not {".", ".."}.isdisjoint(name.replace("\\", "/").split("/"))
 
 
 def encode(origin: Origin) -> str:
-    """The value of ATTRIBUTE."""
+    """Return an origin's record as JSON, for the attribute ATTRIBUTE of its bucket's register."""
     return msgspec.json.encode(origin).decode()
 
 
 def origin_of(head: Head | None) -> Origin | None:
-    """The origin in the head of a bucket's register, if it has one."""
+    """Return the origin that the head of a bucket's register defines, or None if there is no bucket or no origin."""
     text = "" if head is None or head.deleted else attribute(head.attributes, ATTRIBUTE)
     return _decode(text) if text else None
 

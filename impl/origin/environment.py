@@ -14,10 +14,10 @@ from impl.origin.client.transport import Transport
 
 @dataclass(frozen=True, kw_only=True)
 class OriginEnvironment:
-    """The functions that open the network and directories, and the limits of requests."""
+    """The functions by which a node reaches origins, and the limits of its requests. The simulator has its own."""
 
     open_transport: Callable[[], Awaitable[Transport]]
-    """Called before the first request to an S3 origin. Raises TransportError."""
+    """The function that opens the HTTP client before the first request to an S3 origin. Raises TransportError."""
     open_tree: Callable[[Path, bool], DirectoryTree]
     """Returns the files of an origin in a directory. If the flag is true, an empty directory is a missing mount."""
     limits: OriginLimits = field(default_factory=OriginLimits)
@@ -25,7 +25,7 @@ class OriginEnvironment:
 
 
 def origin_environment() -> OriginEnvironment:
-    """Return the means by which this machine reaches origins."""
+    """Return the `OriginEnvironment` that uses this machine's real network and file system."""
     return OriginEnvironment(
         open_transport=partial(asyncio.to_thread, _load_transport),
         open_tree=lambda root, was_there: DirectoryTree(root, RealDisk(), RealRandom(), was_there),

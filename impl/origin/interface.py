@@ -13,10 +13,12 @@ DiscoveryState = Literal["off", "running", "done"]
 
 
 class Lag(msgspec.Struct, frozen=True):
-    """The backlog of one node: registers that are not shipped yet, their bytes, and the age of the oldest.
+    """A summary of the writes that one node has yet to ship to its exclusive origins.
 
-    `quarantined` counts those that the origin refuses; they are not part of the lag. `trouble` is why the origin does
-    not answer. `discovery` is the search for the buckets of the default origin.
+    `pending` is the number of unshipped registers, `pending_bytes` is their size, and `oldest_s` is the age of the
+    oldest. They exclude the objects that an origin refuses, which `quarantined` counts. `circuit` is `open` if any
+    origin is leaving requests unanswered, and `trouble` says why an origin cannot be used. `mode` is the mode of the
+    default origin, and `discovery` is the state of the search for its buckets.
     """
 
     pending: int
@@ -31,7 +33,11 @@ class Lag(msgspec.Struct, frozen=True):
 
 
 class OriginTrouble(msgspec.Struct, frozen=True):
-    """Why an origin cannot be used. Only operators may see the `reason`, since it can name buckets and addresses."""
+    """The reason why an origin cannot be used.
+
+    Only operators may see `reason`, because it can name buckets and addresses. `is_fenced` is true if the origin's
+    fence forbids this site to write.
+    """
 
     reason: str
     is_fenced: bool
@@ -39,7 +45,14 @@ class OriginTrouble(msgspec.Struct, frozen=True):
 
 
 class OriginRecord(msgspec.Struct, frozen=True):
-    """What this node has recorded about a path and its origin copy; `here` are the parts on its disk."""
+    """A node's knowledge of how far one path has been shipped to its origin.
+
+    Attributes:
+        archived: The generation that is recorded as shipped, or 0.
+        is_finalized: Whether no older request can still replace that generation at the origin.
+        target: The path's key at the origin, or "" if it has no origin.
+        here: The digests of the body's parts that are on this node's disks.
+    """
 
     path: str
     head: Head
@@ -50,41 +63,61 @@ class OriginRecord(msgspec.Struct, frozen=True):
 
 
 class QuarantineOperations(Protocol):
-    """The paths that the origin refuses while it accepts others."""
+    """The operator's access to quarantined paths, which an origin refuses while it accepts others."""
 
-    async def named(self, after: str, limit: int) -> Sequence[tuple[str, Quarantine]]: ...
-    async def drop(self, path: str) -> int: ...
+    async def named(self, after: str, limit: int) -> Sequence[tuple[str, Quarantine]]:
+        """Return up to `limit` paths after `after` that are quarantined on this node, each with the reason."""
+
+    async def drop(self, path: str) -> int:
+        """Give up shipping a quarantined head, and return its generation. Raises NeverWritten if there is none."""
 
 
 class ConflictOperations(Protocol):
-    """The two ways to resolve a conflict at an origin. Each returns the path's generation."""
+    """The two ways to resolve a conflict, in which another writer has changed an object at an exclusive origin.
 
-    async def keep_ours(self, path: str) -> int: ...
-    async def take_theirs(self, path: str) -> int: ...
+    Both raise NeverWritten if the path has no conflict.
+    """
+
+    async def keep_ours(self, path: str) -> int:
+        """Ship the cluster's head over the other writer's change, and return its generation."""
+
+    async def take_theirs(self, path: str) -> int:
+        """Make the origin's object, or its absence, the current version, and return the new generation."""
 
 
 class ShippingOperations(Protocol):
-    """The origin operations of a node, run by its background task."""
+    """The operations with which APIs inspect and control a node's shipping to origins. `Tiering` implements them."""
 
     @property
     def refusals(self) -> QuarantineOperations: ...
     @property
     def conflicts(self) -> ConflictOperations: ...
     def lag(self) -> Lag: ...
-    async def ship_now(self, path: str) -> tuple[int, str]: ...
-    async def verify(self, path: str, generation: int) -> bool: ...
-    async def index(self, prefix: str, after: str | None, limit: int) -> tuple[Sequence[OriginRecord], str | None]: ...
+    async def ship_now(self, path: str) -> tuple[int, str]:
+        """Ship a path's head to its origin now, and return its generation and its key there."""
+
+    async def verify(self, path: str, generation: int) -> bool:
+        """Read the origin's copy of a generation, and return True if it is intact or False if the path has changed.
+
+        Raises ChecksumMismatch if the copy is missing or damaged.
+        """
+
+    async def index(self, prefix: str, after: str | None, limit: int) -> tuple[Sequence[OriginRecord], str | None]:
+        """Return this node's shipping state for a page of paths, and the next `after`, or None on the last page."""
 
 
 class ColdTier(Protocol):
-    """The origin, as lifecycle transitions use it."""
+    """The operations with which lifecycle transitions move bodies from the cluster's disks to an origin."""
 
     @property
-    def evicts(self) -> bool: ...
+    def evicts(self) -> bool:
+        """Whether `archive.evict` is set, which allows evicting the bodies that the default origin has."""
 
-    async def ship_now(self, path: str) -> tuple[int, str]: ...
+    async def ship_now(self, path: str) -> tuple[int, str]:
+        """Ship a path's head to its origin now, and return its generation and its key there."""
 
-    def evict_transitioned(self) -> None: ...
+    def evict_transitioned(self) -> None:
+        """Make the next eviction pass remove this node's parts of transitioned objects that are safely shipped."""
 
 
 class RoutedNode(ObjectNode, Protocol):
@@ -98,7 +131,10 @@ class RoutedNode(ObjectNode, Protocol):
         """Return whether the log tier stores this path."""
 
     def stores(self) -> Sequence[Self]:
-        """Return a view of the registers, and then one of any log, whatever `log.buckets` says (services/stores.py)."""
+        """Return a view of this node that uses only the registers, followed by one that uses only the log, if any.
+
+        The views ignore the setting `log.buckets`. See impl/services/stores.py.
+        """
 
     async def await_log_shipped(self) -> None:
         """Wait until the origin has all entries of the log so far, if there is a log. Raises NotReady."""
@@ -124,19 +160,30 @@ class TieredNode(RoutedNode, Protocol):
         """Return whether the default origin may have buckets that the cluster has not found yet."""
 
     async def awaits_import(self, prefix: str) -> bool:
-        """Return whether objects with this prefix may be in a bucket that is not found yet. Raises OriginError."""
+        """Return whether the default origin has objects with this prefix while its buckets are still being found.
+
+        Raises OriginError if the origin cannot be listed.
+        """
 
     async def await_versions(self, prefix: str) -> None:
         """Wait until a recovered site has imported all versions of a bucket. Raises NotReady, NoQuorum."""
 
     async def envelope_at_origin(self, path: str) -> str:
-        """Return the envelope of the origin's copy of a path, or "" if none is encrypted. Raises OriginError."""
+        """Return the encryption envelope of the origin's copy of a path, or "" if there is no encrypted copy.
+
+        Raises OriginError if a request fails.
+        """
 
     async def restore(self, path: str) -> int:
-        """Bring a path's body back to the disks of its replicas, and return its size in bytes.
+        """Copy a path's body from its origin back to the disks of its replicas, and return its size in bytes.
 
-        On return, a write quorum has stored each part that the head names, with its digest verified. Raises
-        NeverWritten, ChecksumMismatch if there is no intact copy, NoQuorum, DiskFull, Overloaded.
+        On return, a write quorum has stored each part that the head names, with its digest verified.
+
+        Raises:
+            NeverWritten: The path has no object.
+            ChecksumMismatch: There is no intact copy of the body.
+            ForeignObject: Someone else wrote the object to the origin, where shipping it again could lose properties.
+            NoQuorum, DiskFull, Overloaded: The cluster cannot store the body now.
         """
 
     async def ship_again(self, path: str) -> int:
@@ -149,7 +196,11 @@ class TieredNode(RoutedNode, Protocol):
         """
 
     async def await_origin(self, path: str, head: Head, applied: Applied) -> None:
-        """Wait for the origin as the write `applied` did, before a retry of that write is answered from `head.recent`.
+        """Wait until a retried write may be acknowledged. In write-through mode, the origin must have it first.
 
-        Raises OutcomeUnknown, NotShipped.
+        Call this before responding to a retry from `applied`, which is the write's entry in `head.recent`.
+
+        Raises:
+            OutcomeUnknown: The origin has failed or takes too long. The write is shipped later.
+            NotShipped: The origin refuses this object.
         """

@@ -29,10 +29,10 @@ _ENDPOINT: Final = re.compile(
 
 @dataclass(frozen=True)
 class Option:
-    """How people give one setting.
+    """The presentation of one setting of an origin on the command line and in the console.
 
     Attributes:
-        flag: The option of the commands. That of a boolean has the form `--yes/--no`.
+        flag: The command-line option. For a boolean, it has the form `--yes/--no`.
         label: The name of the control in the console.
         help: One sentence for `--help`.
         kind: How a value is written: a duration as `5m`, a rate as `10M` for each second, a rule as `logs/=none`.
@@ -244,7 +244,10 @@ def default_of(name: str) -> object:
 
 
 def edited(origin: Origin, options: OriginOptions) -> Origin:
-    """Return the origin with the options that are given, other than credentials. Raises InvalidArgument."""
+    """Return a copy of an origin's record with all options applied that are not None, except the credentials.
+
+    Raises InvalidArgument if a value, or the resulting combination of settings, is invalid.
+    """
     given = {name: value for name, value in asdict(options).items() if name in OPTIONS and value is not None}
     for name, value in given.items():
         if OPTIONS[name].kind == "rate" and 0 < value < RATE_MIN:
@@ -262,7 +265,10 @@ def edited(origin: Origin, options: OriginOptions) -> Origin:
 
 
 def with_url(location: Location, url: str) -> Location:
-    """Return the location with the bucket and prefix, or with the directory, of a URL. Raises InvalidArgument."""
+    """Return a copy of a location that points to `s3://BUCKET[/PREFIX]` or `file:///DIRECTORY`.
+
+    An S3 URL keeps the location's other settings, such as its endpoint. Raises InvalidArgument for any other URL.
+    """
     if re.fullmatch(r"file:///[^\x00-\x1f]{1,1024}", url):
         return Location(directory=posixpath.normpath("/" + url.removeprefix("file:").lstrip("/")))
     found = _URL.fullmatch(url)

@@ -10,7 +10,10 @@ from impl.origin.pages.calls import Key, NodeCalls, NodeReport, OriginCall
 
 
 class CacheService:
-    """The caches of the whole cluster, for buckets in any mode. `cache` is that of this node."""
+    """The operations on the caches of all nodes, and the handler of other nodes' calls about origins.
+
+    It serves buckets in any mode. `cache` is this node's own cache.
+    """
 
     def __init__(self, context: NodeContext, cache: Cache, backlogs: Backlogs, tiering: Tiering) -> None:
         self.cache = cache
@@ -20,9 +23,13 @@ class CacheService:
         self.serve = self._calls.serve
 
     async def drop(self, prefix: Key, *, with_pages: bool) -> tuple[int, dict[str, str]]:
-        """Do `CacheStore.drop` on all nodes. Returns the bytes, and why some nodes did not. Raises as `Owners`.
+        """Discard the cache entries below a prefix on all nodes or, if `with_pages` is true, all unpinned data.
 
-        Those nodes keep their pages, but their entries no longer count.
+        A node that fails keeps its pages, but loses the ownership of its entries, so that they are no longer used.
+        Raises NoQuorum, DiskFull or NotReady if that ownership cannot be changed.
+
+        Returns:
+            The total bytes freed, and the error message of each failed node by its id.
         """
         sizes, failed = await self._calls.ask_each(
             dict.fromkeys(self._calls.nodes(), calls.Drop(prefix, with_pages)), int
@@ -34,7 +41,11 @@ class CacheService:
     async def reports(
         self, bucket: str, origin_id: str, *, probes: bool = False
     ) -> tuple[dict[str, NodeReport], dict[str, str]]:
-        """The report of each node, and why the others have none. The nodes also take over the bucket's pins."""
+        """Return each node's report on its cache for a bucket, and the errors of the other nodes, both by node id.
+
+        If `probes` is true, each node tests the origin first. As a side effect, the nodes apply the bucket's current
+        pins.
+        """
         return await self._calls.ask_each(
             dict.fromkeys(self._calls.nodes(), calls.Report(bucket, origin_id, probes)), NodeReport
         )

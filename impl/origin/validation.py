@@ -80,7 +80,7 @@ def valid_attributes(attributes: Attributes) -> Attributes:
 
 
 def valid_content_type(content_type: str) -> str:
-    """Return the content type if a client could have sent it, and otherwise that of an object without one."""
+    """Return the content type if a client could have sent it, and otherwise CONTENT_TYPE_DEFAULT."""
     is_valid = len(content_type) <= CONTENT_TYPE_CHARS_MAX and _TEXT.fullmatch(content_type)
     return content_type if is_valid else CONTENT_TYPE_DEFAULT
 
@@ -96,7 +96,10 @@ def is_time(time_ms: int) -> bool:
 
 
 def _user_bytes(name: str, value: str) -> int:
-    """S3 limits metadata before it encodes it by RFC 2047, which can make a value several times longer."""
+    """Return the approximate size with which a user metadata header counts towards S3's limit.
+
+    S3 applies the limit before it encodes a value by RFC 2047, which can make the value several times longer.
+    """
     return len(name) - len(USER) + (len(value) // 4 if value.startswith("=?") else len(value))
 
 

@@ -1,1 +1,1 @@
-"""The pure core: the node's decisions, without I/O, clock or randomness. Mirrors spec/register/Register.tla."""
+"""The node's protocol rules as pure functions, without I/O, clocks or randomness (spec/register/Register.tla)."""

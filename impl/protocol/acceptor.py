@@ -1,7 +1,7 @@
-"""The acceptor of one register: pure steps, named as in Register.tla (Promise, Accept, Adopt, Report, Refuse).
+"""The Paxos acceptor of one register, as pure steps named after the actions Promise, Accept, Adopt and so on.
 
-A step is `(register, message) -> Step`: the new register, whether the step was taken, and its trace event. The caller
-makes register and event durable together, and only then answers.
+Each step takes a register and a message, and returns a `Step` with the new register, whether the step was taken, and
+its trace event. The caller must make the register and the event durable together before it responds. See Register.tla.
 """
 
 from collections.abc import Iterable, Mapping
@@ -17,11 +17,14 @@ from impl.protocol.operations import Change
 
 
 class Step(msgspec.Struct, frozen=True):
-    """The result of a step: `taken` is False for a refusal, which leaves the register unchanged.
+    """An acceptor's decision about one register, which the caller must make durable before it responds.
 
-    `event` is None for a step that is not traced: a claim that was not taken, as its coordinator then prepares, which
-    has events of its own; and a repair or a collection that came too late. `forgets`: only a promise is left of the
-    register (garbage.py).
+    Attributes:
+        register: The register after the step.
+        taken: False if the step was refused, which leaves the register unchanged.
+        event: The trace event, or None if the step is not traced. Examples are a repair or a collection that came too
+            late, and a refused claim, whose coordinator goes on to a traced prepare.
+        forgets: Whether the row is deleted, leaving its promise and generation in the slot's floor (garbage.py).
     """
 
     register: Register
@@ -31,12 +34,12 @@ class Step(msgspec.Struct, frozen=True):
 
 
 def known(ballot: Ballot) -> Ballot | None:
-    """A ballot as it is written in traces: None for none."""
+    """Return a ballot in the form that trace events use: None for NO_BALLOT, otherwise the ballot itself."""
     return ballot or None
 
 
 class TracedHead(TypedDict):
-    """What the events of a replica that takes a head say about it."""
+    """The fields that describe a head in the trace events Accept, Adopt and Copy."""
 
     generation: int
     etag: str | None
@@ -46,7 +49,7 @@ class TracedHead(TypedDict):
 
 
 def traced(head: Head | None) -> TracedHead:
-    """A head as it is written in traces."""
+    """Return the trace fields that describe a head. A missing head has generation 0."""
     if head is None:
         return {"generation": 0, "etag": None, "deleted": False, "versions": (), "write_id": None}
     return {
@@ -59,7 +62,10 @@ def traced(head: Head | None) -> TracedHead:
 
 
 def on_prepare(register: Register, request: Prepare) -> Step:
-    """Promise not to accept below `request.ballot`, if it is above everything promised (spec: Promise)."""
+    """Return the step that promises `request.ballot`, or a refusal unless it exceeds the current promise.
+
+    Spec: Promise, Refuse.
+    """
     if request.ballot <= register.promised:
         return _refuse(register, "prepare", request.ballot, request.path, request.cause)
     promise = events.Promise(
@@ -77,7 +83,10 @@ def on_prepare(register: Register, request: Prepare) -> Step:
 
 
 def on_accept(register: Register, request: Accept) -> Step:
-    """Accept the head unless something higher is promised, and promise `next` with it (spec: Accept)."""
+    """Return the step that accepts the request's head, or a refusal if a higher ballot is promised (spec: Accept).
+
+    Accepting also promises `request.next`, which lets the coordinator skip the prepare of its next write.
+    """
     if request.ballot < register.promised:
         return _refuse(register, "accept", request.ballot, request.path, request.cause)
     head = request.head
@@ -95,14 +104,19 @@ def on_accept(register: Register, request: Accept) -> Step:
 
 
 def may_adopt(register: Register, accepted: Ballot) -> bool:
-    """May a replica in this state adopt the head that another one has accepted at this ballot? (spec: Adopt)"""
+    """Return whether a replica may copy a head that another replica accepted at the ballot `accepted` (spec: Adopt).
+
+    The ballot must be above the replica's accepted ballot, and not below its promise.
+    """
     return accepted > register.accepted and accepted >= register.promised
 
 
 def on_adopt(register: Register, path: str, read: str, found: State) -> Step:
-    """Adopt what another replica reported to `read` as accepted, unless a higher ballot is promised (spec: Adopt).
+    """Return the step that copies the accepted head from `found`, another replica's state (spec: Adopt).
 
-    This is like a late request to accept, but without `next`, which is promised only in a reply to the coordinator.
+    The step is taken only if `may_adopt` allows it. It works like a delayed accept request, except that no next ballot
+    is promised, because that is done only in a reply to the coordinator. `read` is the trace id of the read that
+    returned `found`.
     """
     if not may_adopt(register, found.accepted):
         return Step(register, False, None)
@@ -122,7 +136,7 @@ def on_adopt(register: Register, path: str, read: str, found: State) -> Step:
 
 
 def is_unpromised(register: Register) -> bool:
-    """Was nothing ever promised here? Then the register's lowest ballot may be claimed."""
+    """Return whether a register has never promised any ballot, so that its lowest ballot may still be claimed."""
     return not register.promised
 
 
@@ -135,10 +149,15 @@ def on_claim(
     result: Result,
     group: ReplicaSet,
 ) -> Step:
-    """Accept this node's own first proposal, if nothing was ever promised here (spec: Claim).
+    """Return the step in which a node accepts its own first proposal for a path, without a prepare (spec: Claim).
 
-    `ballot` is the register's lowest, so nothing can be below it, and no prepare is needed. This check ensures that it
-    is used only once, as the acceptance is durable before any other replica sees the proposal.
+    The step is taken only if the register has never promised anything. That ensures that the ballot is used only once,
+    because the step is durable before any other replica sees the proposal.
+
+    Args:
+        ballot: The lowest possible ballot, which needs no prepare because no proposal can be below it.
+        following: The ballot to promise for the next write, or NO_BALLOT.
+        result: The result of applying `change` to a path that was never written.
     """
     if not is_unpromised(register):
         return Step(register, False, None)
@@ -158,12 +177,12 @@ def on_claim(
 
 
 def accepted_register(register: Register, ballot: Ballot, head: Head | None, following: Ballot) -> Register:
-    """The register right after accepting; shared by Accept and Claim."""
+    """Return the register after it accepts `head` at `ballot`, and promises `following` if that is higher."""
     return Register(max(ballot, following), ballot, head, register.archived, register.is_finalized)
 
 
 def on_read(register: Register, request: Read) -> events.Report:
-    """Report what is promised and accepted; changes nothing (spec: Report)."""
+    """Return the trace event for reporting a register's state to a read, which changes nothing (spec: Report)."""
     return events.Report(
         path=request.path,
         read=request.read,
@@ -174,7 +193,7 @@ def on_read(register: Register, request: Read) -> events.Report:
 
 
 def _taken(before: Register, after: Register, event: events.TraceEvent) -> Step:
-    """A step that changes the register, checked before it can reach the disk."""
+    """Return a step that changes the register, after asserting the acceptor's invariants."""
     assert after.promised >= before.promised, "a promise is never revoked"
     assert after.accepted <= after.promised, "accepting a ballot also promises it"
     assert after.accepted == before.accepted or after.accepted >= before.promised, "nothing is accepted below a promise"
@@ -199,13 +218,21 @@ def _causes(cause: str) -> tuple[str, ...]:
 
 
 def raised_floor(floor: Register, left: Register) -> Register:
-    """The floor of a slot after forgetting a path: the higher promise, and the higher generation."""
+    """Return a slot's floor raised to at least the promise and the generation of `left`, a forgotten register.
+
+    A floor is the register that stands for every path of the slot that has no row.
+    """
     generations = [register.head.generation for register in (floor, left) if register.head is not None]
     return Register(max(floor.promised, left.promised), NO_BALLOT, vacant(max(generations, default=0)))
 
 
 def raised_floors(floors: Mapping[int, Register], left: Iterable[tuple[int, Register]]) -> dict[int, Register]:
-    """The new floors of the slots in `left`, each covering the registers that are given for it."""
+    """Return the new floor of each slot in `left`, raised to cover the promises and generations given for it.
+
+    Args:
+        floors: The current floors by slot. A floor is the register that stands for every path without a row.
+        left: Pairs of a slot and a register. A slot may occur several times.
+    """
     raised: dict[int, Register] = {}
     for slot, register in left:
         floor = raised.get(slot) or floors.get(slot, UNPROMISED)

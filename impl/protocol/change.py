@@ -1,7 +1,7 @@
-"""The change function: applies an operation to the head that it finds. Spec: the operator `Apply` of Heads.tla.
+"""The change function, which computes a path's new head from an operation (spec: `Apply` of Heads.tla).
 
-Preconditions, idempotency, generations and object lock are enforced here, once for every API. Pure: the caller passes
-the time.
+Preconditions, idempotency, generations and object lock are enforced here, once for all APIs. The module is pure, so the
+caller supplies the time.
 """
 
 from typing import TypedDict
@@ -57,10 +57,12 @@ from impl.protocol.write_ids import remember
 
 
 class Result(msgspec.Struct, frozen=True):
-    """The head to propose, and the operation's outcome once it is chosen.
+    """The head that a change produces, and the outcome that the operation has once that head is chosen.
 
-    `applied` is the record of this write, for a replay that of the first time; None for reads and refusals. `lock` is
-    the one that the change had to pass. If it `is_forbidden` by that, the register takes it as a read.
+    Attributes:
+        applied: The record of the write, or of its first execution if it was replayed. None if nothing was written.
+        lock: The object lock that the change was checked against.
+        is_forbidden: Whether that lock forbids the change, which is then proposed as a read.
     """
 
     head: Head | None
@@ -71,10 +73,16 @@ class Result(msgspec.Struct, frozen=True):
 
 
 def apply(change: Change, found: Head | None) -> Result:
-    """Apply a change to the head that a quorum has reported, which is None for a path that was never written.
+    """Apply a change to the head `found`, and return the head to propose and the outcome (spec: Apply, Outcome).
 
-    The outcome is `applied` only if a write has made the next generation. In every other case the result has the same
-    generation, and is proposed all the same: that makes the response final (spec: Outcome and Apply).
+    `found` is the head that a quorum reported, or None if the path was never written. The outcome is one of:
+
+    - "applied": a write has made the next generation.
+    - "replayed": the head already records a write with the same id.
+    - "refused": the precondition is false.
+    - "unchanged": the change is not a write, the version that it names does not exist, or an object lock forbids it.
+
+    In the last three cases the head keeps its generation. It is proposed anyway, because that makes the response final.
     """
     if not isinstance(change, Write):
         return Result(found and _rearranged(change, found), "unchanged", None)
@@ -98,9 +106,10 @@ def apply(change: Change, found: Head | None) -> Result:
 
 
 def resolved(change: Write, head: Head | None) -> Write:
-    """Return the delete or the mark that a delete of WHOLE_OBJECT stands for. Any other write is returned as it is.
+    """Turn a delete of WHOLE_OBJECT into a concrete write, and return any other write unchanged.
 
-    `head` may be the head before or after the write.
+    The result deletes the null version if the object has no other version, and otherwise writes a delete marker. `head`
+    may be the head before or after the write.
     """
     if not isinstance(change, Delete) or change.version != WHOLE_OBJECT:
         return change
@@ -135,7 +144,7 @@ def is_overwrite(change: Write) -> bool:
 
 
 def admitted_etag(change: Change) -> str:
-    """Return the ETag of the origin's object that a change records in the head, or ""."""
+    """Return the ETag of the origin's object that a change allows later shipments to replace, or "" if none."""
     if isinstance(change, Import):
         return change.terms.origin_etag or attribute(change.attributes, ORIGIN_ETAG) or change.etag or ""
     if isinstance(change, Write):
@@ -144,7 +153,10 @@ def admitted_etag(change: Change) -> str:
 
 
 def lacks_version(change: Write, found: Head | None) -> bool:
-    """Does the change depend on a version that neither the head nor its load has? Then it must not be applied."""
+    """Return whether a write depends on an older version that is neither in the head nor in `change.load`.
+
+    If so, the write must not be applied until that version has been loaded from its own register.
+    """
     if found is None or found.index is None or recorded(found, change.write_id) is not None:
         return False
     load = change.load if change.load is not None and is_current(change.load, found) else Load(found.index.stamp)
@@ -175,7 +187,11 @@ class Described(TypedDict):
 
 
 def described(change: Change, result: Result) -> Described:
-    """The trace fields of a change and its result; etag, deleted, versions and generation are those of the new head."""
+    """Return the fields that describe a change and its result in the trace events Propose and Claim.
+
+    `etag`, `deleted`, `versions` and `generation` describe the new head. A change that is not a write, or that an
+    object lock forbids, is described as a read.
+    """
     write = resolved(change, result.head) if isinstance(change, Write) and not result.is_forbidden else None
     condition = write.condition if write else NO_CONDITION
     return Described(
@@ -198,14 +214,14 @@ def described(change: Change, result: Result) -> Described:
 
 
 def recorded(found: Head | None, write_id: str | None) -> Applied | None:
-    """The record of an earlier write with this id, if it is among the head's recent writes."""
+    """Return the record of the write with this id among a head's recent writes, or None if there is none."""
     if found is None or write_id is None:
         return None
     return next((applied for applied in found.recent if applied.write_id == write_id), None)
 
 
 def is_attempt_of(change: Write, applied: Applied) -> bool:
-    """Is `change` a retry of the write that `applied` records, and not a different write with the same id?"""
+    """Return whether `change` is a retry of the write recorded in `applied`, not another write with the same id."""
     if isinstance(change, Put):
         is_same_type = applied.content_type_crc32 in (0, crc32(change.content_type.encode()))
         is_same_body = (change.etag, change.size_bytes) == (applied.etag, applied.size_bytes)
@@ -216,21 +232,25 @@ def is_attempt_of(change: Write, applied: Applied) -> bool:
 
 
 def buries_import(change: Write, found: Head | None) -> bool:
-    """Would it make an older version of a body that only the origin has, where the next shipment replaces it?"""
+    """Return whether a write would add a version on top of an object whose body exists only at the origin.
+
+    Such a write must not be applied, because shipping the new version would overwrite the only copy of the older one.
+    """
     return adds_version(change) and found is not None and found.is_only_at_origin and not found.deleted
 
 
 def _named(found: Head | None, version_id: int) -> Version | None:
-    """The version with this id (spec: Named)."""
+    """Return the version with this id in a head, or None if the head does not contain it (spec: Named)."""
     if found is None:
         return None
     return next((version for version in found.versions if version.id == version_id), None)
 
 
 def holds(change: Write, found: Head | None) -> bool:
-    """Does the version that the change refers to satisfy its precondition? (spec: Holds, About)
+    """Return whether the head `found` satisfies the precondition of a write (spec: Holds, About).
 
-    A delete marker counts as absent, as a tombstone does; but its generation counts.
+    A put or a mark tests the current version, and a delete or an amend tests the version that it names. A delete marker
+    and a tombstone both count as absent, but still have a generation that `generation_is` compares.
     """
     condition = change.condition
     if condition.kind == "none":
@@ -290,7 +310,7 @@ def _recoded(found: Head, parts: tuple[PartRef, ...]) -> Head:
 
 
 def _lock_at_stake(change: Write, found: Head | None) -> ObjectLock:
-    """The lock of the version that the change would delete, replace or amend."""
+    """Return the object lock of the version that a write would delete, replace or amend, or NO_LOCK."""
     if found is None or (version_id := target_of(change)) is None or change.is_flush:
         return NO_LOCK
     version = found if found.version == version_id else _named(found, version_id)
@@ -334,7 +354,7 @@ def _written(change: Write, found: Head | None) -> Head:
 
 
 def _made(change: Put | Mark, generation: int) -> Version:
-    """The version that a put or a mark creates (spec: Made)."""
+    """Return the version that a put or a mark creates (spec: Made)."""
     new_id = change.id_base + generation if change.versioned else NULL_VERSION
     if change.restores is not None:
         new_id = change.restores.version
@@ -355,7 +375,7 @@ def _made(change: Put | Mark, generation: int) -> Version:
 
 
 def _versions_after(change: Write, versions: tuple[Version, ...], about: Version | None) -> tuple[Version, ...]:
-    """The versions after the change (spec: VersionsAfter)."""
+    """Return the versions after a write that creates, amends or deletes the version `about` (spec: VersionsAfter)."""
     if about is None:
         return versions
     if isinstance(change, Amend):

@@ -16,7 +16,10 @@ class _OfHandover(msgspec.Struct, frozen=True, tag=True, tag_field="event", kw_o
 
 
 class CopyRows(_OfHandover, frozen=True, kw_only=True):
-    """A node begins to copy the rows of some slots to another of its `disks`, which are those in service."""
+    """A node begins a hand-over by copying the rows of some slots from its disk `source` to its disk `target`.
+
+    `disks` lists the node's disks that are in service.
+    """
 
     source: int
     target: int
@@ -24,15 +27,18 @@ class CopyRows(_OfHandover, frozen=True, kw_only=True):
 
 
 class ServeStep(_OfHandover, frozen=True, kw_only=True):
-    """A disk has committed a step in one of these slots. Of consecutive steps, only the first is traced."""
+    """A disk has committed a register step in a slot that is being handed over to another disk, or just was.
+
+    Only the first of several consecutive steps is traced.
+    """
 
     on_disk: int
 
 
 class PauseSteps(_OfHandover, frozen=True, kw_only=True):
-    """The steps of the slots are held back, and the copy is up to date.
+    """A node has paused the steps of the slots that it hands over, and the target disk's copy is up to date.
 
-    `source_rows` and `target_rows` are digests of what each database has in the slots. Both are empty if a row of
+    `source_rows` and `target_rows` are digests of each database's rows in those slots. Both are empty if a row of
     either database is corrupt.
     """
 
@@ -41,19 +47,22 @@ class PauseSteps(_OfHandover, frozen=True, kw_only=True):
 
 
 class FlipOwner(_OfHandover, frozen=True, kw_only=True):
-    """A disk is the first to have a disk table that gives the slots to the target."""
+    """The first disk has stored a disk table that assigns the slots of a hand-over to the target disk."""
 
     on_disk: int
 
 
 class WriteTable(_OfHandover, frozen=True, kw_only=True):
-    """A further disk has that table."""
+    """Another disk has stored the disk table that assigns the slots of a hand-over to the target disk."""
 
     on_disk: int
 
 
 class PurgeRows(_OfHandover, frozen=True, kw_only=True):
-    """A disk begins to delete its rows of the slots. `failed` are the disks whose databases are out of service."""
+    """A disk begins to delete its rows of the slots of a hand-over.
+
+    `failed` lists the disks whose databases are out of service.
+    """
 
     on_disk: int
     failed: tuple[int, ...]
@@ -62,7 +71,8 @@ class PurgeRows(_OfHandover, frozen=True, kw_only=True):
 class OpenDisks(_OfHandover, frozen=True, kw_only=True):
     """A node has restarted, and routes the slots of its last hand-over to the disk `owner`.
 
-    `found` has a pair for each disk that is neither missing nor excluded: its number, and the owner by its own table.
+    `found` has a pair for each disk that is neither missing nor excluded: the disk's number, and the owner of the slots
+    according to that disk's copy of the disk table.
     """
 
     found: tuple[tuple[int, int], ...]

@@ -1,12 +1,14 @@
-"""The disk table of a node: its disks, which of them holds each slot, and where copies and shards belong. Pure.
+"""The disk table, which lists a node's disks and determines where slots, copies and shards belong.
 
-Spec: spec/handover/Handover.tla. Each disk has a copy of the table, and a start takes the one with the highest sequence
-number. A table is acted on only once every disk in service has it, so any of them is enough to find it again. A disk
-that is out of service is *excluded*, in a table that is written twice: that disk may hold a table which a crash has
-kept from the others, and the second write is above it.
+The module is pure, and follows spec/handover/Handover.tla. Each disk has a copy of the table, and startup uses the copy
+with the highest sequence number. A node acts on a table only once every disk in service has it, so any one of those
+disks is enough to find the table again.
 
-Each disk has a database with the registers of its slots. On a node that holds the only replica, that database has
-copies on other disks, too.
+A disk that is out of service is *excluded* by a table that is written twice. The excluded disk may hold a table that a
+crash kept from the others, and the second write has a higher sequence number than that table.
+
+Each disk has a database with the registers of its slots. On a node that holds the only replica, that database can also
+have copies on other disks.
 """
 
 from collections import Counter
@@ -22,16 +24,22 @@ from impl.protocol.placement import place_on_disks, rank_disks
 from impl.protocol.striping import tolerance
 
 HANDOVERS: Final = 8
-"""A hand-over takes at most this fraction of all slots. Each reads all paths of its source once."""
+"""The divisor that limits the size of a hand-over: each moves at most 1/HANDOVERS of all slots.
+
+Each hand-over reads all paths of its source disk once.
+"""
 Weights = tuple[tuple[int, float], ...]
 
 
 class DiskRecord(msgspec.Struct, frozen=True):
-    """One disk. `copies` are the disks that have all acknowledged commits of its database.
+    """The entry for one disk in a node's disk table.
 
-    `generation` counts how often its number was given to an empty disk. `excluded_at` is the sequence number of the
-    first table that it may lack, or 0. `is_given_up`: it was out of service when it was asked to drain, so it is
-    detached without its files.
+    Attributes:
+        copies: The numbers of the disks that have every acknowledged commit of this disk's database.
+        generation: How many times this disk number has been given to an empty disk.
+        is_given_up: Whether the disk was out of service when its drain was requested, so that it is detached without
+            moving its files.
+        excluded_at: The sequence number of the first table that the disk may lack because it was out of service, or 0.
     """
 
     number: int
@@ -45,11 +53,16 @@ class DiskRecord(msgspec.Struct, frozen=True):
 
 
 class DiskTable(msgspec.Struct, frozen=True):
-    """`slots` has the number of each slot's disk. `sequence` is 0 until the table is first written.
+    """The list of a node's disks and the assignment of slots to them. Every disk stores a copy.
 
-    `copies` is how many disks should have each database, and each part that is not coded. `retired_paths` are those of
-    drained and replaced disks, and `last_number` is the highest that a disk ever had. `has_foreign_rows`: a database
-    may have rows of slots that belong to another. `is_settled`: all files are where they belong.
+    Attributes:
+        slots: The number of each slot's disk, indexed by slot.
+        sequence: The version of the table, which is 0 until the table is first written.
+        copies: The number of disks that should hold each database, and each part that is not erasure-coded.
+        last_number: The highest number that any disk has had.
+        retired_paths: The directories of drained and replaced disks.
+        has_foreign_rows: Whether a database may contain rows of slots that belong to another disk.
+        is_settled: Whether all part and shard files are on the disks where they belong.
     """
 
     node_id: str
@@ -75,13 +88,13 @@ class DiskTable(msgspec.Struct, frozen=True):
         return next(disk for disk in self.disks if disk.number == number)
 
     def with_changed(self, number: int, **fields: Any) -> "DiskTable":
-        """The table with other values in the record of one disk, if it has that disk."""
+        """Return the table with the given fields of one disk's record replaced. An unknown number changes nothing."""
         disks = tuple(replace(disk, **fields) if disk.number == number else disk for disk in self.disks)
         return replace(self, disks=disks)
 
 
 class Handover(NamedTuple):
-    """Slots that move from the database of one disk to that of another."""
+    """A move of some slots from the database of the disk numbered `source` to that of the disk `target`."""
 
     source: int
     target: int
@@ -89,12 +102,15 @@ class Handover(NamedTuple):
 
 
 def newest(tables: Iterable[DiskTable]) -> DiskTable | None:
-    """The table that counts, among those on the disks that a start has found (spec: OpenDisks)."""
+    """Return the disk table with the highest sequence number, or None if there is none (spec: OpenDisks)."""
     return max(tables, key=lambda table: table.sequence, default=None)
 
 
 def successor(table: DiskTable, out: Collection[int]) -> DiskTable:
-    """The table to write next while these disks are out of service (spec: Rewrite)."""
+    """Return the table with the next sequence number, excluding exactly the disks in `out` (spec: Rewrite).
+
+    `out` holds the numbers of the disks that are out of service.
+    """
     sequence = table.sequence + 1
     disks = tuple(
         replace(each, excluded_at=(each.excluded_at or sequence) * (each.number in out)) for each in table.disks
@@ -104,12 +120,20 @@ def successor(table: DiskTable, out: Collection[int]) -> DiskTable:
 
 
 def is_complete(table: DiskTable, out: Collection[int]) -> bool:
-    """May a node act on this table, once the disks in service have it? (spec: IsComplete)"""
+    """Return whether a node may act on a disk table once all disks in service have it (spec: IsComplete).
+
+    The table must exclude exactly the out-of-service disks in `out`, and an earlier table must already have excluded
+    each of them.
+    """
     return all(0 < at.excluded_at < table.sequence if at.number in out else not at.excluded_at for at in table.disks)
 
 
 def was_used_apart(table: DiskTable, number: int, own: DiskTable) -> bool:
-    """Has this disk, with its `own` table, gone on to another layout while the others went on without it?"""
+    """Return whether a disk has diverged from the other disks, because each side was used without the other.
+
+    `table` is the node's newest disk table, and `own` is the table found on the disk `number`. The disk has diverged if
+    it went on writing tables after it was excluded, and the two layouts differ.
+    """
 
     def layout(of: DiskTable) -> object:
         return of.slots, [(disk.number, disk.generation, disk.copies) for disk in of.disks]
@@ -118,14 +142,18 @@ def was_used_apart(table: DiskTable, number: int, own: DiskTable) -> bool:
 
 
 def with_disk(table: DiskTable, number: int, path: str, weight: float) -> DiskTable:
-    """The table with a new disk, which has no slots yet."""
+    """Return the disk table with a new disk added, which has no slots yet."""
     others = tuple(disk for disk in table.disks if disk.number != number)
     disks = (*others, DiskRecord(number, path, weight, (number,)))
     return _with_paths(replace(table, disks=disks, last_number=number), table)
 
 
 def with_replacement(table: DiskTable, number: int, path: str, generation: int) -> DiskTable:
-    """The table with an empty disk in the place of one. It has no copy, except an empty one if that was the last."""
+    """Return the disk table after an empty disk at `path` has replaced the disk `number`.
+
+    The disk is removed from every database's list of copies. If it had the only copy, it stays listed, and that
+    database starts empty.
+    """
     disks = tuple(
         replace(disk, copies=tuple(at for at in disk.copies if at != number) or disk.copies) for disk in table.disks
     )
@@ -133,20 +161,23 @@ def with_replacement(table: DiskTable, number: int, path: str, generation: int) 
 
 
 def without_disk(table: DiskTable, number: int) -> DiskTable:
-    """The table without a disk that holds nothing."""
+    """Return the disk table without a drained disk, which must hold no slots and no copy of another database."""
     disks = tuple(disk for disk in table.disks if disk.number != number)
     assert number not in table.slots and not any(number in disk.copies for disk in disks), "it was drained"
     return _with_paths(replace(table, disks=disks, last_number=max(table.last_number, number)), table)
 
 
 def handed_over(table: DiskTable, handover: Handover) -> DiskTable:
-    """The table in which the target has these slots (spec: FlipOwner). Old rows and files are yet to follow."""
+    """Return the disk table in which the slots of a hand-over belong to its target disk (spec: FlipOwner).
+
+    The table also records that the source's rows remain to be deleted, and that files remain to be moved.
+    """
     slots = tuple(handover.target if slot in handover.slots else disk for slot, disk in enumerate(table.slots))
     return replace(table, slots=slots, has_foreign_rows=True, is_settled=False)
 
 
 def handovers(table: DiskTable) -> list[Handover]:
-    """What must move for each disk to have its weighted share of the slots."""
+    """Return the hand-overs needed to give each disk its weighted share of the slots, and draining disks none."""
     moving: dict[tuple[int, int], list[int]] = {}
     for slot, pair in enumerate(zip(table.slots, _goal(table.node_id, table.weights, len(table.slots)), strict=True)):
         if pair[0] != pair[1]:
@@ -160,12 +191,20 @@ def handovers(table: DiskTable) -> list[Handover]:
 
 
 def copies_for(factor: int, codes: Iterable[Code | None]) -> int:
-    """How many disks should have a node's heads: without other replicas, enough to survive what its bodies do."""
+    """Return the number of disks on which a node should keep each of its databases.
+
+    The result is 1 if the replication `factor` is above 1. Otherwise there are enough copies for heads to survive as
+    many disk failures as bodies do under the strongest erasure code in `codes`.
+    """
     return 1 + max((tolerance(code) for code in codes if code is not None and factor == 1), default=0)
 
 
 def wanted_copies(table: DiskTable, number: int, serving: Collection[int]) -> list[int]:
-    """The disks for the database of a disk, and for the parts of its slots: itself, and those that follow it."""
+    """Return the disks that should hold the database of the disk `number`, and the parts of its slots.
+
+    These are the first `table.copies` disks in `serving`, counting cyclically from `number` and skipping other disks
+    that are draining. Without mirroring, the result is always the disk itself.
+    """
     if table.copies == 1:
         return [number]
     able = [number, *(at for at, _ in table.weights if at != number)]
@@ -173,21 +212,29 @@ def wanted_copies(table: DiskTable, number: int, serving: Collection[int]) -> li
 
 
 def ranked_disks(table: DiskTable, slot: int, serving: Collection[int]) -> list[int]:
-    """The disks that take the shards of a slot, best first."""
+    """Return the disks in `serving` that are not draining, in their order of preference for a slot's shards."""
     return [at for at in _ranked(table.node_id, table.weights, slot) if at in serving]
 
 
 def shard_candidates(ranked: Sequence[int], taken: Iterable[int]) -> list[int]:
-    """The disks that may take one more shard of a stripe whose others are on those in `taken`, best first."""
+    """Return the disks in `ranked` that hold the fewest shards of a stripe, and so may take the next, best first.
+
+    `taken` contains the disk number of each shard that is already placed.
+    """
     counts = Counter(taken)
     least = min((counts[at] for at in ranked), default=0)
     return [at for at in ranked if counts[at] == least]
 
 
 def spread(ranked: Sequence[int], held: Mapping[int, Collection[int]], expected: int) -> dict[int, int]:
-    """The disk for each shard that a node has of a stripe; `held` has the disks on which each index is now.
+    """Assign a node's shards of one stripe to its disks, and return the disk number for each shard index.
 
-    No disk gets a second shard while another has none, and few shards move. The node may come to have `expected` ones.
+    No disk gets a second shard while another has none, and shards stay where they are if possible.
+
+    Args:
+        ranked: The usable disks, best first.
+        held: The disks on which each shard is now, by shard index.
+        expected: The number of the stripe's shards that the node may eventually hold.
     """
     seats = Counter(ranked[at % len(ranked)] for at in range(max(len(held), min(expected, len(ranked)))))
     chosen: dict[int, int] = {}

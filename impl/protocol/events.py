@@ -21,7 +21,7 @@ from impl.protocol.site_events import SiteEvent
 from impl.protocol.stripe_events import StripeEvent
 
 SCHEMA: Final = 1
-"""The version of the format."""
+"""The version number of the trace format."""
 
 Operation = Literal["put", "mark", "delete", "amend", "read"]
 ConditionKind = Literal["none", "absent", "exists", "etag_is", "etag_is_not", "generation_is"]
@@ -41,7 +41,7 @@ Slots = Annotated[tuple[Count, ...] | None, Meta(description="whose paths this c
 
 
 class Line(msgspec.Struct, frozen=True, kw_only=True):
-    """What every line of a trace begins with."""
+    """The fields with which every line of a trace begins."""
 
     node: NodeId
     incarnation: Positive
@@ -50,20 +50,20 @@ class Line(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DurableLine(Line, frozen=True, kw_only=True):
-    """The same for an event that committed in one transaction with the state that it describes."""
+    """The leading fields of a trace line whose event was committed together with the state that it describes."""
 
     commit: Annotated[int, Meta(ge=1, description="number of the durable step on its disk")] = 0
     disk: Annotated[int, Meta(ge=2, description="which of the node's disks, if not the first")] = 1
 
 
 class RequestLine(Line, frozen=True, kw_only=True):
-    """The same for one of OF_REQUESTS."""
+    """The leading fields of a trace line whose event supports a response to a client (`OF_REQUESTS`)."""
 
     request: Annotated[str, Meta(description="the id that the client gave its request, if any")] = ""
 
 
 class Start(msgspec.Struct, frozen=True, tag_field="event", tag="Start", omit_defaults=True):
-    """The first line of a file: the process, its cluster, and the version of the format."""
+    """The first line of a trace file, which identifies the process, its cluster and the version of the format."""
 
     schema: Literal[1]
     cluster_id: str
@@ -72,11 +72,11 @@ class Start(msgspec.Struct, frozen=True, tag_field="event", tag="Start", omit_de
 
 
 class Stop(msgspec.Struct, frozen=True, tag_field="event", tag="Stop"):
-    """The last line, if the process ended cleanly."""
+    """The last line of a trace file, written only if the process ended cleanly."""
 
 
 class Event(msgspec.Struct, frozen=True, tag_field="event", kw_only=True):
-    """An event of one path. `cause` names the events whose messages the step received."""
+    """The base of trace events about one path. `cause` names the events whose messages the step received."""
 
     is_durable: ClassVar[bool] = False
     path: str
@@ -84,7 +84,7 @@ class Event(msgspec.Struct, frozen=True, tag_field="event", kw_only=True):
 
 
 class Restart(Event, frozen=True, tag="Restart", kw_only=True):
-    """The register as read from disk when an incarnation after the first uses it for the first time."""
+    """A restarted node uses a register for the first time, and records the state that it found on disk."""
 
     promised: Ballot | None
     accepted: Ballot | None
@@ -97,11 +97,14 @@ class Restart(Event, frozen=True, tag="Restart", kw_only=True):
 
 
 class RestartWithoutDisk(Event, frozen=True, tag="RestartWithoutDisk", kw_only=True):
-    """In place of `Restart`, if the register's disk is out of service: the node only coordinates and ships."""
+    """A restarted node uses a path for the first time, but the disk with the path's register is out of service.
+
+    This event takes the place of `Restart`. The node can only coordinate operations on the path and ship it.
+    """
 
 
 class Prepare(Event, frozen=True, tag="Prepare", kw_only=True):
-    """A coordinator begins an attempt at a fresh ballot."""
+    """A coordinator begins an attempt by asking the replicas to promise a new ballot."""
 
     ballot: Ballot
     replicas: NodeIds
@@ -110,7 +113,7 @@ class Prepare(Event, frozen=True, tag="Prepare", kw_only=True):
 
 
 class Found(Event, frozen=True, kw_only=True):
-    """What an acceptor found before its step; common to all acceptor events."""
+    """The base of acceptor events, with the state that the register had before the step."""
 
     was_promised: Ballot | None
     was_accepted: Ballot | None
@@ -125,7 +128,7 @@ class Promise(Found, frozen=True, tag="Promise", kw_only=True):
 
 
 class Accept(Found, frozen=True, tag="Accept", kw_only=True):
-    """A replica accepts a head, and promises `next` with it."""
+    """A replica accepts a head at `ballot`, and also promises the coordinator's `next` ballot, if there is one."""
 
     is_durable = True
     ballot: Ballot
@@ -138,7 +141,10 @@ class Accept(Found, frozen=True, tag="Accept", kw_only=True):
 
 
 class Adopt(Found, frozen=True, tag="Adopt", kw_only=True):
-    """A replica that missed a head takes it over, as another replica reported it to `read`, at `ballot`."""
+    """A replica copies a head that it had missed from another replica, which had accepted the head at `ballot`.
+
+    `read` identifies the read to which the other replica reported the head.
+    """
 
     is_durable = True
     read: str
@@ -151,9 +157,10 @@ class Adopt(Found, frozen=True, tag="Adopt", kw_only=True):
 
 
 class Collect(Found, frozen=True, tag="Collect", kw_only=True):
-    """A replica forgets a deletion, as all replicas (`counted`) have reported their states to `read`.
+    """A replica deletes a tombstone, after all replicas (`counted`) have reported that they hold nothing older.
 
-    It also forgets what it had recorded about the origin. `is_tiered`: the deletion has an origin.
+    `read` identifies the read that gathered the reports. The replica also forgets what it had recorded about the
+    origin. `is_tiered` is true if the path has an origin.
     """
 
     is_durable = True
@@ -165,14 +172,14 @@ class Collect(Found, frozen=True, tag="Collect", kw_only=True):
 
 
 class Floor(Event, frozen=True, tag="Floor", kw_only=True):
-    """The replica has no row for this path, so the floor of its slot applies: the promises of forgotten paths."""
+    """A replica has no row for a path, and uses the slot's floor: its highest collected promise and generation."""
 
     ballot: Ballot
     generation: Count
 
 
 class OfAllPaths(msgspec.Struct, frozen=True, tag_field="event", kw_only=True):
-    """An event that concerns all paths in these slots."""
+    """The base of trace events that concern all paths in some slots."""
 
     is_durable: ClassVar[bool] = False
     cause: tuple[EventId, ...] = ()
@@ -181,30 +188,36 @@ class OfAllPaths(msgspec.Struct, frozen=True, tag_field="event", kw_only=True):
 
 
 class Lose(OfAllPaths, frozen=True, tag="Lose", kw_only=True):
-    """This node begins a new disk generation on an empty disk."""
+    """A node has lost its data for these slots, and begins a new disk generation on an empty disk."""
 
 
 class FenceDisk(OfAllPaths, frozen=True, tag="FenceDisk", kw_only=True):
-    """Another node, `of`, lost its disk, and this one discards the replies it had received from it."""
+    """A node learns that the node `of` has lost its disk, and discards the replies received from that node."""
 
     of: NodeId
 
 
 class Gather(OfAllPaths, frozen=True, tag="Gather", kw_only=True):
-    """All others (`counted`) have discarded this node's earlier replies, and it asks them for what they have."""
+    """A node that has lost its disk begins to ask the other nodes for their registers.
+
+    All of those nodes (`counted`) have discarded its earlier replies.
+    """
 
     read: str
     counted: NodeIds
 
 
 class Notify(OfAllPaths, frozen=True, tag="Notify", kw_only=True):
-    """This node begins to report what it has to a node that gathers."""
+    """A node begins to report its registers to a node that is recovering from a lost disk (see `Gather`)."""
 
     read: str
 
 
 class Back(OfAllPaths, frozen=True, tag="Back", kw_only=True):
-    """This node votes again: the nodes in `counted` have reported nothing for any path that it has not rejoined."""
+    """A node has caught up after losing its disk, and votes on these slots again.
+
+    The node has rejoined every path for which the nodes in `counted` reported anything.
+    """
 
     is_durable = True
     read: str
@@ -212,10 +225,11 @@ class Back(OfAllPaths, frozen=True, tag="Back", kw_only=True):
 
 
 class Enter(OfAllPaths, frozen=True, tag="Enter", kw_only=True):
-    """This node enters an epoch of the membership, or starts in it, and discards the replies that it has.
+    """A node enters an epoch of the membership, or starts in that epoch, and discards the replies that it holds.
 
-    The slots are moving from `source` to `target` since the epoch `move`; if that is 0, the two are the same. `first`
-    is the preferred replica. `serving` are the nodes that may coordinate, as the `founders` might in epoch 0.
+    The slots have been moving from the replicas `source` to the replicas `target` since the epoch `move`. If `move` is
+    0, the two sets are equal. `first` is the preferred replica. `serving` lists the nodes that may coordinate now, and
+    `founders` those that could in epoch 0.
     """
 
     epoch: Positive
@@ -230,13 +244,16 @@ class Enter(OfAllPaths, frozen=True, tag="Enter", kw_only=True):
 
 
 class Receive(OfAllPaths, frozen=True, tag="Receive", kw_only=True):
-    """This node has copied the slots that are moving to it."""
+    """A node has finished copying the slots that are moving to it. `move` is the epoch in which the move began."""
 
     move: Positive
 
 
 class Copy(Found, frozen=True, tag="Copy", kw_only=True):
-    """A receiver takes over the head that a quorum of the source (`counted`) reported to `read`, and their promises."""
+    """A node copies a head of a slot that is moving to it, together with the promises of the old replicas.
+
+    A quorum of the old replicas (`counted`) has reported the head to the read with the id `read`.
+    """
 
     is_durable = True
     move: Positive
@@ -258,9 +275,10 @@ class Drop(Event, frozen=True, tag="Drop", kw_only=True):
 
 
 class Rejoin(Event, frozen=True, tag="Rejoin", kw_only=True):
-    """A replica that lost its disk, or this register, takes over a head from others, which have promised it `ballot`.
+    """A replica that has lost its disk or one register restores a head from other replicas (`counted`).
 
-    If `accepted` is that ballot, it also proposes the head again.
+    Those replicas have promised it `ballot`. If `accepted` equals that ballot, the replica also proposes the head
+    again.
     """
 
     is_durable = True
@@ -275,20 +293,20 @@ class Rejoin(Event, frozen=True, tag="Rejoin", kw_only=True):
 
 
 class Refuse(Found, frozen=True, tag="Refuse", kw_only=True):
-    """A replica refuses to promise or to accept, because of what it has promised."""
+    """A replica refuses a prepare or an accept request, because the ballot is too low for its earlier promise."""
 
     step: Literal["prepare", "accept"]
     ballot: Ballot
 
 
 class Report(Found, frozen=True, tag="Report", kw_only=True):
-    """A replica reports to `read` what it has accepted."""
+    """A replica reports its promised and accepted ballots to the read with the id `read`."""
 
     read: str
 
 
 class Change(Event, frozen=True, kw_only=True):
-    """How a proposal changes the head it found; common to Propose and Claim."""
+    """The base of Propose and Claim, with the proposed operation, its precondition and the resulting head."""
 
     ballot: Ballot
     next: Ballot | None
@@ -311,13 +329,13 @@ class Change(Event, frozen=True, kw_only=True):
 
 
 class Propose(Change, frozen=True, tag="Propose", kw_only=True):
-    """A coordinator proposes a head at its ballot, from the replies of those in `counted`."""
+    """A coordinator proposes a head at its ballot, based on the promises of the replicas in `counted`."""
 
     counted: NodeIds
 
 
 class Claim(Change, frozen=True, tag="Claim", kw_only=True):
-    """The preferred replica's first proposal, which it accepts in the same step."""
+    """The preferred replica makes a path's first proposal without a prepare, and accepts it in the same step."""
 
     is_durable = True
     replicas: NodeIds
@@ -349,15 +367,15 @@ class Read(Event, frozen=True, tag="Read", kw_only=True):
 
 
 class Grant(Event, frozen=True, tag="Grant", kw_only=True):
-    """A replica grants a read lease with its report: it takes no other head before it has recalled that."""
+    """A replica grants a read lease to the node `holder`, and will accept no other head until it recalls the lease."""
 
     holder: NodeId
 
 
 class Recall(Event, frozen=True, tag="Recall", kw_only=True):
-    """A replica has ended its grants: the nodes in `released` have given up their read leases.
+    """A replica has ended the read leases that it granted for a path.
 
-    Its grants to other nodes are at least `waited_ms` old.
+    The nodes in `released` have given up their leases. The leases of all other nodes are at least `waited_ms` old.
     """
 
     released: tuple[NodeId, ...]
@@ -365,7 +383,7 @@ class Recall(Event, frozen=True, tag="Recall", kw_only=True):
 
 
 class Probe(Event, frozen=True, tag="Probe", kw_only=True):
-    """A node that knows the head, chosen at `accepted`, checks what the origin holds.
+    """A node checks which object the origin holds for a path whose head was chosen at the ballot `accepted`.
 
     `found_generation` is 0 for an object that this cluster is not known to have written.
     """
@@ -379,23 +397,24 @@ class Probe(Event, frozen=True, tag="Probe", kw_only=True):
 
 
 class Admit(Event, frozen=True, tag="Admit", kw_only=True):
-    """The origin's object with this etag is about to be recorded in the register, so that shipments may replace it."""
+    """A node is about to record in the register that shipments may replace the origin's object with this ETag."""
 
     etag: str
 
 
 class Stage(Event, frozen=True, tag="Stage", kw_only=True):
-    """The node begins a multipart upload whose label names this generation. Only a Ship makes it an object."""
+    """A node begins a multipart upload of this generation to the origin. Only a later `Ship` completes the upload."""
 
     generation: Count
 
 
 class Ship(Event, frozen=True, tag="Ship", kw_only=True):
-    """The node sends the head to the origin, to replace what it found there: a put, or a delete for a deleted head.
+    """A node sends a head to the origin as a put, or as a delete, to replace the object that it found there.
 
-    `condition` is what the origin must check: that the object has `condition_etag`, or that there is none. `waited_ms`
-    is how long ago the node began to read the head; after `request_lifetime_ms`, no request may be alive. If it
-    `is_staged`, it completes the upload of the Stage among its causes.
+    `condition` is the precondition that the origin must check: that the object has `condition_etag`, or that there is
+    no object. `waited_ms` is the time since the node began to read the head, and no request may remain in flight beyond
+    `request_lifetime_ms`. If `is_staged` is true, the request completes the multipart upload of the `Stage` among its
+    causes.
     """
 
     generation: Count
@@ -411,20 +430,23 @@ class Ship(Event, frozen=True, tag="Ship", kw_only=True):
 
 
 class Shipped(Event, frozen=True, tag="Shipped", kw_only=True):
-    """The origin has confirmed the shipment."""
+    """The origin has confirmed the put or the delete that shipped this generation."""
 
     generation: Count
 
 
 class Kept(Event, frozen=True, kw_only=True):
-    """What a replica had recorded about the origin; common to all events that change or use that record."""
+    """The base of events that use or change a replica's record of the origin, with that record's previous value."""
 
     was_archived: Count
     was_finalized: bool
 
 
 class Confirm(Kept, frozen=True, tag="Confirm", kw_only=True):
-    """A replica records what the origin holds: from the origin's response, a probe, or another replica's report."""
+    """A replica records that the origin holds this generation.
+
+    `by` gives the evidence: the response to a shipment, a probe, or another replica's report.
+    """
 
     is_durable = True
     generation: Count
@@ -433,9 +455,9 @@ class Confirm(Kept, frozen=True, tag="Confirm", kw_only=True):
 
 
 class Finalize(Kept, frozen=True, tag="Finalize", kw_only=True):
-    """No request of an older generation is alive any more, and the origin still holds this one.
+    """A replica records that the origin still holds this generation, and that no older request can still arrive.
 
-    `waited_ms` is how long this had been recorded when the origin was checked; it must be at least
+    `waited_ms` is the time from recording the shipment to checking the origin again. It must be at least
     `request_lifetime_ms`.
     """
 
@@ -446,16 +468,16 @@ class Finalize(Kept, frozen=True, tag="Finalize", kw_only=True):
 
 
 class Invalidate(Kept, frozen=True, tag="Invalidate", kw_only=True):
-    """The origin does not hold what was recorded: it has to be shipped again."""
+    """A replica finds that the origin lacks the generation recorded as shipped, so the head must be shipped again."""
 
     is_durable = True
 
 
 class Evict(Kept, frozen=True, tag="Evict", kw_only=True):
-    """This replica deletes the parts of the current version, or proposes to evict its inline body or its register.
+    """A replica deletes its parts of the current version, or proposes to evict the inline body or the register.
 
-    `is_uploading`: does an unfinished upload refer to one of them? `has_returned`: may the origin have had these bytes
-    before, with others in between?
+    `is_uploading` is true if an unfinished upload refers to one of the parts. `has_returned` is true if the origin may
+    have held the same bytes before, with other content in between.
     """
 
     generation: Count
@@ -465,16 +487,17 @@ class Evict(Kept, frozen=True, tag="Evict", kw_only=True):
 
 
 class Respond(Event, frozen=True, tag="Respond", kw_only=True):
-    """The client of a write-through gets its response: the origin holds its generation, or a newer one."""
+    """A node responds to a write-through request, because the origin holds the write's generation or a newer one."""
 
     generation: Count
 
 
 class Guard(Event, frozen=True, tag="Guard", kw_only=True):
-    """A change was checked against the lock of a version. `spec/retention/manifest.toml` replays these.
+    """A node has checked a change against the object lock of a version.
 
-    It `removes` the version, or else asks for the retention in `mode` and `until_ms`. `quorum_time_ms` is the time that
-    most clocks had reached.
+    If `removes` is true, the change would remove the version. Otherwise it requests the retention in `mode` and
+    `until_ms`. `quorum_time_ms` is the time that a majority of clocks had reached. `spec/retention/manifest.toml`
+    replays these events.
     """
 
     version: Count
@@ -490,17 +513,18 @@ class Guard(Event, frozen=True, tag="Guard", kw_only=True):
 
 
 class AsOf(msgspec.Struct, frozen=True, array_like=True):
-    """The last `commit` of a disk's events that something includes; 0 if there was none."""
+    """The number of the last durable event on one disk that a scan reflects. `commit` is 0 if there was none."""
 
     disk: Positive
     commit: Count
 
 
 class Scan(msgspec.Struct, frozen=True, tag_field="event", tag="Scan", kw_only=True):
-    """A replica's response to a list: its paths that start with `prefix` and follow `after`, up to `until` if not all.
+    """A replica responds to a listing with its paths that start with `prefix` and follow `after`.
 
-    `digest` is the XOR of a hash of each of the `count` paths with the ballot accepted there. Tombstones do not count,
-    and delete markers only `with_markers`. `as_of` says up to which event of each disk the response goes.
+    `until` is the last path covered, or null if the response is complete. `digest` is the XOR of a hash of each of the
+    `count` paths with its accepted ballot. Tombstones are not counted, and delete markers only if `with_markers` is
+    true. `as_of` gives the last event of each disk that the response reflects.
     """
 
     is_durable: ClassVar[bool] = False
@@ -515,7 +539,7 @@ class Scan(msgspec.Struct, frozen=True, tag_field="event", tag="Scan", kw_only=T
 
 
 class Item(msgspec.Struct, frozen=True, array_like=True):
-    """A path in a list, with its head."""
+    """An entry in a `List` event: a path and a description of its head."""
 
     path: str
     generation: Count
@@ -525,10 +549,10 @@ class Item(msgspec.Struct, frozen=True, array_like=True):
 
 
 class List(msgspec.Struct, frozen=True, tag_field="event", tag="List", kw_only=True):
-    """A page of a list, as answered: paths that start with `prefix` and follow `after`, up to `next_after` if not all.
+    """A coordinator returns one page of a listing of the paths that start with `prefix` and follow `after`.
 
-    Its causes are the replicas' answers (Scan) that it was merged from.
-    Items have only their current version unless the list includes older ones.
+    `next_after` is the end of the page, or null on the last page. The causes are the replicas' responses (`Scan`) from
+    which the page was merged. Items have only their current version, unless the listing includes older versions.
     """
 
     is_durable: ClassVar[bool] = False
@@ -540,7 +564,7 @@ class List(msgspec.Struct, frozen=True, tag_field="event", tag="List", kw_only=T
 
 
 OF_REQUESTS: Final = (Propose, Acknowledge, Read, List, Respond)
-"""The events that answers to clients rest on."""
+"""The kinds of events on which responses to clients are based. Their lines can carry the client's request id."""
 
 TraceEvent = (
     Restart
@@ -587,4 +611,4 @@ TraceEvent = (
     | OriginEvent
     | SiteEvent
 )
-"""Every kind of event, for one path, several, or all; in the order of `spec/README.md`."""
+"""The union of the kinds of trace events, in the order in which `spec/README.md` lists them."""

@@ -1,12 +1,12 @@
-"""What a replica may delete: tombstones, and parts that no head refers to. Pure.
+"""The pure rules for when a replica may delete tombstones, and parts that no head refers to.
 
-A *tombstone* may be forgotten (spec: Collect of Healing.tla) once every replica was asked, and none holds, or can still
-accept, anything older. If the path goes to the origin, its deletion must also be finalized there (`tiering.py`). No
-clock is involved: the minimum age of a tombstone is checked elsewhere, for retries, and safety does not depend on it.
+A *tombstone* may be forgotten (spec: Collect of Healing.tla) once every replica has reported that it neither holds nor
+can still accept anything older. If the path has an origin, the deletion must also be finalized there (`tiering.py`).
+Safety does not depend on clocks. The minimum age of a tombstone exists for retries, and is checked elsewhere.
 
-A node keeps the *parts* that heads in its own registers refer to, including older versions, and those of any upload
-that is neither completed nor aborted. It need not know what others have accepted: nobody relies on this node's copy of
-a part unless this node has accepted a head that refers to it (impl/node/replica/part_pinning.py).
+A node keeps the *parts* that the heads in its own registers refer to, including older versions, and the parts of all
+unfinished uploads. The node need not know what other nodes have accepted, because its copy of a part is relied on only
+if the node has itself accepted a head that refers to the part (impl/node/replica/part_pinning.py).
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -18,9 +18,11 @@ from impl.protocol.messages import State
 
 
 def is_forgettable(register: Register) -> bool:
-    """Is this a tombstone that the origin does not need any more?
+    """Return whether a register is a tombstone that neither its origin nor its version registers still need.
 
-    It never needs one left by a request that found nothing: the path was never written, or its deletion is forgotten.
+    The deletion must be shipped and finalized, if the path has an origin. That does not apply to a tombstone left by a
+    request that found nothing, because the path was never written or its deletion was already collected. `may_collect`
+    checks the other replicas.
     """
     if register.head is not None and register.head.index is not None:
         return False  # the registers of its last versions are still to be deleted
@@ -28,9 +30,9 @@ def is_forgettable(register: Register) -> bool:
 
 
 def _may_forget_record(register: Register) -> bool:
-    """Is the deletion finalized in the origin, or does it have no origin? (spec: ForgetRecord of Tiering)
+    """Return whether a deletion is finalized at its origin, or has no origin (spec: ForgetRecord of Tiering.tla).
 
-    The record is forgotten with the tombstone, and then no node would ship the deletion again.
+    The record of the shipment is deleted with the tombstone, and no node would ship the deletion again afterwards.
     """
     if not register.origin:
         return True
@@ -39,7 +41,11 @@ def _may_forget_record(register: Register) -> bool:
 
 
 def may_collect(accepted: Ballot, group: ReplicaSet, states: Mapping[str, State]) -> bool:
-    """Has every replica reported that it accepted exactly this, or that it has nothing and accepts nothing older?"""
+    """Return whether the replicas' reports allow the tombstone with the ballot `accepted` to be deleted.
+
+    `states` holds the reports by node id. Every replica in `group` must either have accepted exactly that ballot, or
+    have accepted nothing and promised at least that ballot.
+    """
     return all(
         node in states and (states[node].accepted == accepted or _accepts_nothing_older(states[node], accepted))
         for node in group.nodes
@@ -47,12 +53,19 @@ def may_collect(accepted: Ballot, group: ReplicaSet, states: Mapping[str, State]
 
 
 def may_have_accepted(register: Register) -> Ballot:
-    """The highest ballot that may ever have been accepted here; refusals report it."""
+    """Return the highest ballot that a register may ever have accepted, for reporting in a refusal.
+
+    If the register may have been collected, its accepted ballot is unknown, and its promise is the upper bound.
+    """
     return register.promised if register.is_floor else register.accepted
 
 
 def needs_no_tombstone(register: Register, found: State) -> bool:
-    """Is this a tombstone that is forgotten here, or was never needed? If adopted, it would return forever."""
+    """Return whether `found`, another replica's state, is a tombstone that the local register should not adopt.
+
+    This is so if the register has accepted nothing, and has promised at least the tombstone's ballot. Replicas would
+    otherwise keep copying a collected tombstone back to each other.
+    """
     is_tombstone = found.head is None or not found.head.versions
     return is_tombstone and _accepts_nothing_older(register, found.accepted)
 
@@ -68,9 +81,14 @@ def on_collect(
     accepted: Ballot,
     states: Mapping[str, State],
 ) -> Step:
-    """Forget what every replica has reported, if it is still here (spec: Collect).
+    """Return the step that deletes the row of a tombstone (spec: Collect).
 
-    The row is deleted. The promise and the highest generation are kept in the slot's floor.
+    The step is taken only if the register is still a forgettable tombstone at the ballot `accepted`. Its promise and
+    generation are preserved in the slot's floor.
+
+    Args:
+        read: The trace id of the read that gathered `states`.
+        states: The reports of all replicas, by node id. The caller must have checked them with `may_collect`.
     """
     if register.accepted != accepted or not is_forgettable(register):
         return Step(register, False, None)
@@ -92,22 +110,26 @@ def on_collect(
 
 
 def named_by(head: Head) -> Iterator[Version]:
-    """The versions of a head that have parts."""
+    """Yield the versions in a head whose bodies are stored as parts."""
     for version in head.versions:
         if version.parts:
             yield version
 
 
 def named_by_uploads(registers: Iterable[Head]) -> set[PartRef]:
-    """The parts that unfinished uploads refer to; their registers do not name a slot, so these hold for all slots."""
+    """Return all parts that the given heads of unfinished uploads' registers refer to.
+
+    These registers do not record a slot, so the parts must be kept in every slot.
+    """
     return {ref for head in registers for version in head.versions for ref in version.parts}
 
 
 def grace_is_over(
     unused_since_s: Mapping[tuple[int, str], float], now_s: float, grace_s: float
 ) -> list[tuple[int, str]]:
-    """The parts that have been unused for at least `grace_s` without interruption, sorted.
+    """Return, sorted, the parts that have been continuously unused for at least `grace_s`.
 
-    `grace_s` is above 0, so a part that is seen unused for the first time has to wait for a later pass.
+    `unused_since_s` maps each (slot, digest) to the time when the part was first seen unused. `grace_s` must be
+    positive, so that a part is never deleted in the pass that first sees it unused.
     """
     return sorted(part for part, since_s in unused_since_s.items() if now_s - since_s >= grace_s)

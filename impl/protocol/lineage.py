@@ -1,12 +1,14 @@
-"""What a head remembers of the heads before it, whose requests may still reach the origin. Pure.
+"""The lineage of a head: a summary of the path's earlier heads, whose requests may still reach the origin.
 
-A late request replaces only what its sender expected there: nothing, or the bytes of a still older head. So it can
-destroy a body only if these bytes have *returned*: they were there before, and something else came in between. Any
-other body may be evicted as soon as it is shipped. Spec: HasReturned and IsFirst of TieringMC.tla.
+Requests are conditional, so a delayed request can replace only what its sender expected at the origin: no object, or
+the bytes of a still older head. It can therefore destroy a body only if those bytes have *returned*, meaning that they
+were there before, with something else in between. For example, after writes of A, B and A, a delayed request to replace
+A with B succeeds. Any body that has not returned may be evicted as soon as it is shipped. Spec: HasReturned and IsFirst
+of TieringMC.tla.
 
-The origin compares its own ETags, which the heads do not have. So bodies are compared instead, and count as equal
-unless they are known to differ. This assumes that different bytes get different ETags, and that an ETag which looks
-like an MD5 either is that of the bytes, or never comes again.
+The origin compares its own ETags, which heads do not have. This pure module therefore compares bodies, and treats them
+as equal unless they are known to differ. It assumes that different bytes get different ETags, and that an ETag which
+looks like an MD5 either is the MD5 of the bytes or never recurs.
 """
 
 import hashlib
@@ -19,9 +21,9 @@ from msgspec.structs import replace
 from impl.base.model import ENVELOPE, Fingerprint, Head, Lineage, attribute
 
 FORMER_MAX: Final = 64
-"""After this many different bodies, any bytes may have been there."""
+"""The maximum number of earlier bodies that a lineage remembers. Beyond it, every new body counts as a repeat."""
 SINGLE_BYTES_MAX: Final = 5 * 1024 * 1024
-"""A larger body may be sent as a multipart upload."""
+"""The size above which a body may be shipped to the origin as a multipart upload."""
 
 PUT: Final = "PutObject"
 COMPLETE: Final = "CompleteMultipartUpload"
@@ -33,29 +35,33 @@ _BY_MD5: Final = -1
 
 
 def lineage_of(head: Head) -> Lineage:
-    """A head's lineage. Most heads have the same one, and do not store it."""
+    """Return a head's lineage, the summary of its path's earlier shipments. Most heads store none, and get `FIRST`."""
     return head.lineage or FIRST
 
 
 def is_first(head: Head) -> bool:
-    """Is no older request alive that could undo this head? One for an absent object may outlive its register."""
+    """Return whether a head is its register's first shipment, so that no older request can undo it at the origin.
+
+    A deletion after generation 1 never qualifies, because a delayed request to create the object may outlive an
+    earlier, forgotten register.
+    """
     return head.generation == 1 or not (lineage_of(head).earlier or head.deleted)
 
 
 def only_creates(head: Head) -> bool:
-    """Has every request of this register had the condition that the object is absent?"""
+    """Return whether every request that a head's register has sent to the origin required the object to be absent."""
     return head.lineage is None and not head.origin_etag
 
 
 def earlier_operations(head: Head) -> set[str]:
-    """The S3 operations that may have shipped the heads before this one."""
+    """Return the names of the S3 operations, such as "PutObject", that may have shipped a path's earlier heads."""
     lineage = lineage_of(head)
     used = {PUT: lineage.earlier, DELETE: lineage.has_deletion, COMPLETE: lineage.has_multipart}
     return {name for name, is_used in used.items() if is_used}
 
 
 def own_operations(head: Head) -> set[str]:
-    """The S3 operations that may ship this head."""
+    """Return the names of the S3 operations, such as "PutObject", that may be used to ship a head to its origin."""
     if head.deleted:
         return {DELETE}
     has_parts = len(head.parts) > 1 or head.stored_bytes > SINGLE_BYTES_MAX
@@ -63,7 +69,11 @@ def own_operations(head: Head) -> set[str]:
 
 
 def following(found: Head | None, head: Head) -> Head:
-    """`head`, the next generation after `found`, with its lineage."""
+    """Return the new `head` with a lineage that accounts for `found`, the head that it replaces, if any.
+
+    The lineage records which requests and bodies may have been sent to the origin, and whether the new body may repeat
+    an earlier one.
+    """
     if found is None or not (found.origin or found.lineage):
         return admitting(head) if head.origin_etag and not head.is_imported else head
     if found.is_imported and head.is_imported and found.origin_etag == head.origin_etag:
@@ -86,14 +96,22 @@ def following(found: Head | None, head: Head) -> Head:
 
 
 def admitting(head: Head) -> Head:
-    """The head, if its requests may replace the object with its `origin_etag`, which no head has described."""
+    """Return the head with the origin's object `head.origin_etag` added to the earlier bodies in its lineage.
+
+    Use this function when shipments may replace an object that no head has described. Unless its ETag looks like an
+    MD5, the object is assumed to match any body.
+    """
     lineage, etag = lineage_of(head), head.origin_etag
     theirs = Fingerprint(None, _BY_MD5, crc32(etag.encode())) if is_md5(etag) else ANY_BYTES
     return replace(head, lineage=replace(lineage, former=_with(lineage.former, theirs)))
 
 
 def may_have_undone(sent: Head, newest: Head) -> bool:
-    """Could the condition of the request that shipped `sent` have held after the shipment of a newer head?"""
+    """Return whether the request that shipped `sent` could have overwritten a newer head at the origin.
+
+    `newest` is the path's current head. The result is true if the request's precondition could still have held after a
+    newer head was shipped.
+    """
     if newest.generation <= sent.generation:
         return False
     if newest.deleted or lineage_of(newest).has_returned:
@@ -102,17 +120,17 @@ def may_have_undone(sent: Head, newest: Head) -> bool:
 
 
 def is_md5(etag: str) -> bool:
-    """Does this ETag look like an MD5?"""
+    """Return whether an unquoted ETag looks like an MD5, that is, consists of 32 lowercase hexadecimal digits."""
     return bool(_MD5.fullmatch(etag))
 
 
 def is_multipart(etag: str) -> bool:
-    """Does this ETag look like that of a multipart upload?"""
+    """Return whether an ETag looks like the ETag of a multipart upload, which contains a hyphen."""
     return "-" in etag
 
 
 _Parts = list[tuple[int, str]] | None
-"""The sizes and digests of a body's pieces; None if it has none here."""
+"""The size and SHA-256 of each piece of a body, or None for a deleted or imported head."""
 
 
 def _parts(head: Head) -> _Parts:
@@ -124,7 +142,7 @@ def _parts(head: Head) -> _Parts:
 
 
 def _fingerprints(head: Head, parts: _Parts) -> list[Fingerprint]:
-    """By each method that applies, the best first."""
+    """Return the fingerprints of a body, best first: by its parts, by its MD5 or, failing both, by its size."""
     found = []
     if parts is not None:
         sizes, digests = [size for size, _ in parts], "".join(digest for _, digest in parts)

@@ -1,13 +1,14 @@
-"""Which nodes are alive: a view in the manner of SWIM, for routing and for people, never for safety. Pure.
+"""A pure SWIM failure detector, whose view of live nodes serves routing and operators, but never safety.
 
-A. Das, I. Gupta, A. Motivala, "SWIM", DSN 2002: if a node does not answer a ping, others are asked to ping it (section
-3.1). If none can reach it, it is suspected, and declared down only later (4.2). News spreads with the pings that nodes
-exchange anyway (4.1). A node that learns of bad news about itself refutes it, by raising its own age. As clusters are
-small, and every node pings every other one, a ping carries all that its sender knows.
+The design follows A. Das, I. Gupta and A. Motivala, "SWIM", DSN 2002. If a node does not answer a ping, other nodes are
+asked to ping it (section 3.1). If none can reach it, the node is first suspected, and only later declared down (4.2).
+Reports, called *rumours*, travel with the regular pings (4.1). A node refutes a bad rumour about itself by raising its
+*age*, the version number of its status. Clusters are small and every node pings every other, so each ping carries its
+sender's whole view.
 
-A rumour replaces another one about the same node if its age is newer, or if the age is the same and the health worse.
-So views merge in any order, any number of times, to one result. Acceptors, quorums and reads never use this view (it is
-not in spec/register/Register.tla): a wrong view costs time, and nothing else.
+A rumour replaces another about the same node if its age is higher, or if the age is equal and the health is worse.
+Views therefore converge regardless of the order and repetition of merges. Acceptors, quorums and reads never depend on
+the view (it is not in spec/register/Register.tla), so a wrong view only costs time.
 """
 
 from collections.abc import Collection, Iterable
@@ -17,21 +18,21 @@ from typing import Final
 import msgspec
 
 UNREACHED_S: Final = 1.5
-"""After this long without contact, others are asked to reach a node; one and a half pings."""
+"""The time without contact, one and a half ping intervals, after which other nodes are asked to probe a node."""
 VOUCH_S: Final = 0.5
-"""How long the others have to reach it, before it is suspected."""
+"""The time that indirect probes have to reach a node before the node is suspected."""
 SUSPECT_S: Final = 3.0
-"""How long a suspect has to refute, before it is declared down."""
+"""The time that a suspected node has to refute the suspicion before it is declared down."""
 ASKED: Final = 3
-"""How many others are asked to reach a node (k in the paper)."""
+"""The maximum number of nodes that are asked to probe an unreachable node (k in the SWIM paper)."""
 
 Age = tuple[int, int]
-"""Orders a node's statements about itself: its incarnation, and a counter that each new statement raises."""
+"""The version of a node's status: its incarnation, and a counter that each announcement increments."""
 NEVER: Final[Age] = (0, 0)
 
 
 class Health(IntEnum):
-    """From good to bad: of two rumours with the same age, the worse one counts."""
+    """The liveness of a node, ordered from best to worst. Of two rumours with the same age, the worse one wins."""
 
     ALIVE = 0
     SUSPECT = 1
@@ -39,9 +40,13 @@ class Health(IntEnum):
 
 
 class Rumour(msgspec.Struct, frozen=True, array_like=True):
-    """A report about a node, with what it announced itself at this age.
+    """A report about one node's status, which nodes pass on with their pings.
 
-    `drains`: it wants no new work. `is_degraded`: one of its disks has failed. Older versions ignore the latter.
+    Attributes:
+        age: The version of the status. Only the node itself raises it, and a higher age wins.
+        health: A value of `Health`.
+        drains: Whether the node has announced that it wants no new work.
+        is_degraded: Whether the node has announced a failed disk. Older releases ignore this field.
     """
 
     node: str
@@ -52,14 +57,14 @@ class Rumour(msgspec.Struct, frozen=True, array_like=True):
 
 
 class IndirectProbe(msgspec.Struct, frozen=True):
-    """Ask each node in `through` to ping `node`, and to report whether it answered."""
+    """An instruction to ask each node in `through` to ping `node`, and to report whether it answered."""
 
     node: str
     through: tuple[str, ...]
 
 
 class _Other:
-    """Another node. `probed_s` is when others were asked to reach it, `suspected_s` when it became a suspect."""
+    """The liveness state of a peer. `probed_s` is when indirect probes began, and `suspected_s` when suspicion did."""
 
     def __init__(self, node: str) -> None:
         self.rumour = Rumour(node, NEVER, Health.DOWN)
@@ -70,7 +75,11 @@ class _Other:
 
 
 class LivenessView:
-    """One node's view of the cluster. All times are in seconds, by its own monotonic clock."""
+    """A node's view of which cluster members are alive, suspected or down.
+
+    The class does no I/O. The caller reports contacts and rumours, calls `tick` periodically, and passes all times in
+    seconds of its own monotonic clock.
+    """
 
     def __init__(self, node: str, incarnation: int, others: Collection[str]) -> None:
         self._own = Rumour(node, (incarnation, 1), Health.ALIVE)
@@ -78,36 +87,36 @@ class LivenessView:
         self._turn = 0
 
     def follow(self, others: Collection[str]) -> None:
-        """The cluster has these other nodes from now on."""
+        """Replace the set of other nodes to track. A new node counts as down until a rumour about it arrives."""
         self._others = {other: self._others.get(other) or _Other(other) for other in sorted(others)}
 
     def health(self, node: str) -> Health:
-        """The health of a node; one that is not in the cluster is down."""
+        """Return the health of a node. This node is always alive, and a node outside the cluster is down."""
         if node == self._own.node:
             return Health.ALIVE
         other = self._others.get(node)
         return Health.DOWN if other is None else Health(other.rumour.health)
 
     def drains(self, node: str) -> bool:
-        """Has the node announced that it wants no new work?"""
+        """Return whether a node has announced that it wants no new work."""
         if node == self._own.node:
             return self._own.drains
         other = self._others.get(node)
         return other is not None and other.rumour.drains
 
     def is_degraded(self, node: str) -> bool:
-        """Has the node announced a failed disk?"""
+        """Return whether a node has announced that one of its disks has failed."""
         if node == self._own.node:
             return self._own.is_degraded
         other = self._others.get(node)
         return other is not None and other.rumour.is_degraded
 
     def rumours(self) -> list[Rumour]:
-        """All that this node reports to others, itself first; nothing about nodes that never reported."""
+        """Return the status reports to send with a ping: this node's own, then one for each peer ever heard of."""
         return [self._own, *(each.rumour for each in self._others.values() if each.rumour.age > NEVER)]
 
     def announce_draining(self, drains: bool) -> None:
-        """Announce that this node wants no new work, or wants it again."""
+        """Announce in future pings that this node wants no new work or, if `drains` is false, that it accepts work."""
         if drains != self._own.drains:
             incarnation, count = self._own.age
             self._own = msgspec.structs.replace(self._own, age=(incarnation, count + 1), drains=drains)
@@ -119,7 +128,11 @@ class LivenessView:
             self._own = msgspec.structs.replace(self._own, age=(incarnation, count + 1), is_degraded=is_degraded)
 
     def merge(self, rumours: Iterable[Rumour], now_s: float) -> bool:
-        """Merge another node's rumours; True if one was wrong about this node, which must refute it now."""
+        """Merge the rumours received from a peer into the view.
+
+        Returns:
+            Whether a rumour about this node was wrong. The caller should then send `rumours` at once to refute it.
+        """
         refutes = False
         for rumour in rumours:
             if rumour.node == self._own.node:
@@ -129,18 +142,18 @@ class LivenessView:
         return refutes
 
     def reached(self, node: str, now_s: float) -> None:
-        """The node has answered this one, or one that was asked to reach it."""
+        """Record that a node has answered a direct or an indirect ping."""
         if node in self._others:
             other = self._others[node]
             other.reached_s, other.is_lost, other.probed_s = now_s, False, None
 
     def lost(self, node: str) -> None:
-        """The connection to a node is lost; others may know whether it is alive."""
+        """Record that the connection to a node was lost, so that the next `tick` asks other nodes to probe it."""
         if node in self._others:
             self._others[node].is_lost = True
 
     def tick(self, now_s: float) -> list[IndirectProbe]:
-        """Update the view as time passes; returns the probes to send."""
+        """Mark silent nodes as suspected or down when their timeouts expire, and return the indirect probes to send."""
         probes = []
         for node, other in self._others.items():
             health = other.rumour.health
@@ -168,7 +181,7 @@ class LivenessView:
         other.rumour = rumour
 
     def _refute(self, rumour: Rumour) -> bool:
-        """Raise this node's age above a rumour about it that is bad, or dates from an earlier incarnation."""
+        """Raise this node's age above a rumour that would override its own status, and return whether it did so."""
         own = self._own
         if not _beats(rumour, own):
             return False
@@ -176,7 +189,7 @@ class LivenessView:
         return True
 
     def _through(self, node: str) -> tuple[str, ...]:
-        """Which nodes to ask to reach `node`: live ones, in rotation."""
+        """Return up to `ASKED` live nodes, chosen in rotation, that should probe `node`."""
         living = [name for name, each in self._others.items() if name != node and each.rumour.health == Health.ALIVE]
         if not living:
             return ()

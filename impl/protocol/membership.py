@@ -1,9 +1,9 @@
-"""Who is in the cluster, where each slot is, and how both change. Pure; spec/membership/Membership.tla.
+"""The pure rules for changing a cluster's nodes and the placement of its slots (spec/membership/Membership.tla).
 
-Each change makes the next epoch. Operators change only what is wanted: nodes, weights, racks, replication. Slots follow
-in *moves*. During a move a slot has two replica sets, its source and its target, and every quorum is one of both. The
-move ends at the target once its *receivers* have copied the slot. It may be abandoned at any time, as the source has
-missed nothing.
+Each change creates the next epoch. Operators change only the desired state: nodes, weights, racks and replication.
+Slots then follow in *moves*. During a move, a slot has two replica sets, its source and its target, and every operation
+needs a quorum of both. The move finishes once its *receivers* have copied the slot. A move can be abandoned at any
+time, because the source has missed nothing.
 """
 
 from collections import Counter
@@ -22,17 +22,18 @@ from impl.protocol.messages import State
 from impl.protocol.placement import Site, Table, place
 
 MEMBERS_MAX: Final = 255
-"""Including those that were removed: a byte names one."""
+"""The maximum number of members, including removed ones. A placement identifies each member by one byte."""
 BYTES_PER_S: Final = 64 * 1024 * 1024
 
 MemberState = Literal["active", "leaving", "dead", "removed"]
-"""Slots are placed on active nodes. One that is leaving or dead is removed once it holds none."""
+"""The state of a member. Only active nodes get slots, and a leaving or dead node is removed once it holds none."""
 
 
 class Member(msgspec.Struct, frozen=True):
-    """A node. Its addresses are host:port; those of the first nodes are empty, as every configuration has them.
+    """The entry for one node in the cluster's membership.
 
-    With `placed_as`, it gets the slots of the node of that name, which it has replaced; so no other slot moves.
+    The addresses have the form host:port. They are empty for the founding nodes, which every configuration lists. If
+    `placed_as` names a node that this node has replaced, this node gets that node's slots, so that no other slot moves.
     """
 
     node: str
@@ -45,7 +46,10 @@ class Member(msgspec.Struct, frozen=True):
 
 
 class Placement(msgspec.Struct, frozen=True):
-    """Where all slots are: `holders` has `factor` positions in the list of members for each."""
+    """The replicas of all slots, in compact form.
+
+    `holders` has `factor` consecutive bytes for each slot, and each byte is an index into `Membership.members`.
+    """
 
     factor: int
     write_quorum: int
@@ -53,7 +57,12 @@ class Placement(msgspec.Struct, frozen=True):
 
 
 class Pace(msgspec.Struct, frozen=True):
-    """How fast each receiver copies, and how long a node may be down before it is declared dead (0: forever)."""
+    """The settings that control the speed and the automatic start of rebalancing.
+
+    Attributes:
+        bytes_per_s: The rate at which each receiving node may copy data.
+        dead_after_s: How long a node may be down before it is declared dead, or 0 for never.
+    """
 
     bytes_per_s: int = BYTES_PER_S
     is_paused: bool = False
@@ -61,10 +70,16 @@ class Pace(msgspec.Struct, frozen=True):
 
 
 class Membership(msgspec.Struct, frozen=True, dict=True):
-    """The cluster in one epoch. `factor` and `write_quorum` are what is wanted; it `is_stable` once all that holds.
+    """The nodes of a cluster and the placement of its slots in one epoch.
 
-    During a move there is a `target`, and `move` is the epoch in which it began. `unclaimed` are the slots that their
-    first preferred replica has left.
+    Attributes:
+        factor: The desired number of replicas, which `placement` may not have reached yet.
+        write_quorum: The desired size of a write quorum.
+        placement: The current replicas of each slot, which are the source during a move.
+        target: The placement that a move is heading for, or None if no move is in progress.
+        move: The epoch in which the current move began, or 0.
+        unclaimed: The slots whose original preferred replica has left, so that a first write cannot skip the prepare.
+        is_stable: Whether rebalancing has finished.
     """
 
     epoch: int
@@ -79,32 +94,35 @@ class Membership(msgspec.Struct, frozen=True, dict=True):
     pace: Pace = Pace()
 
     def nodes(self, *states: MemberState) -> tuple[str, ...]:
-        """The nodes in these states; without any, all that ever were members."""
+        """Return the ids of the nodes in the given states or, without arguments, of all past and present members."""
         return tuple(member.node for member in self.members if not states or member.state in states)
 
     @property
     def serving(self) -> tuple[str, ...]:
-        """The nodes that may coordinate. No other counts a reply, so no other needs to learn of a lost disk."""
+        """The ids of the nodes that may coordinate operations, which are the active and the leaving nodes.
+
+        Only these nodes count replies, so only they need to learn of a lost disk.
+        """
         return self.nodes("active", "leaving")
 
     @property
     def present(self) -> tuple[str, ...]:
-        """The nodes that may hold slots."""
+        """The ids of the nodes that may hold slots, which are all members that have not been removed."""
         return self.nodes("active", "leaving", "dead")
 
     def member(self, node: str) -> Member | None:
-        """The entry of a node, if it ever was a member."""
+        """Return the entry of a node, even a removed one, or None if the node was never a member."""
         return next((member for member in self.members if member.node == node), None)
 
     def table(self, placement: Placement) -> Table:
-        """A placement by the names of nodes."""
+        """Decode a compact placement into the node ids of each slot's replicas."""
         nodes, factor = self.nodes(), placement.factor
         names = [nodes[position] for position in placement.holders]
         return tuple(tuple(names[first : first + factor]) for first in range(0, len(names), factor))
 
     @cached_property
     def groups(self) -> Sequence[ReplicaSet]:
-        """The replica set of each slot; a joint one if it is moving."""
+        """The replica set of each slot, indexed by slot. A moving slot has a joint set of its old and new replicas."""
         unclaimed, target = frozenset(self.unclaimed), self.target or self.placement
 
         @cache
@@ -126,17 +144,23 @@ class Membership(msgspec.Struct, frozen=True, dict=True):
 
     @cached_property
     def slots_moving(self) -> int:
-        """How many slots have two replica sets."""
+        """The number of slots whose replicas or write quorum the current move changes."""
         return sum(bool(group.sides) for group in self.groups)
 
     @cached_property
     def receiving(self) -> Counter[str]:
-        """How many slots each node copies in this move."""
+        """The number of slots that each node must copy in the current move, by node id."""
         return Counter(node for group in self.groups for node in receivers(group))
 
 
 class AgreedCopy(msgspec.Struct, frozen=True, gc=False):
-    """A head that a quorum of a slot's source has accepted at `ballot`, by the `states` that it reported to `read`."""
+    """A head that a new replica may copy, because a quorum of the slot's old replicas has accepted it at `ballot`.
+
+    Attributes:
+        move: The epoch in which the slot's move began.
+        read: The trace id of the read that gathered the reports.
+        states: The reports of the replicas that agree, by node id.
+    """
 
     move: int
     read: str
@@ -146,13 +170,16 @@ class AgreedCopy(msgspec.Struct, frozen=True, gc=False):
 
 
 def founded(sites: Sequence[Site], table: Table, write_quorum: int) -> Membership:
-    """Epoch 0: the cluster as it was initialised."""
+    """Return the membership of a new cluster (epoch 0), from its nodes and the initial replicas of each slot."""
     members = tuple(Member(site.node_id, site.rack, site.weight) for site in sites)
     return Membership(0, members, len(table[0]), write_quorum, _placement(members, table, write_quorum))
 
 
 def receivers(group: ReplicaSet) -> tuple[str, ...]:
-    """The nodes that must copy a slot before its move ends: its new replicas, or all if its quorums change."""
+    """Return the nodes that must copy a slot before its move can finish, or () if the slot is not moving.
+
+    These are the new replicas, or all target replicas if the number of replicas or the write quorum changes.
+    """
     if not group.sides:
         return ()
     source, target = group.sides
@@ -161,9 +188,13 @@ def receivers(group: ReplicaSet) -> tuple[str, ...]:
 
 
 def wanting(now: Membership, members: Sequence[Member], factor: int, write_quorum: int) -> Membership:
-    """The membership with these entries added or replaced, and this replication; a move is abandoned (spec: Abandon).
+    """Return the membership with `members` added or updated, and with a new desired factor and write quorum.
 
-    It is `now` if nothing differs. Raises InvalidArgument or MembershipConflict if the cluster could not get there.
+    Any move in progress is abandoned (spec: Abandon). If nothing differs, `now` itself is returned.
+
+    Raises:
+        InvalidArgument: The factor or the write quorum is unsafe or out of range.
+        MembershipConflict: There would be too few active nodes or too many members, or a slot would have no quorum.
     """
     merged = tuple({member.node: member for member in (*now.members, *members)}.values())
     wanted = replace(now, members=merged, factor=factor, write_quorum=write_quorum)
@@ -175,7 +206,10 @@ def wanting(now: Membership, members: Sequence[Member], factor: int, write_quoru
 
 
 def goal(now: Membership) -> Table:
-    """Where the slots will be in the end. With too few nodes, that is where they are until more are added."""
+    """Return the replicas that each slot will have when rebalancing is complete.
+
+    If there are fewer active nodes than the replication factor, the result is the current placement.
+    """
     active = now.nodes("active")
     if len(active) < now.factor:
         return now.table(now.placement)
@@ -189,7 +223,11 @@ def goal(now: Membership) -> Table:
 
 
 def advanced(now: Membership) -> Membership:
-    """The membership with the next move begun (spec: Begin), or stable if the slots are at their goal."""
+    """Return the membership with the next move towards `goal` begun (spec: Begin). No move may be in progress.
+
+    If all slots are already in place, the result is marked as stable instead, and the leaving and dead nodes that hold
+    no slots are removed.
+    """
     assert now.target is None, "one move at a time"
     states = {member.node: member.state for member in now.members}
     table = tuple(_towards(old, new, states) for old, new in zip(now.table(now.placement), goal(now), strict=True))
@@ -203,7 +241,10 @@ def advanced(now: Membership) -> Membership:
 
 
 def repairing(now: Membership, absent: Collection[str]) -> Membership | None:
-    """The membership with a move begun that only replaces dead replicas, by nodes that are not absent; if it can."""
+    """Return the membership with a move begun that only replaces dead replicas, or None if none can be replaced.
+
+    The nodes in `absent` are not chosen as replacements.
+    """
     states = {member.node: member.state for member in now.members}
     members = tuple(replace(each, state="leaving") if each.node in absent else each for each in now.members)
     pairs = zip(now.table(now.placement), goal(replace(now, members=members, factor=now.placement.factor)), strict=True)
@@ -213,21 +254,32 @@ def repairing(now: Membership, absent: Collection[str]) -> Membership | None:
 
 
 def finished(now: Membership) -> Membership:
-    """The membership after its move (spec: Finish)."""
+    """Return the membership after its current move, with the target as the new placement (spec: Finish)."""
     assert now.target is not None, "there is a move"
     left = (slot for slot, group in enumerate(now.groups) if group.preferred != group.target.preferred)
     return replace(now, placement=now.target, target=None, move=0, unclaimed=tuple(sorted({*now.unclaimed, *left})))
 
 
 def may_follow_its_end(moving: Membership, other: Membership) -> bool:
-    """Could `other`, chosen or only proposed, be the Finish of this move, or come after that?"""
+    """Return whether the membership `other` leaves open that the move in `moving` has finished (spec: Finish).
+
+    The result is true if `other`, whether chosen or only proposed, could be the epoch that finishes the move or a later
+    one.
+    """
     if other.epoch <= moving.epoch or other.move == moving.move:
         return False
     return other.epoch > moving.epoch + 1 or other.placement != moving.placement
 
 
 def agreed_on(move: int, read: str, source: ReplicaSet, states: Mapping[str, State], donor: str) -> AgreedCopy | None:
-    """The head that `donor` has sent in full, if a quorum of the source agrees on it."""
+    """Return the head of the node `donor` if a quorum of `source` has accepted the same ballot, otherwise None.
+
+    Args:
+        move: The epoch in which the slot's move began.
+        read: The trace id of the read that gathered `states`.
+        source: The slot's old replicas.
+        states: The replicas' reports, by node id. The report of `donor` must contain the complete head.
+    """
     whole = states.get(donor)
     if whole is None or not whole.accepted:
         return None
@@ -236,9 +288,11 @@ def agreed_on(move: int, read: str, source: ReplicaSet, states: Mapping[str, Sta
 
 
 def on_copy(register: Register, floor: Register, path: str, agreed: AgreedCopy) -> Step:
-    """Take over a head of a slot that moves here, with the promises of those who agree on it (spec: Copy).
+    """Return the step that stores a head of a slot which is moving to this node (spec: Copy).
 
-    `floor` is what a path without a row has in this slot. Unlike a promise in a row, it does not stand in the way.
+    The register also takes the highest promise of the replicas that agree on the head. The step is not taken if the
+    register has promised a higher ballot, unless it has already accepted this head or equals `floor`, the register of
+    paths without a row.
     """
     ballot, head = agreed.ballot, agreed.head
     if not (register == floor or register.promised <= ballot or register.accepted == ballot):
@@ -262,12 +316,19 @@ def on_copy(register: Register, floor: Register, path: str, agreed: AgreedCopy) 
 
 
 def on_drop(register: Register, path: str) -> Step:
-    """Delete a register of a slot that this node does not hold (spec: Drop). Its promise has moved with the slot."""
+    """Return the step that deletes a register in a slot that this node does not hold (spec: Drop).
+
+    The register's promise is not kept, because it has moved to the new replicas with the slot.
+    """
     return Step(UNPROMISED, True, events.Drop(path=path), forgets=True)
 
 
 def _towards(old: tuple[str, ...], new: tuple[str, ...], states: Mapping[str, MemberState]) -> tuple[str, ...]:
-    """Swap one replica at a time, a dead one first: those that stay are then a quorum, however slow the new one is."""
+    """Return a slot's replicas after one move from `old` towards `new`.
+
+    Unless the number of replicas changes, only one is swapped, a dead one first. The replicas that stay then form a
+    quorum, however slow the new one is.
+    """
     coming = [node for node in new if node not in old]
     if len(old) != len(new):
         return (*(node for node in old if node in new), *coming)

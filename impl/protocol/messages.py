@@ -1,9 +1,9 @@
-"""The messages between nodes about one register. No I/O: `impl/cluster/peers.py` encodes and sends them.
+"""The messages that nodes exchange about one register. `impl/cluster/peers.py` encodes and sends them.
 
-`cause` is the id of the trace event that sent the message ("" without tracing). The receiver's event refers to it,
-which is how the checker orders events of different nodes.
+`cause` is the id of the trace event that sent a message, or "" without tracing. The receiver's event refers to that id,
+which is how the checker orders the events of different nodes.
 
-Also the terms of read leases, on which holders and replicas must agree (Leases.tla).
+The module also defines the durations of read leases, on which holders and replicas must agree (Leases.tla).
 """
 
 from typing import Final
@@ -14,7 +14,7 @@ from impl.base.model import BUCKETS_START, CONTROL_START, UPLOADS_START, Ballot,
 
 
 class Prepare(msgspec.Struct, frozen=True, tag="prepare", array_like=True):
-    """Ask for a promise not to accept anything below `ballot`."""
+    """A request that a replica promise to accept nothing below `ballot` (phase 1 of Paxos)."""
 
     path: str
     ballot: Ballot
@@ -22,7 +22,10 @@ class Prepare(msgspec.Struct, frozen=True, tag="prepare", array_like=True):
 
 
 class Accept(msgspec.Struct, frozen=True, tag="accept", array_like=True):
-    """Ask to accept `head` at `ballot`, and to promise `next` with it (NO_BALLOT: nothing further)."""
+    """A request that a replica accept `head` at `ballot` (phase 2 of Paxos).
+
+    The replica also promises `next`, the ballot for the coordinator's next write, unless that is NO_BALLOT.
+    """
 
     path: str
     ballot: Ballot
@@ -32,9 +35,12 @@ class Accept(msgspec.Struct, frozen=True, tag="accept", array_like=True):
 
 
 class Read(msgspec.Struct, frozen=True, tag="read", array_like=True):
-    """Ask what is accepted. `read` identifies the read in traces; without `body`, the head omits its inline body.
+    """A request that a replica report its accepted ballot and head for a path.
 
-    `holder` is the sender, if it also asks for a read lease (spec: Leases).
+    Attributes:
+        read: The id of the read in traces.
+        body: Whether the reported head includes its inline body.
+        holder: The sender's node id if it also requests a read lease (Leases.tla), otherwise "".
     """
 
     path: str
@@ -44,12 +50,17 @@ class Read(msgspec.Struct, frozen=True, tag="read", array_like=True):
 
 
 class State(msgspec.Struct, frozen=True, tag="state", array_like=True):
-    """The acceptor's state after a step it took, or as a read found it.
+    """A replica's successful reply to a prepare, accept or read request, with the resulting state of its register.
 
-    One shape answers all three requests, as in the spec: an acceptor that accepted with `next` has promised `next`.
-    `event` is the id of the acceptor's own trace event. Promises and reports also state what is recorded about the
-    origin (`Archived`), and whether it refuses the head (`Refused`), for a replica that takes the head over.
-    `is_granted`: the report comes with the read lease that was asked for.
+    All three requests share one reply, as in the spec, because an accept also promises the `next` ballot. Replies to
+    prepares and reads include the origin fields, for a replica that copies the head.
+
+    Attributes:
+        event: The id of the replica's trace event, or "".
+        archived: The generation that the origin is known to hold, or 0.
+        is_finalized: Whether no request older than that generation can still reach the origin.
+        quarantined: The reason why the origin refuses the head, or None.
+        is_granted: Whether the requested read lease was granted.
     """
 
     promised: Ballot
@@ -63,10 +74,10 @@ class State(msgspec.Struct, frozen=True, tag="state", array_like=True):
 
 
 class Refusal(msgspec.Struct, frozen=True, tag="refusal", array_like=True):
-    """The step was refused because a higher ballot is promised; nothing changed.
+    """A replica's reply that a request's ballot is too low for its promise, so that nothing has changed.
 
-    `accepted` shows whether the acceptor may have taken this very step before: a duplicate request is refused, and the
-    answer to the first one may be lost.
+    `accepted` shows whether the replica may have accepted the same request before. A duplicate request is refused too,
+    and the reply to the original may have been lost.
     """
 
     promised: Ballot
@@ -75,14 +86,14 @@ class Refusal(msgspec.Struct, frozen=True, tag="refusal", array_like=True):
 
 
 class Failure(msgspec.Struct, frozen=True, tag="failure", array_like=True):
-    """The node was unable to take the step: `reason` is one of FAILURE_REASONS."""
+    """A replica's reply that it could not process a request. `reason` is one of `FAILURE_REASONS`."""
 
     reason: str
     detail: str = ""
 
 
 class Archived(msgspec.Struct, frozen=True, array_like=True):
-    """Notice that the origin holds this generation of a path, as the sender has recorded; no reply (spec: Confirm)."""
+    """A one-way notification that the sender has recorded this generation as held by the origin (spec: Confirm)."""
 
     path: str
     generation: int
@@ -91,7 +102,7 @@ class Archived(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Refused(msgspec.Struct, frozen=True, array_like=True):
-    """Notice that the origin refuses this generation of a path, or that an operator has dropped it; no reply."""
+    """A one-way notification that the origin refuses this generation of a path, or that an operator has dropped it."""
 
     path: str
     generation: int
@@ -105,8 +116,11 @@ Reply = State | Refusal | Failure
 
 
 LEASE_S: Final = 1.0
-"""How long a holder may rely on a read, from before it asked."""
+"""The time for which a node may use a read lease, measured from before it requested the lease."""
 GRANT_MS: Final = 1100
-"""How long a replica waits for a holder that does not answer. The difference allows for clocks of different rates."""
+"""The time after which a replica treats a read lease as expired if its holder does not answer a recall.
+
+The time exceeds `LEASE_S` to allow for clocks that run at different rates.
+"""
 LEASED: Final = (BUCKETS_START, CONTROL_START, UPLOADS_START)
-"""The prefixes of the registers that are leased: many requests read them, and few change them."""
+"""The path prefixes of the registers that use read leases, because many requests read them and few change them."""

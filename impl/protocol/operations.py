@@ -18,10 +18,15 @@ from impl.protocol.write_ids import Attempt
 
 
 class Condition(msgspec.Struct, frozen=True):
-    """A precondition on the current version, or on the version that a delete or an amend names.
+    """A write's precondition on the current version, or on the version that a delete or an amend names.
 
-    absent: `If-None-Match: *`; exists: `If-Match: *`; etag_is / etag_is_not: one ETag, unquoted; generation_is: the
-    expected generation (0: never written).
+    `kind` is one of:
+
+    - "none": the write is unconditional.
+    - "absent": there must be no object (`If-None-Match: *`).
+    - "exists": there must be an object (`If-Match: *`).
+    - "etag_is" or "etag_is_not": the object must have, or must not have, the unquoted `etag`.
+    - "generation_is": the head must have `generation`, where 0 means that the path was never written.
     """
 
     kind: ConditionKind = "none"
@@ -39,19 +44,19 @@ class _Write(msgspec.Struct, frozen=True):
     """The name of the kind in Heads.tla and in traces."""
 
     write_id: str | None = None
-    """Identifies the write. If the head remembers this id, the write returns its first outcome and changes nothing."""
+    """The idempotency key. If the head remembers this id, the write returns its first outcome and changes nothing."""
     condition: Condition = NO_CONDITION
     updated_at_ms: int = 0
     attempt: Attempt | None = None
-    """Set if a client may repeat the write (`write_ids.py`)."""
+    """The details of this delivery if a client may retry the write, otherwise None (`write_ids.py`)."""
     clearance: Clearance = NO_CLEARANCE
     """The time and the rights with which the write is checked against an object lock."""
     load: Load | None = None
     """The older versions that the write needs, and that have moved out of the head (`versions.py`)."""
     is_flush: bool = False
-    """True if the write only repeats in a version's register what its object has decided. No lock applies then."""
+    """Whether the write only copies a change of an object's head to a version register, bypassing object locks."""
     id_base: int = 0
-    """Added to the generation to make the id of a version. It is 0 unless the site has replaced a lost one."""
+    """The offset added to the generation to form a version id. It is 0 unless the site has replaced a lost one."""
     terms: OriginTerms = NO_ORIGIN
 
 
@@ -67,12 +72,15 @@ class _NewVersion(_Write, frozen=True):
 
     attributes: Attributes = ()
     versioned: bool = False
-    """If true, the write adds a version. Otherwise it replaces the null version."""
+    """Whether the write adds a new version instead of replacing the null version."""
     restores: Restored | None = None
 
 
 class Put(_NewVersion, frozen=True):
-    """Writes an object. Either `body` has its bytes, or `parts` refers to parts that are already stored."""
+    """A write that stores an object.
+
+    Either `body` has its bytes, or `parts` refers to parts that are already stored.
+    """
 
     operation = "put"
 
@@ -84,13 +92,13 @@ class Put(_NewVersion, frozen=True):
 
 
 class Mark(_NewVersion, frozen=True):
-    """Writes a delete marker: the object counts as deleted, and its older versions stay."""
+    """A write that creates a delete marker, so that the object counts as deleted but keeps its older versions."""
 
     operation = "mark"
 
 
 class Delete(_Write, frozen=True):
-    """Removes one version. A head without versions is a tombstone."""
+    """A write that permanently removes one version. Removing the last version leaves a tombstone."""
 
     operation = "delete"
 
@@ -98,7 +106,7 @@ class Delete(_Write, frozen=True):
 
 
 class Amend(_Write, frozen=True):
-    """Replaces the attributes of one version, such as its tags, and keeps its body."""
+    """A write that replaces the attributes of one version, such as its tags, and keeps its body."""
 
     operation = "amend"
 
@@ -119,26 +127,32 @@ class Forget(Delete, frozen=True):
 
 
 class Read(msgspec.Struct, frozen=True):
-    """Proposes the head unchanged, which completes a write that only some replicas have accepted."""
+    """A change that proposes the head unaltered, which completes a write that only some replicas have accepted."""
 
 
 class Recode(msgspec.Struct, frozen=True):
-    """Puts `parts` in the place of the head's parts with the same bytes, for example stripes in place of copies."""
+    """A change that replaces a head's references to parts with those in `parts` that have the same digests.
+
+    For example, it switches a body from replicated parts to erasure-coded stripes. The generation stays the same.
+    """
 
     parts: tuple[PartRef, ...]
 
 
 class Release(msgspec.Struct, frozen=True):
-    """Takes versions out of the head once they have their own registers (spec: Release of Versions.tla)."""
+    """A change that removes versions from a head once their own registers are up to date.
+
+    `flushed` lists the pending entries that have been written to those registers. Spec: Release of Versions.tla.
+    """
 
     flushed: tuple[Pending, ...]
     id_base: int = 0
 
 
 class Admit(msgspec.Struct, frozen=True):
-    """Lets shipments replace the origin's object with this ETag (spec: Admit of Tiering.tla).
+    """A change that allows shipments to replace the origin's object with this ETag (spec: Admit of Tiering.tla).
 
-    With a `generation`, it applies only to that generation. Without one, it applies to any head that is not an import.
+    The change applies only to the head with `generation` or, if that is None, to any head that was not imported.
     """
 
     etag: str
@@ -146,14 +160,17 @@ class Admit(msgspec.Struct, frozen=True):
 
 
 class Assign(msgspec.Struct, frozen=True):
-    """Gives the head with this generation an origin, which queues the head for shipping."""
+    """A change that gives a head an origin, and so queues it for shipping, if the head still has `generation`."""
 
     origin: str
     generation: int
 
 
 class Evict(msgspec.Struct, frozen=True):
-    """Leaves the inline body or the deletion of this generation to the origin (spec: Evict of Tiering.tla)."""
+    """A change that drops a shipped inline body or deletion from the head, leaving the origin to provide it.
+
+    The change applies only if the head still has `generation`. Spec: Evict of Tiering.tla.
+    """
 
     generation: int
 

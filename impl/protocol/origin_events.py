@@ -70,8 +70,8 @@ class _OfPages(_Event, frozen=True, kw_only=True):
 class Fetch(_OfPages, frozen=True, kw_only=True):
     """A node caches pages of one version of an object.
 
-    `exchange` identifies the requests that have fetched them for `origin_key`. It is empty if another request had the
-    bytes at hand, and for the record of a version. If `is_labelled` is true, `version` ends with a generation.
+    `exchange` identifies the requests that fetched the pages for `origin_key`. It is empty if another request already
+    had the bytes, and for the record of a version. If `is_labelled` is true, `version` ends with a generation.
     """
 
     exchange: str

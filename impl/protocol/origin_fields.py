@@ -15,26 +15,29 @@ from impl.protocol.lineage import admitting, following
 
 
 class OriginTerms(msgspec.Struct, frozen=True):
-    """What a write says about the origin of its path."""
+    """The fields of a write that select the new head's origin, and the object that the head may replace there."""
 
     origin: str = ""
     """The id of the origin to which the new head is shipped. A head that already has an origin keeps that one."""
     reassigns: int = 0
-    """If the write finds this generation, `origin` replaces the head's origin after all."""
+    """The generation that the write must find for `origin` to replace the head's existing origin, or 0 for never."""
     origin_etag: str = ""
     """The ETag of another writer's object, which shipments of the new head may replace (spec: Admit)."""
     is_blind: bool = False
-    """True if no client has seen what the origin holds under this key."""
+    """Whether the write is made without any client having seen the origin's object under this key."""
 
 
 NO_ORIGIN: Final = OriginTerms()
 
 
 def with_origin(terms: OriginTerms, found: Head | None, head: Head, *, is_import: bool) -> Head:
-    """Return the newly written `head` with its origin. `found` is the head that it replaces.
+    """Return the newly written `head` with its origin set. `found` is the head that it replaces, if any.
 
-    A path keeps the origin that it was shipped to, which would otherwise go on showing a replaced object. So a write
-    that began before its bucket's origin was changed does not undo the move of its path.
+    A path keeps the origin to which it was shipped, because that origin would otherwise go on showing a replaced
+    object. A write that began before the bucket's origin changed therefore does not undo the move of its path.
+
+    `terms.origin` is used instead if the path has no origin, if the write is an import or replaces one, or if
+    `terms.reassigns` is the generation of `found`.
     """
     origin = terms.origin
     if found is not None and found.origin and found.generation != terms.reassigns and not is_import:
@@ -43,7 +46,11 @@ def with_origin(terms: OriginTerms, found: Head | None, head: Head, *, is_import
 
 
 def with_admitted(terms: OriginTerms, admits: str, found: Head | None, head: Head) -> Head:
-    """Return the newly written `head` with the ETag that it may replace at the origin: `admits`, or the old one."""
+    """Return the newly written `head` with the ETag of the origin's object that its shipment may replace.
+
+    That ETag is `admits` or, if `admits` is "", is normally inherited from the previous head `found`. The function also
+    sets `blind_since`, the generation from which the path was written without reading the origin.
+    """
     is_inherited = found is not None and (head.is_imported or not found.is_unread)
     etag = admits or (found.origin_etag if found and is_inherited else "")
     since = _blind_since(terms, admits, found, head)
@@ -51,7 +58,10 @@ def with_admitted(terms: OriginTerms, admits: str, found: Head | None, head: Hea
 
 
 def with_lineage(terms: OriginTerms, found: Head | None, head: Head) -> Head:
-    """Return the newly written `head` with its memory of the requests that may still reach the origin."""
+    """Return the newly written `head` with its lineage, the summary of requests that may still reach the origin.
+
+    `found` is the head that it replaces, if any.
+    """
     return admitting(following(found, head)) if terms.origin_etag else following(found, head)
 
 
@@ -70,9 +80,10 @@ def assigned(found: Head, origin: str) -> Head:
 
 
 def evicted(found: Head) -> Head:
-    """Return a head that leaves its inline body, or its deletion, to the origin (spec: Evict).
+    """Return the head without the inline body or the deletion that the origin now provides (spec: Evict).
 
-    A body that was written here becomes a part, so that it is verified against its digest when it is fetched.
+    A body that was written through this cluster becomes a reference to a part, so that it is verified against its
+    digest when it is fetched. A tombstone stops hiding the origin's object.
     """
     if not found.version_ids:
         return dropped(found)

@@ -1,12 +1,13 @@
-"""Which nodes hold a slot, and on which of their disks. Pure.
+"""The pure functions that choose the nodes that hold each slot, and the disk on each node.
 
-The table is computed at first init, and persisted (first wins); after that, only moves change it (membership.py). The
-disks of a node have a table of their own (disks.py).
+The placement table is computed and stored when the cluster is initialised, and the first table stored wins. Afterwards
+only moves change it (membership.py). The disks of a node have a separate table (disks.py).
 
-Weighted rendezvous hashing (highest random weight; Schindelhauer and Schomaker's logarithmic method for weights): each
-node scores -weight / ln(u) with u drawn from a hash of (slot, node), the highest scores win. So a node's share follows
-its weight, and adding or removing one moves only the slots it gains or had. A rack holds at most one replica of a slot
-while there are racks left; the first node of a set is the slot's preferred coordinator.
+Placement uses weighted rendezvous hashing, with Schindelhauer and Schomaker's logarithmic method. Each node scores
+-weight / ln(u), where u comes from a hash of the slot and the node, and the highest scores win. A node's share
+therefore follows its weight, and adding or removing a node moves only the slots that it gains or had. A rack gets a
+second replica of a slot only if every rack already has one. The first node of a replica set is the slot's preferred
+coordinator.
 """
 
 import math
@@ -18,7 +19,7 @@ import xxhash
 
 
 class Site(msgspec.Struct, frozen=True):
-    """A node as placement sees it: its rack, and its capacity (the sum of its disks' weights)."""
+    """A node as an input to placement, with its rack and its relative capacity (the sum of its disks' weights)."""
 
     node_id: str
     rack: str
@@ -26,18 +27,18 @@ class Site(msgspec.Struct, frozen=True):
 
 
 Table = tuple[tuple[str, ...], ...]
-"""slot -> its replica set, preferred coordinator first."""
+"""The node ids of each slot's replicas, indexed by slot, with the preferred coordinator first."""
 
 
 def place(sites: Sequence[Site], factor: int, total_slots: int) -> Table:
-    """The replica set of every slot: `min(factor, len(sites))` distinct nodes each."""
+    """Return the replicas of every slot: `min(factor, len(sites))` distinct nodes, in different racks if possible."""
     return tuple(_replicas(slot, sites, factor) for slot in range(total_slots))
 
 
 def homes(slot: int, sites: Sequence[Site], width: int) -> tuple[str, ...]:
-    """The node for each of the `width` shards of a slot's stripes.
+    """Return the id of the node that should hold each of the `width` shards of a stripe in this slot.
 
-    No node gets a second shard while another has none, and the racks get as equal numbers as that allows.
+    No node gets a second shard while another has none. Within that rule, shards are spread evenly over racks.
     """
     ranked = _ranked(slot, sites)
     on_node: Counter[str] = Counter()
@@ -52,9 +53,9 @@ def homes(slot: int, sites: Sequence[Site], width: int) -> tuple[str, ...]:
 
 
 def place_on_disks(node_id: str, weights: Mapping[int, float], total_slots: int) -> tuple[int, ...]:
-    """slot -> the number of the node's disk that keeps it; `weights` maps disk numbers to weights.
+    """Return the number of the disk for each slot on a node. `weights` maps disk numbers to their weights.
 
-    Every slot has a disk, even if the node holds no replica of it: parts for other nodes may pass through.
+    Every slot gets a disk even if the node is not its replica, because parts for other nodes may pass through.
     """
     if len(weights) == 1:
         return tuple(weights) * total_slots
@@ -62,7 +63,7 @@ def place_on_disks(node_id: str, weights: Mapping[int, float], total_slots: int)
 
 
 def rank_disks(node_id: str, weights: Mapping[int, float], slot: int) -> tuple[int, ...]:
-    """The numbers of a node's disks, by their scores for a slot; the highest first."""
+    """Return a node's disk numbers in their order of preference for a slot. `weights` maps disk numbers to weights."""
     return tuple(sorted(weights, key=lambda disk: (-_score(slot, Site(f"{node_id}/{disk}", "", weights[disk])), disk)))
 
 

@@ -1,7 +1,7 @@
-"""The coordinator's decisions in one attempt: counting replies, choosing what to propose, keeping the fast path. Pure.
+"""The pure decisions of a coordinator: counting replies, choosing the proposal, and when to skip the prepare.
 
-`impl/node/coordinator/coordinator.py` sends and waits. Spec: Prepare, Propose, Claim, Acknowledge, Read of
-spec/register/Register.tla.
+`impl/node/coordinator/coordinator.py` sends the requests and waits for the replies. Spec: Prepare, Propose, Claim,
+Acknowledge and Read of spec/register/Register.tla.
 """
 
 from collections.abc import Mapping
@@ -20,9 +20,12 @@ Verdict = Literal["quorum", "impossible"]
 
 
 class Tally:
-    """Counts the replies to one request until enough replicas took the step, or too few are left that could.
+    """A count of the replies to one prepare or accept request, which succeeds once `needed` replicas have granted it.
 
-    `taken` maps a node to its state after the step; `highest` is the highest ballot that a refusal reported.
+    Attributes:
+        taken: The state of each replica that has granted the request, by node id.
+        highest: The highest promised ballot that any refusal has reported.
+        failures: The failure or the error of each replica that could not answer, by node id.
     """
 
     def __init__(self, group: ReplicaSet, ballot: Ballot, needed: int, step: Literal["prepare", "accept"]) -> None:
@@ -37,7 +40,12 @@ class Tally:
         self._is_doubtful = False
 
     def add(self, node: str, reply: Reply | AmberioError) -> Verdict | None:
-        """Count one replica's response; returns the verdict once there is one, and may return it again later."""
+        """Count the reply or the error of one replica. Call this method at most once for each replica.
+
+        Returns:
+            "quorum" if enough replicas have granted the request, "impossible" if too few remain that could, or None
+            while undecided. Later calls return the verdict again.
+        """
         self._waiting -= 1
         if isinstance(reply, State):
             if (reply.accepted if self._accepting else reply.promised) == self.ballot:
@@ -55,16 +63,20 @@ class Tally:
 
     @property
     def nobody_can_have_taken_it(self) -> bool:
-        """Is it certain that no replica has taken the step? Then a failed attempt left nothing behind.
+        """Whether it is certain that no replica has granted the request, so that the failed attempt had no effect.
 
-        A replica that refuses the step, and has accepted nothing as high, has not taken it and never will.
+        Every replica must have replied. A refusal is proof only if the replica's accepted ballot is below the
+        request's. A timeout or an I/O error is never proof.
         """
         refused = all(isinstance(f, Failure) and f.reason != "io_error" for f in self.failures.values())
         return not self.taken and self._waiting == 0 and refused and not self._is_doubtful
 
 
 class JointTally(Tally):
-    """The same for a slot that is moving: it takes a quorum of this `size` on each side."""
+    """A count of prepare or accept replies for a moving slot, which needs a quorum of both its old and new replicas.
+
+    `size` returns the required number of replicas for each of the two sets.
+    """
 
     def __init__(self, group: ReplicaSet, ballot: Ballot, size: QuorumSize, step: Literal["prepare", "accept"]) -> None:
         super().__init__(group, ballot, group.certain(size), step)
@@ -81,9 +93,11 @@ class JointTally(Tally):
 
 
 class Lease(msgspec.Struct, frozen=True):
-    """The right to propose at `ballot` without a prepare: the states of a read quorum that promised it by accepting.
+    """A coordinator's right to propose at `ballot` without a prepare.
 
-    It is held in memory only. Another coordinator's prepare ends it, which this node notices at its next proposal.
+    `states` holds, by node id, the replies of a read quorum that promised the ballot while accepting the previous
+    proposal. The lease exists only in memory. Another coordinator's prepare ends it, which this node notices at its
+    next proposal.
     """
 
     ballot: Ballot
@@ -91,7 +105,14 @@ class Lease(msgspec.Struct, frozen=True):
 
 
 class Proposal(msgspec.Struct, frozen=True):
-    """What to send in Accept, and the operation's result once it is chosen."""
+    """The content of a coordinator's accept request, and the result that the operation has if it is chosen.
+
+    Attributes:
+        next: The ballot that replicas are to promise for the next write, or NO_BALLOT.
+        found: The head to which the change was applied.
+        counted: The ids of the replicas whose promises the proposal is based on.
+        causes: The ids of those promises' trace events.
+    """
 
     ballot: Ballot
     next: Ballot
@@ -102,30 +123,41 @@ class Proposal(msgspec.Struct, frozen=True):
 
 
 def may_claim(node: str, group: ReplicaSet, own: Register) -> bool:
-    """May this node propose at the register's lowest ballot without a prepare? (spec: Claim)"""
+    """Return whether a node may make a path's first proposal at the lowest ballot, without a prepare (spec: Claim).
+
+    The node must be the preferred replica, and its `own` register must never have promised anything.
+    """
     return node == group.preferred and is_unpromised(own)
 
 
 def still_holds(lease: Lease, promised: Ballot) -> bool:
-    """May this lease still be valid? Not if an acceptor has `promised` a higher ballot since.
+    """Return whether a lease to skip the prepare may still be valid, given the ballot that one replica has promised.
 
-    It may not have promised this one yet, if its disk was slower than a quorum. Safety does not need this check, as the
-    acceptors refuse a lease that has ended. But a refused proposal may have been accepted by a replica that did not
-    answer, which would leave the outcome unknown although nothing is broken.
+    The result is false if the replica has promised a higher ballot, or nothing at all. A lower promise is acceptable,
+    because the replica's disk may have been slower than the quorum.
+
+    Safety does not depend on this check, because replicas refuse a lease that has ended. However, a refused proposal
+    may have been accepted by a replica that did not answer, which would needlessly leave the outcome unknown.
     """
     return NO_BALLOT < promised <= lease.ballot
 
 
 def highest_accepted(states: Mapping[str, State]) -> State:
-    """Of a quorum's states, the one with the highest accepted ballot: only its head may be chosen (spec: Found).
+    """Return the state with the highest accepted ballot, whose head a new proposal must build on (spec: Found).
 
-    If none has accepted anything, the one that knows of the highest forgotten generation.
+    `states` holds a quorum's replies by node id. If no replica has accepted anything, the result is the state that
+    knows the highest collected generation.
     """
     return max(states.values(), key=lambda state: (state.accepted, state.head.generation if state.head else 0))
 
 
 def propose(change: Change, ballot: Ballot, following: Ballot, states: Mapping[str, State]) -> Proposal:
-    """The proposal at `ballot`, from the states of a read quorum that promised it (spec: Propose)."""
+    """Apply a change to the latest head in `states`, and return the proposal to send at `ballot` (spec: Propose).
+
+    Args:
+        following: The ballot that replicas are to promise for the next write, or NO_BALLOT.
+        states: The replies of a read quorum that has promised `ballot`, by node id.
+    """
     assert states, "a proposal rests on promises"
     found = highest_accepted(states).head
     return Proposal(
@@ -139,7 +171,10 @@ def propose(change: Change, ballot: Ballot, following: Ballot, states: Mapping[s
 
 
 def lease_after(proposal: Proposal, tally: Tally, group: ReplicaSet) -> Lease | None:
-    """The lease after an accepted proposal, if a read quorum promised `next` with its replies; else None."""
+    """Return the lease to skip the next prepare, or None unless a read quorum has promised `proposal.next`.
+
+    `tally` holds the replies to the proposal's accept request.
+    """
     promised = {
         node: State(state.promised, state.accepted, proposal.result.head, state.event)
         for node, state in tally.taken.items()
@@ -152,10 +187,11 @@ def lease_after(proposal: Proposal, tally: Tally, group: ReplicaSet) -> Lease | 
 
 
 def lowest_sent(sent_at_generation: int | None, result: Result) -> int | None:
-    """The lowest generation that any proposal of one operation would make, now that `result` is proposed, too.
+    """Return the lowest generation that any proposal of one operation would create, including the new `result`.
 
-    None if no proposal would make one. Each attempt may build on another head: the highest that its promises report
-    may never have been chosen, and the next attempt need not find it. Yet either proposal may still be chosen.
+    `sent_at_generation` is the value for the earlier attempts. None means that no proposal would create a generation.
+    The minimum is needed because attempts may build on different heads, some of which were never chosen, and any of the
+    proposals may still be chosen.
     """
     if result.outcome != "applied" or result.head is None:
         return sent_at_generation
@@ -164,10 +200,14 @@ def lowest_sent(sent_at_generation: int | None, result: Result) -> int | None:
 
 
 def window_has_passed(sent_at_generation: int, found: Head | None) -> bool:
-    """May our own earlier proposal have been chosen, and since have dropped out of the head's recent writes?
+    """Return whether an operation's earlier proposal may have been applied, and be too old for `found` to record.
 
-    `sent_at_generation` is that of `lowest_sent`. If so, applying the change again could apply it twice, so its outcome
-    must be reported as unknown. A head that was created after earlier ones were forgotten knows none of their writes.
+    If so, a retry could apply the change twice, so the outcome must be reported as unknown. A head records only its
+    recent writes, and none from before its path was last collected.
+
+    Args:
+        sent_at_generation: The lowest generation that the operation has proposed (`lowest_sent`).
+        found: The path's current head.
     """
     if found is None:
         return False
@@ -177,10 +217,14 @@ def window_has_passed(sent_at_generation: int, found: Head | None) -> bool:
 
 
 class ReadTally:
-    """Counts what replicas report to a quorum read (spec: Read).
+    """A count of the replicas' replies to a quorum read (spec: Read).
 
-    It is decided when enough replicas for both quorums report the same accepted ballot: then its head is chosen, and
-    nothing newer was chosen before the read began. `reports` is the number of replicas that have reported.
+    The read succeeds when enough replicas for both a read quorum and a write quorum report the same accepted ballot.
+    That ballot's head is then chosen, and nothing newer was chosen before the read began.
+
+    Attributes:
+        reports: The number of replicas that have reported a state.
+        decided: The agreed ballot and the agreeing states by node id, or None until there is a quorum.
     """
 
     def __init__(self, group: ReplicaSet) -> None:
@@ -191,6 +235,12 @@ class ReadTally:
         self.decided: tuple[Ballot, dict[str, State]] | None = None
 
     def add(self, node: str, reply: Reply | AmberioError) -> Verdict | None:
+        """Count the reply or the error of one replica. Call this method at most once for each replica.
+
+        Returns:
+            "quorum" if enough replicas agree with this reply, "impossible" if no ballot can reach a quorum, or else
+            None.
+        """
         self._waiting -= 1
         if isinstance(reply, State):
             self.reports += 1
@@ -205,7 +255,7 @@ class ReadTally:
 
 
 class JointReadTally(ReadTally):
-    """The same for a slot that is moving: enough replicas of each side must report the same ballot."""
+    """A count of read replies for a moving slot, where quorums of the old and new replicas must agree on one ballot."""
 
     def __init__(self, group: ReplicaSet) -> None:
         super().__init__(group)
@@ -224,5 +274,5 @@ class JointReadTally(ReadTally):
 
 
 def read_tally(group: ReplicaSet) -> ReadTally:
-    """An empty tally for a read."""
+    """Return an empty tally for a quorum read from `group`, which is a joint tally if the slot is moving."""
     return JointReadTally(group) if group.sides else ReadTally(group)

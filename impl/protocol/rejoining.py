@@ -1,8 +1,8 @@
-"""What a node with an empty disk may conclude, and how it recovers from the other nodes. Pure; spec: Rejoin.
+"""The pure rules by which a node with an empty disk recovers its registers from other nodes (spec: Rejoin).
 
-Its promises and accepted heads are gone. So it must not vote before it has caught up with enough others, backed by
-their promises, to share a node with each quorum that it was in. `impl/node/membership/rejoiner.py` decides when to ask
-them. A single register whose row is corrupt is recovered in the same way (`impl/node/maintenance/recoverer.py`).
+The node has lost its promises and accepted heads. It must not vote until it has obtained promises and heads from enough
+other nodes to intersect every quorum that it was part of. `impl/node/membership/rejoiner.py` decides when to ask them.
+A single register with a corrupt row is recovered in the same way (`impl/node/maintenance/recoverer.py`).
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping
@@ -15,11 +15,11 @@ from impl.protocol.proposer import highest_accepted
 
 
 def may_decide(groups: Iterable[ReplicaSet], node_id: str, responded: Collection[str]) -> bool:
-    """May a node with an empty disk conclude from these responses which disk generation it begins?
+    """Return whether enough nodes have responded for a node with an empty disk to choose its new disk generation.
 
-    Any node that counted one of its votes knows the disk generation in which it was given. So in each of its replica
-    sets, the nodes that answered must include a member of every write quorum that it may have been part of, or be all
-    others.
+    Any node that has counted a vote of `node_id` knows the disk generation of that vote. In each replica set that
+    contains `node_id`, the responders must therefore intersect every write quorum that it may have been part of, or be
+    all of the other nodes.
     """
     for group in groups:
         others = [node for node in group.nodes if node != node_id]
@@ -30,7 +30,10 @@ def may_decide(groups: Iterable[ReplicaSet], node_id: str, responded: Collection
 
 
 def may_count(groups: Iterable[ReplicaSet], node_id: str, reached: Collection[str]) -> bool:
-    """Are enough others reachable, in each replica set, for a vote of this node to count towards a quorum?"""
+    """Return whether a node and the peers in `reached` form a read or a write quorum in each of its replica sets.
+
+    Only then can the node's votes count towards a quorum.
+    """
     return all(
         1 + sum(node in reached for node in group.nodes if node != node_id)
         >= min(group.write_quorum, group.read_quorum)
@@ -41,24 +44,30 @@ def may_count(groups: Iterable[ReplicaSet], node_id: str, reached: Collection[st
 
 
 def enough_others(group: ReplicaSet) -> int:
-    """How many others a replica that lost its disk needs answers from (spec: EnoughOthers).
+    """Return the number of other replicas that must answer a replica that has lost its disk (spec: EnoughOthers).
 
-    Enough to include one of each write quorum, and one of each read quorum, that it was in.
+    That many replicas intersect every write quorum and every read quorum that the replica was part of.
     """
     return max(group.overlapping(group.write_quorum), min(group.write_quorum, len(group.nodes) - 1))
 
 
 def is_sole_receiver(group: ReplicaSet, node_id: str) -> bool:
-    """Is the slot moving to this node alone? Then the source suffices to recover from, until the move finishes."""
+    """Return whether a slot is moving to a replica set that consists only of this node, which is new to the slot.
+
+    Until such a move finishes, the node can recover from the old replicas alone.
+    """
     return group.target.nodes == (node_id,) and node_id not in group.source.nodes
 
 
 def on_rejoin(register: Register, path: str, ballot: Ballot, states: Mapping[str, State], group: ReplicaSet) -> Step:
-    """Take over the highest head accepted by the others, who have promised our ballot; only once (spec: Rejoin).
+    """Return the step that restores a lost register from the latest head of the other replicas (spec: Rejoin).
 
-    A head that a write quorum of them has accepted is chosen already. Any other is accepted at our own ballot, and the
-    caller proposes it to the others: at the old one, this replica may have promised not to accept it. What the replica
-    had recorded about the origin is lost, too.
+    `states` holds, by node id, the replies of the replicas that have promised this node's `ballot`. The step is not
+    taken if the register already has a promise, so it happens only once.
+
+    A head that a write quorum of the others has accepted is already chosen, and keeps its ballot. Any other head is
+    accepted at `ballot`, because this replica may once have promised not to accept the old ballot. The caller must then
+    propose that head to the others. The replica's records about the origin are not restored.
     """
     if register.promised:
         return Step(register, False, None)
@@ -85,5 +94,9 @@ def on_rejoin(register: Register, path: str, ballot: Ballot, states: Mapping[str
 
 
 def on_recover(promised_round: int, ballot: Ballot, rejoin: Callable[[Register], Step]) -> Step:
-    """Rejoin with a register whose row was lost, if the ballot is above any that may have been promised there."""
+    """Return the step that restores a register with a corrupt row, by calling `rejoin` on an empty register.
+
+    The step is not taken unless the round of `ballot` exceeds `promised_round`, an upper bound on the promise in the
+    lost row.
+    """
     return rejoin(UNPROMISED) if ballot.round > promised_round else Step(UNPROMISED, False, None)

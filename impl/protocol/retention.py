@@ -1,7 +1,7 @@
-"""Object lock: the lock of a version, and what it forbids. Pure; spec/retention/Locks.tla and Retention.tla.
+"""The pure rules of S3 object lock (spec/retention/Locks.tla and Retention.tla).
 
-The change function (`change.py`) asks these guards about the head that it changes. So no API can forget them, and no
-lock can be set between the check and the change.
+The change function (`change.py`) applies these checks to the head that it changes. No API can therefore skip them, and
+no lock can be set between the check and the change.
 """
 
 from collections.abc import Sequence
@@ -17,7 +17,13 @@ _LOCK: Final = STATE_START + "lock"
 
 
 class ObjectLock(msgspec.Struct, frozen=True):
-    """A retention in `mode` until a time since the epoch, and a legal hold. None: it was never set."""
+    """The retention and the legal hold of one version.
+
+    Attributes:
+        mode: The retention mode, or None if there is no retention.
+        until_ms: The end of the retention, in milliseconds since the Unix epoch.
+        hold: The status of the legal hold, or None if it was never set.
+    """
 
     mode: Mode | None = None
     until_ms: int = 0
@@ -28,7 +34,12 @@ NO_LOCK: Final = ObjectLock()
 
 
 class Clearance(msgspec.Struct, frozen=True):
-    """What a change can present to override a lock: a time that has passed, and the right to bypass governance."""
+    """The time and the privilege with which a write is checked against an object lock.
+
+    Attributes:
+        time_ms: A Unix time that is known to have passed. A retention that ends by then has expired.
+        bypass: Whether the write may bypass a retention in governance mode.
+    """
 
     time_ms: int = 0
     bypass: bool = False
@@ -38,10 +49,13 @@ NO_CLEARANCE: Final = Clearance()
 
 
 class QuorumTime(msgspec.Struct, frozen=True):
-    """Bounds of the time since the epoch that no minority of clocks can move to the unsafe side.
+    """A lower and an upper bound on the Unix time, which a minority of wrong clocks cannot make unsafe.
 
-    A majority of all clocks has reached `earliest_ms`, so periods end by it; it is 0 if too few are known. Neither a
-    majority nor this node's clock is beyond `latest_ms`, so periods start from it.
+    Attributes:
+        earliest_ms: A time that a majority of all clocks has reached, or 0 if too few are known. Use it to decide
+            whether a period has ended.
+        latest_ms: A time that neither this node's clock nor a majority of clocks has passed. Use it as the start of a
+            new period.
     """
 
     earliest_ms: int
@@ -49,7 +63,11 @@ class QuorumTime(msgspec.Struct, frozen=True):
 
 
 def quorum_time(own_ms: int, others_ms: Sequence[int], nodes: int) -> QuorumTime:
-    """The time in a cluster of `nodes`, from the clocks that are known (spec: QuorumTime)."""
+    """Return bounds on the current time, from this node's clock and the known clocks of its peers (spec: QuorumTime).
+
+    `nodes` is the size of the cluster. If fewer than a majority of clocks are known, the bounds are 0 and the latest
+    known clock.
+    """
     clocks, majority = sorted((own_ms, *others_ms)), nodes // 2 + 1
     if len(clocks) < majority:
         return QuorumTime(0, clocks[-1])
@@ -57,17 +75,25 @@ def quorum_time(own_ms: int, others_ms: Sequence[int], nodes: int) -> QuorumTime
 
 
 def may_remove(lock: ObjectLock, clearance: Clearance) -> bool:
-    """May a version with this lock be deleted or replaced? (spec: MayRemove)"""
+    """Return whether a version with this object lock may be deleted or replaced (spec: MayRemove).
+
+    There must be no legal hold, and any retention must have expired or be a governance retention that `clearance`
+    bypasses.
+    """
     return lock.hold != "ON" and not _binds(lock, clearance)
 
 
 def may_relock(old: ObjectLock, new: ObjectLock, clearance: Clearance) -> bool:
-    """May one lock replace another? A retention that binds can only be extended. (spec: MayRelock)"""
+    """Return whether the object lock `new` may replace `old` (spec: MayRelock).
+
+    A retention that has neither expired nor been bypassed must keep its mode, and cannot be shortened. The legal hold
+    may always change.
+    """
     return not _binds(old, clearance) or (new.mode == old.mode and new.until_ms >= old.until_ms)
 
 
 def lock_of(attributes: Attributes) -> ObjectLock:
-    """The lock of a version with these attributes."""
+    """Return the object lock stored in a version's attributes, or NO_LOCK if there is none."""
     text = attribute(attributes, _LOCK)
     if not text:
         return NO_LOCK
@@ -76,7 +102,7 @@ def lock_of(attributes: Attributes) -> ObjectLock:
 
 
 def with_lock(attributes: Attributes, lock: ObjectLock) -> Attributes:
-    """The attributes with the lock replaced."""
+    """Return a version's attributes with the object lock replaced by `lock`. NO_LOCK removes the lock."""
     text = "" if lock == NO_LOCK else f"{lock.mode or ''},{lock.until_ms},{lock.hold or ''}"
     return with_attribute(attributes, _LOCK, text)
 

@@ -27,7 +27,7 @@ class Exchange(msgspec.Struct, frozen=True):
 
 
 class Site(msgspec.Struct, frozen=True):
-    """The identity of a site. An empty `id` stands for no site."""
+    """The identity of a site, which is the set of disks of one cluster. An empty `id` stands for no site."""
 
     id: str
     lineage: str
@@ -35,7 +35,7 @@ class Site(msgspec.Struct, frozen=True):
 
 
 class FenceContent(msgspec.Struct, frozen=True):
-    """The content of a fence."""
+    """The content of a fence, the object at an exclusive origin that names the only site that may write there."""
 
     owner: Site
     state: Literal["missing", "taking", "held", "released"]
@@ -43,7 +43,10 @@ class FenceContent(msgspec.Struct, frozen=True):
 
 
 class Process(msgspec.Struct, frozen=True):
-    """One user of a fence, which ends with its incarnation. `disk` names the place where it remembers a refusal."""
+    """A user of an origin's fence, which lasts at most until its node restarts.
+
+    `disk` identifies the storage in which the process remembers that the fence has refused it.
+    """
 
     id: str
     disk: str
@@ -51,7 +54,7 @@ class Process(msgspec.Struct, frozen=True):
 
 
 class SectionVersion(msgspec.Struct, frozen=True):
-    """One version of a section of the checkpoint. `content` is a digest."""
+    """A version of one section of the cluster's checkpoint at an origin. `content` is a digest of the section."""
 
     name: str
     number: int
@@ -72,7 +75,7 @@ class _OfProcess(_OfFence, frozen=True):
 
 
 class ReadFence(_OfProcess, frozen=True):
-    """A node has read the fence in order to get a lease."""
+    """A node has read an origin's fence in order to get a lease for writing to that origin."""
 
     site: Site
     found: FenceContent
@@ -80,7 +83,10 @@ class ReadFence(_OfProcess, frozen=True):
 
 
 class WriteFence(_OfProcess, frozen=True):
-    """A node has tried to replace the fence, `waited_ms` after it had read it. `at_origin` is null if that failed."""
+    """A node has tried to overwrite an origin's fence, `waited_ms` after reading the fence.
+
+    `at_origin` is null if the write failed.
+    """
 
     new: FenceContent
     waited_ms: int
@@ -88,7 +94,7 @@ class WriteFence(_OfProcess, frozen=True):
 
 
 class InspectFence(_OfProcess, frozen=True):
-    """A node has read the fence in order to know whether it may admit writes."""
+    """A node has read an origin's fence in order to learn whether it may accept writes from clients."""
 
     site: Site
     found: FenceContent
@@ -96,15 +102,18 @@ class InspectFence(_OfProcess, frozen=True):
 
 
 class MissFence(_OfProcess, frozen=True):
-    """An inspection of the fence has found the origin unreachable."""
+    """A node could not inspect an origin's fence, because the origin was unreachable."""
 
 
 class RememberRefusal(_OfProcess, frozen=True):
-    """A node's disks record that the fence has refused it."""
+    """A node records on its disks that an origin's fence has refused it permission to write."""
 
 
 class AdmitWrite(_OfProcess, frozen=True):
-    """A client's write has passed the fence. With write-back, nothing else is checked before it is acknowledged."""
+    """A client's write has passed the check of the origin's fence.
+
+    In write-back mode, there is no further check before the write is acknowledged.
+    """
 
 
 class SendWrite(_OfProcess, frozen=True):
@@ -160,14 +169,17 @@ class ReadManifest(_OfCheckpoint, frozen=True):
 
 
 class TakeSection(_OfCheckpoint, frozen=True):
-    """A node begins to read the registers for the successor of the section `base`, which names `chunks`."""
+    """A node begins to read the registers for a new version of a checkpoint section.
+
+    `base` is the section's previous version, which consists of `chunks`.
+    """
 
     base: SectionVersion
     chunks: Chunks
 
 
 class UploadSection(_OfCheckpoint, frozen=True):
-    """A node has built a section that names `chunks`. The origin has confirmed those that are `uploaded`."""
+    """A node has built a checkpoint section from `chunks`, and the origin has confirmed the chunks in `uploaded`."""
 
     section: SectionVersion
     chunks: Chunks
@@ -175,7 +187,10 @@ class UploadSection(_OfCheckpoint, frozen=True):
 
 
 class PublishManifest(_OfCheckpoint, frozen=True):
-    """The origin has confirmed a manifest. `changes` has the old and the new version of each section that differs."""
+    """The origin has confirmed the write of a new manifest for the checkpoint.
+
+    `changes` has the old and the new version of each section that differs.
+    """
 
     sequence: int
     changes: tuple[tuple[SectionVersion, SectionVersion], ...]
@@ -183,13 +198,13 @@ class PublishManifest(_OfCheckpoint, frozen=True):
 
 
 class NoteManifest(_OfCheckpoint, frozen=True):
-    """A node is about to record in the cluster that the origin has had a manifest."""
+    """A node is about to record in the cluster that the origin has held the checkpoint manifest `sequence`."""
 
     sequence: int
 
 
 class CollectChunks(_OfCheckpoint, frozen=True):
-    """A node is about to delete the `garbage` of a published section, which names `chunks`."""
+    """A node is about to delete the chunks in `garbage`, because a published checkpoint section needs only `chunks`."""
 
     section: SectionVersion
     chunks: Chunks
@@ -197,17 +212,17 @@ class CollectChunks(_OfCheckpoint, frozen=True):
 
 
 class DeferRemoval(_OfCheckpoint, frozen=True):
-    """The shipment of a deletion begins to wait, because a saved table may name the object."""
+    """A node postpones shipping a deletion, because a table saved in the checkpoint may still refer to the object."""
 
     removal: str
 
 
 class BeginSave(_OfCheckpoint, frozen=True):
-    """A node begins to save the tables of a bucket."""
+    """A node begins to save the tables of a bucket in the checkpoint."""
 
 
 class EndSave(_OfCheckpoint, frozen=True):
-    """The checkpoint has all changes of these tables from before BeginSave."""
+    """A node has saved a bucket's tables, so the checkpoint has all their changes from before `BeginSave`."""
 
 
 class ShipRemoval(_OfCheckpoint, frozen=True):
@@ -221,7 +236,10 @@ class _OfUpgrade(_Event, frozen=True):
 
 
 class FinalizeUpgrade(_OfUpgrade, frozen=True):
-    """A node begins to finalize a cluster version. The handshakes of the `capable` members have offered it."""
+    """A node begins to finalize the upgrade to a cluster version.
+
+    `capable` lists the members that have offered the version in their handshakes.
+    """
 
     members: tuple[str, ...]
     capable: tuple[str, ...]
@@ -235,13 +253,13 @@ class ConfirmVersion(_OfUpgrade, frozen=True):
 
 
 class PrepareVersion(_OfUpgrade, frozen=True):
-    """A node that finalizes has received this answer."""
+    """The node that finalizes an upgrade has received the confirmation that `peer` has prepared the version."""
 
     peer: str
 
 
 class EnterVersion(_OfUpgrade, frozen=True):
-    """A node that finalizes decides that all members have prepared the version."""
+    """The node that finalizes an upgrade decides to enter the version, because all members have prepared it."""
 
     members: tuple[str, ...]
 

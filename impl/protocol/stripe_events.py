@@ -11,7 +11,10 @@ Copies = Annotated[tuple[tuple[str, Index], ...], Meta(description="shards, each
 
 
 class Shape(msgspec.Struct, frozen=True):
-    """A code: `k` data shards, `local` parities of equal groups of them, and `m` global parities."""
+    """The parameters of an erasure code: `k` data shards, `local` local parities and `m` global parities.
+
+    Each local parity covers one of `local` equal groups of the data shards.
+    """
 
     k: int
     local: int
@@ -26,32 +29,35 @@ class _Event(msgspec.Struct, frozen=True, tag=True, tag_field="event", kw_only=T
 
 
 class StoreShard(_Event, frozen=True, kw_only=True):
-    """A holder has fsynced a shard, or has found it intact."""
+    """A node has durably stored a shard of a stripe, or has found that it already has an intact copy."""
 
     index: Index
 
 
 class FindShards(_Event, frozen=True, kw_only=True):
-    """A holder tells a replica which shards of a stripe it has."""
+    """A node reports to a replica which shards of a stripe it holds."""
 
     indexes: tuple[Index, ...]
 
 
 class VerifyShards(_Event, frozen=True, kw_only=True):
-    """A holder has read shards and compared their digests, for another that wants to delete its copy."""
+    """A node has verified the digests of its shards, for another node that wants to delete a surplus copy."""
 
     indexes: tuple[Index, ...]
 
 
 class StoreStripe(_Event, frozen=True, kw_only=True):
-    """A coordinator has enough shards stored to propose a head that names the stripe."""
+    """A coordinator has stored enough shards (`counted`) to propose a head that refers to the stripe."""
 
     code: Shape
     counted: Copies
 
 
 class StoreOnDisks(_Event, frozen=True, kw_only=True):
-    """The same for the only node of a cluster. `on_disks` has each shard with its disk in place of the node."""
+    """The only node of a cluster has stored enough shards on its disks to propose a head that refers to the stripe.
+
+    `on_disks` lists each shard with its disk in place of the node.
+    """
 
     code: Shape
     counted: Copies
@@ -59,26 +65,26 @@ class StoreOnDisks(_Event, frozen=True, kw_only=True):
 
 
 class PinStripe(_Event, frozen=True, kw_only=True):
-    """A replica is about to accept a head that names a stripe."""
+    """A replica protects a stripe from collection, because it is about to accept a head that refers to the stripe."""
 
 
 class AdmitStripe(_Event, frozen=True, kw_only=True):
-    """A replica has found enough shards to accept such a head."""
+    """A replica has found enough shards (`counted`) to accept a head that refers to the stripe."""
 
     code: Shape
     counted: Copies
 
 
 class NameStripe(_Event, frozen=True, kw_only=True):
-    """A replica proceeds to accept the head, whose predecessor there did not name the stripe."""
+    """A replica proceeds to accept a head that refers to a stripe which its previous head did not refer to."""
 
 
 class UnpinStripe(_Event, frozen=True, kw_only=True):
-    """That head is durable at the replica, or has failed."""
+    """A replica ends the protection of `PinStripe`, because the write of the head is durable or has failed."""
 
 
 class RebuildShards(_Event, frozen=True, kw_only=True):
-    """A repair has computed shards from others, or fetched them to store them elsewhere."""
+    """A repair has computed the shards in `indexes` from `sources`, or has fetched them to store them elsewhere."""
 
     code: Shape
     sources: Copies
@@ -86,24 +92,27 @@ class RebuildShards(_Event, frozen=True, kw_only=True):
 
 
 class MarkShard(_Event, frozen=True, kw_only=True):
-    """A holder begins to find out whether it may delete a shard."""
+    """A node marks one of its shards as a candidate for deletion, before it checks whether the shard is needed."""
 
     index: Index
 
 
 class DenyStripe(_Event, frozen=True, kw_only=True):
-    """A replica tells a holder that none of its heads names a stripe, or is about to."""
+    """A replica reports to a shard's holder that none of its heads refers to the stripe, or is about to."""
 
 
 class CollectShard(_Event, frozen=True, kw_only=True):
-    """A holder deletes a shard of a stripe that all `replicas` of its slot have denied."""
+    """A node deletes a shard, because all `replicas` of the slot have reported that no head refers to the stripe."""
 
     index: Index
     replicas: tuple[str, ...]
 
 
 class RetireShard(_Event, frozen=True, kw_only=True):
-    """A holder deletes its copy of a shard, having verified the whole stripe on others of the cluster's `nodes`."""
+    """A node deletes its surplus copy of a shard, after verifying a complete set of shards (`target`).
+
+    `nodes` is the number of nodes in the cluster.
+    """
 
     index: Index
     code: Shape

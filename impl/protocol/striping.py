@@ -1,6 +1,7 @@
-"""Which shards of a stripe suffice, and which must be stored or deleted to make it whole. Pure.
+"""The pure rules for which shards can decode a stripe (an erasure-coded part), and how to repair a stripe.
 
-Spec: spec/striping/Codes.tla. Shards 0 to k-1 are the data; then come the local parities, then the global ones.
+Shards 0 to k-1 hold the data, and are followed by the local parities and then the global parities. Spec:
+spec/striping/Codes.tla.
 """
 
 from collections import defaultdict
@@ -14,11 +15,17 @@ from impl.base.model import Code, Head, PartRef
 WIDTH_MAX: Final = 20
 
 Copy = tuple[str, int]
-"""One copy of a shard: its node, and its index in the stripe."""
+"""A stored copy of a shard: the id of its node, and the shard's index in the stripe."""
 
 
 class StripePlan(NamedTuple):
-    """How a stripe gets to its homes: it ends as `target` once `missing` is stored, and `surplus` is deleted."""
+    """The changes that put each shard of a stripe on the right node. All entries are (node id, shard index) pairs.
+
+    Attributes:
+        target: The final location of every shard.
+        missing: The copies to store.
+        surplus: The copies to delete afterwards.
+    """
 
     target: tuple[Copy, ...]
     missing: tuple[Copy, ...]
@@ -26,24 +33,27 @@ class StripePlan(NamedTuple):
 
 
 def stripes_of(head: Head | None) -> list[PartRef]:
-    """The stripes of all versions of a head, each once."""
+    """Return the erasure-coded parts of all versions in a head, without duplicates."""
     versions = head.versions if head is not None else ()
     return list(dict.fromkeys(ref for version in versions for ref in version.parts if ref.code is not None))
 
 
 def groups(code: Code) -> list[tuple[int, ...]]:
-    """The data shards of each local group, followed by their parity (spec: Members)."""
+    """Return the shard indexes of each local group of a code: its data shards, then its parity (spec: Members).
+
+    For example, k=4 with two local parities gives [(0, 1, 4), (2, 3, 5)]. A code without local parities gives [].
+    """
     size = code.k // code.local if code.local else 0
     return [(*range(group * size, (group + 1) * size), code.k + group) for group in range(code.local)]
 
 
 def tolerance(code: Code) -> int:
-    """How many shards of a whole stripe may be lost, whichever they are (spec: Tolerance)."""
+    """Return the number of shards that a complete stripe can lose in the worst case (spec: Tolerance)."""
     return code.m + min(code.local, 1)
 
 
 def locally_repaired(code: Code, indexes: Iterable[int]) -> set[int]:
-    """These shards, and each one that is the only one missing in its local group (spec: Mended)."""
+    """Return the given shard indexes, plus each that is the only one missing in its local group (spec: Repaired)."""
     known = set(indexes)
     for members in groups(code):
         if sum(index not in known for index in members) == 1:
@@ -52,16 +62,21 @@ def locally_repaired(code: Code, indexes: Iterable[int]) -> set[int]:
 
 
 def is_decodable(code: Code, indexes: Iterable[int]) -> bool:
-    """Can all other shards be decoded from these? (spec: Decodable)"""
+    """Return whether the shards with these indexes suffice to reconstruct the whole stripe (spec: Decodable)."""
     known = locally_repaired(code, indexes)
     local = sum(code.k <= index < code.k + code.local for index in known)
     return len(known) - local + (0 < local == code.local) >= code.k
 
 
 def survives(code: Code, copies: Iterable[Copy], domain: Callable[[str], str] = str, at_most: int = WIDTH_MAX) -> int:
-    """How many failure domains may be lost, whichever they are; -1 if the stripe cannot be decoded (spec: Survives).
+    """Return the number of failure domains that a stripe can lose in the worst case, or -1 if it is already lost.
 
-    `domain` gives the domain of a node; by default each is its own.
+    Spec: Survives.
+
+    Args:
+        copies: The stored shards, as (node id, shard index) pairs.
+        domain: Returns the failure domain of a node, such as its rack. By default each node is its own domain.
+        at_most: The limit of the result, at which the search stops.
     """
     held: dict[str, set[int]] = defaultdict(set)
     for node, index in copies:
@@ -70,14 +85,19 @@ def survives(code: Code, copies: Iterable[Copy], domain: Callable[[str], str] = 
 
 
 def is_durable(code: Code, copies: Iterable[Copy], domain: Callable[[str], str] = str) -> bool:
-    """May a write be acknowledged? With a shard in each domain, that takes k + 1 of them (spec: IsDurable)."""
+    """Return whether enough shards of a stripe are stored to acknowledge its write (spec: IsDurable).
+
+    The stripe must survive the loss of any one failure domain, which takes at least k + 1 shards if each domain has
+    one. A code without parity only needs to be decodable. `domain` maps a node id to its failure domain.
+    """
     return survives(code, copies, domain, at_most=1) >= min(tolerance(code), 1)
 
 
 def sources(code: Code, wanted: Collection[int], available: Collection[int]) -> set[int] | None:
-    """A small set of available shards that yields the wanted ones: themselves, their local groups, or enough to decode.
+    """Return a small set of available shard indexes from which the wanted shards can be obtained, or None.
 
-    None if there are no such shards (spec: CanRebuild).
+    The function prefers the wanted shards themselves, then their local groups, and then enough shards to decode the
+    stripe. None means that the available shards do not suffice (spec: CanRebuild).
     """
     chosen = {index for index in wanted if index in available}
     for members in groups(code):
@@ -92,10 +112,14 @@ def sources(code: Code, wanted: Collection[int], available: Collection[int]) -> 
 
 
 def plan(code: Code, homes: Sequence[str], copies: Collection[Copy]) -> StripePlan:
-    """The fewest shards to store, so that each of `homes` has a different one.
+    """Return the fewest shards to store, and the copies to delete, so that each entry of `homes` has its own shard.
 
-    A shard that is at one of them stays, whatever its index: so a change of one home moves one shard. Of a stripe that
-    cannot be decoded, what is left is copied, and nothing is deleted.
+    A shard that is already on one of these nodes stays there whatever its index, so changing one home moves one shard.
+    If the stripe cannot be decoded, the remaining shards are copied to their homes, and nothing is deleted.
+
+    Args:
+        homes: The ids of the nodes that should hold the stripe, with one entry for each shard.
+        copies: The stored shards, as (node id, shard index) pairs.
     """
     seat_of = _matching(homes, copies)
     for index in range(code.width):  # where a writer would put it, if that position is free
@@ -114,7 +138,7 @@ def plan(code: Code, homes: Sequence[str], copies: Collection[Copy]) -> StripePl
 
 
 def _matching(homes: Sequence[str], copies: Collection[Copy]) -> dict[int, int]:
-    """index -> position in `homes`, for as many shards as can stay where they are (Kuhn's augmenting paths)."""
+    """Map as many shard indexes as possible to a position in `homes` that already has the shard (Kuhn's algorithm)."""
     seat_of = {index: index for index, node in enumerate(homes) if (node, index) in copies}
 
     def fill(seat: int, tried: set[int]) -> bool:

@@ -1,14 +1,17 @@
-"""What to ship to the origin, what is known to be there, and what may be evicted. Pure; spec/tiering/Tiering.tla.
+"""The pure rules for shipping heads to an origin and evicting local copies (spec/tiering/Tiering.tla).
 
-For each path, the origin holds one object or none. Shipments are conditional: the origin must still hold what the
-sender saw there, so one of two concurrent shipments is refused. An object states its generation, but the condition
-compares the ETag of its bytes. The same bytes may be written again, and then the condition of a delayed request may
-hold. So bytes that have returned (`lineage.py`) may be evicted, and a register forgotten, only once no older request
-can be alive (`is_finalized`): at once for a register's first shipment, for others after a second probe, one maximum
-request lifetime later. A request's lifetime begins when the head that it ships is read.
+For each path, the origin holds one object or none. A shipment is conditional on the origin still holding the object
+that the sender saw, so one of two concurrent shipments is refused. An object's label states its generation, but the
+condition compares only the ETag of its bytes. If the same bytes are written again, the condition of a delayed request
+may therefore hold.
 
-A shipment replaces only an object that this register's own writes made, or the one that its head has admitted. Any
-other is a conflict.
+For that reason, bytes that have returned (`lineage.py`) may be evicted, and a register may be forgotten, only once the
+shipment is *finalized*, meaning that no older request can still arrive. A register's first shipment is finalized at
+once. Any other is finalized by a second probe, one maximum request lifetime later. A request's lifetime begins when the
+head that it ships is read.
+
+A shipment replaces only an object that this register's own writes made, or the object that its head has admitted. Any
+other object is a conflict.
 """
 
 import math
@@ -34,15 +37,23 @@ from impl.protocol.versions import has_history
 
 
 class Seen(msgspec.Struct, frozen=True):
-    """What the origin holds under a key; `etag` is the origin's own.
+    """The result of probing one key at an origin, including the label that a cluster attaches to shipped objects.
 
-    `generation` is 0 for an object that this cluster did not write. For one that it did, `ship` is the id of the event
-    (Ship or Stage) that labelled it, and `write` is `write_of` the write that made it. `labelled` is the generation
-    in a label that this cluster made for this very key, even with a register that it has since forgotten.
-    It `is_inherited` if a site that this one replaces has shipped it. `record` names the rest of a label, if any.
+    impl/origin/bucket/records.py describes the records to which some fields refer.
 
-    The record or ordinary object of a version has the `name` of its body; the former its `link`, and the latter the
-    id of its `version` (impl/origin/bucket/records.py). `native` is the object's own id at an origin with versioning.
+    Attributes:
+        generation: The object's generation, or 0 if this cluster did not write the object.
+        etag: The origin's own ETag.
+        ship: The id of the trace event, Ship or Stage, that labelled the object.
+        write: The `write_of` checksum of the write that made the object.
+        labelled: The generation in a label that this cluster made for this key, even from a register that it has since
+            forgotten.
+        is_inherited: Whether the object was shipped by a lost site that this site replaces.
+        record: The name of the record that holds the rest of the label, or "".
+        name: The name of the body, if the object is a version or a version's record.
+        link: The link to the body, if the object is a version's record.
+        version: The version id, if the object is the ordinary object of a version.
+        native: The origin's own version id, if the origin has versioning.
     """
 
     is_present: bool
@@ -64,24 +75,31 @@ NOTHING: Final = Seen(False)
 
 
 WAITED_MS_MAX: Final = 10**9
-"""The longest waiting time that a trace states."""
+"""The upper limit to which waiting times in trace events are clamped."""
 
 EVICT_AFTER: Final = STATE_START + "evict-after-ms"
-"""The attribute of a version that a lifecycle rule has transitioned: 0, or the time until which it is restored."""
+"""The name of the attribute that marks a version as transitioned by a lifecycle rule.
+
+Its value is 0, or the Unix time in milliseconds until which the version is restored.
+"""
 
 Way = Literal["put", "delete", "nothing"]
 
 
 def write_of(applied: Applied) -> str:
-    """Tells apart two writes that made the same generation: of two paths, or in two clusters of the same name."""
+    """Return an eight-digit hexadecimal checksum of a write's id and time, for the label of a shipped object.
+
+    The checksum distinguishes writes that made the same generation on two paths, or in two clusters of the same name.
+    """
     return f"{crc32(f'{applied.write_id} {applied.at_ms}'.encode(errors='replace')):08x}"
 
 
 def as_ours(head: Head, seen: Seen) -> Seen:
-    """`seen`, or the same object as foreign if it does not come from this register; `head` was read after the probe.
+    """Return `seen` if this register shipped that object, or else a copy marked as foreign by a generation of 0.
 
-    A label may be of another cluster of the same name, or be copied with an object. Only chosen heads are shipped, so
-    ours name a write that the head remembers, or one that is too old for that.
+    `head` must have been read after the probe. The object's label alone is not proof, because it may come from another
+    cluster of the same name, or have been copied with an object. Only chosen heads are shipped, so a genuine label
+    names a write that the head remembers, or one that is too old to be remembered.
     """
     is_recent = any((each.generation, write_of(each)) == (seen.generation, seen.write) for each in head.recent)
     is_older = len(head.recent) == RECENT_WRITES_MAX and seen.generation < head.recent[0].generation
@@ -92,15 +110,22 @@ def as_ours(head: Head, seen: Seen) -> Seen:
 
 
 def is_conflict(head: Head, seen: Seen) -> bool:
-    """Is this another writer's object, which must not be replaced? `seen` is from `as_ours`. (spec: IsConflict)"""
+    """Return whether the origin holds another writer's object that `head` may not replace (spec: IsConflict).
+
+    `seen` must be a result of `as_ours`. The object with `head.origin_etag` has been admitted, and is not a conflict.
+    """
     return seen.is_present and not seen.generation and seen.etag != head.origin_etag
 
 
 def is_foreign(seen: Seen, exclusive_since_ms: int, began: float = math.inf) -> bool:
-    """Has someone else written this object since the origin is exclusive? If not, it may be admitted unread.
+    """Return whether another writer has modified an origin's object since this cluster became the only allowed writer.
 
-    `exclusive_since_ms` is 0 if that time has not come. `began` is the first generation of the path's register: the
-    label of a forgotten one has a lower generation.
+    An object that is not foreign may be admitted for replacement without being read. Objects shipped by a site that
+    this one replaces, or by a forgotten register of the path, are not foreign.
+
+    Args:
+        exclusive_since_ms: The time at which the origin became exclusive, or 0 if that time has not come.
+        began: The first generation of the path's register. Labels from a forgotten register have lower generations.
     """
     if seen.is_inherited:
         return False
@@ -108,19 +133,28 @@ def is_foreign(seen: Seen, exclusive_since_ms: int, began: float = math.inf) -> 
 
 
 def holds(head: Head, seen: Seen) -> bool:
-    """Does the origin hold this head, or a newer one? A deleted head is held if there is no object."""
+    """Return whether a probe shows that the origin holds this head or a newer generation.
+
+    A deleted head counts as held if the origin has no object.
+    """
     if seen.is_present:
         return seen.generation >= head.generation
     return head.deleted
 
 
 def is_held_as(head: Head, seen: Seen) -> bool:
-    """As `holds`, but also for an imported head."""
+    """Return whether a probe shows that the origin holds a head, which may have been imported from the origin.
+
+    An imported head is held if its `origin_etag` matches. Any other head is checked by generation, as in `holds`.
+    """
     return seen.etag == head.origin_etag if head.is_imported else holds(head, seen)
 
 
 def way_of(head: Head, seen: Seen) -> Way:
-    """The request that makes the origin hold this head (spec: Ship)."""
+    """Return the request that brings the origin from the state `seen` up to date with a head (spec: Ship).
+
+    The result is "put", "delete", or "nothing" if the origin already holds this head or a newer one.
+    """
     if holds(head, seen):
         return "nothing"
     return "delete" if head.deleted else "put"
@@ -134,10 +168,16 @@ def on_confirm(
     cause: str,
     is_finalized: bool = False,
 ) -> Step:
-    """Record that the origin holds this generation, unless that is recorded already (spec: Confirm).
+    """Return the step that records that the origin holds a generation of a path (spec: Confirm).
 
-    It `is_finalized` if another replica has reported that, or if it is the register's first shipment.
-    Nothing is recorded where only a floor is left: the path is forgotten, and nothing would ever remove the record.
+    The step is not taken if as much is already recorded. Nor is it taken if the path has been collected, because
+    nothing would ever remove the record.
+
+    Args:
+        by: The evidence: the response to a shipment, a probe, or another replica's report.
+        cause: The id of the evidence's trace event, or "".
+        is_finalized: Whether no older request can still reach the origin, because another replica has reported so or
+            this is the register's first shipment.
     """
     if register.is_floor or (generation, is_finalized) <= (register.archived, register.is_finalized):
         return Step(register, False, None)
@@ -161,7 +201,12 @@ def on_confirm(
 def on_finalize(
     register: Register, path: str, generation: int, waited_s: float, request_lifetime_s: float, cause: str
 ) -> Step:
-    """Record that no older request is alive, and that the origin still holds this generation (spec: Finalize)."""
+    """Return the step that records that no older request can replace a generation at the origin (spec: Finalize).
+
+    The caller must have waited at least `request_lifetime_s`, and then found the generation still at the origin.
+    `waited_s` is only traced. The step is not taken if another generation is recorded, or this one is already
+    finalized.
+    """
     if register.archived != generation or register.is_finalized:
         return Step(register, False, None)
     event = events.Finalize(
@@ -177,7 +222,10 @@ def on_finalize(
 
 
 def on_invalidate(register: Register, path: str, generation: int, cause: str) -> Step:
-    """Drop the record that the origin holds this generation, as it does not: ship it again (spec: Invalidate)."""
+    """Return the step that erases a wrong record that the origin holds `generation` (spec: Invalidate).
+
+    The head is then shipped again. The step is not taken if another generation is recorded.
+    """
     if register.archived != generation:
         return Step(register, False, None)
     event = events.Invalidate(
@@ -190,10 +238,11 @@ def on_invalidate(register: Register, path: str, generation: int, cause: str) ->
 
 
 def on_quarantine(register: Register, generation: int, why: Quarantine) -> Step:
-    """Stop waiting for the origin to hold this head, which it refuses.
+    """Return the step that takes a head out of the shipping queue, because the origin refuses it.
 
-    Not an action of the spec: the head is not recorded as shipped, so its parts are not evicted, nor its tombstone
-    forgotten.
+    The step is not taken if the head no longer has `generation`, or is already shipped and `why` is not a conflict. The
+    spec has no such action: the step records no shipment, so it allows neither eviction nor the collection of a
+    tombstone.
     """
     is_held = register.archived >= register.generation and not why.is_conflict
     if register.generation != generation or is_held or register.quarantined == why:
@@ -202,17 +251,22 @@ def on_quarantine(register: Register, generation: int, why: Quarantine) -> Step:
 
 
 def on_conflict_over(register: Register, generation: int) -> Step:
-    """Stop reporting a conflict of this head: the origin has its object again. Not an action of the spec."""
+    """Return the step that clears a head's conflict, once the origin holds the head's object again.
+
+    The step is taken only if the head still has `generation` and is quarantined for a conflict. The spec has no such
+    action.
+    """
     if register.generation != generation or register.quarantined is None or not register.quarantined.is_conflict:
         return Step(register, False, None)
     return Step(msgspec.structs.replace(register, quarantined=None), True, None)
 
 
 def may_evict(register: Register) -> bool:
-    """May the parts of the current version be deleted from this disk? (spec: Evict)
+    """Return whether the local parts of a register's current version may be deleted (spec: Evict).
 
-    Not if it is kept when newer versions are written: the next shipment replaces the object. Such a version is
-    evicted from its own register.
+    The origin must hold the version. If the same bytes were there before, the shipment must also be finalized. The
+    result is false for a versioned or locked object, because the next shipment would replace a version that must be
+    kept. Such a version is evicted from its own version register.
     """
     if register.head is None or has_history(register.head):
         return False
@@ -221,7 +275,10 @@ def may_evict(register: Register) -> bool:
 
 
 def eviction_of(path: str, register: Register, is_uploading: bool) -> events.Evict:
-    """The event of evicting a register's current version."""
+    """Return the trace event for evicting a register's current version.
+
+    `is_uploading` states whether an unfinished upload refers to one of the version's parts.
+    """
     return events.Evict(
         path=path,
         generation=register.generation,
@@ -234,6 +291,9 @@ def eviction_of(path: str, register: Register, is_uploading: bool) -> events.Evi
 
 
 def evict_after_ms(attributes: Attributes) -> int | None:
-    """The time from which a version is evicted even if there is space; None if it was not transitioned."""
+    """Return the Unix time from which a transitioned version is evicted even if there is free space.
+
+    The result is None if no lifecycle rule has transitioned the version, and 0 if the version has never been restored.
+    """
     text = attribute(attributes, EVICT_AFTER)
     return int(text) if text else None

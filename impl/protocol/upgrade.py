@@ -15,7 +15,10 @@ from typing import Final, NamedTuple
 
 
 class Feature(Enum):
-    """Something that an earlier release would misread or drop. The value names it in messages."""
+    """A capability that needs a newer cluster version, because an earlier release would misread or drop its data.
+
+    The value describes the feature in messages to operators.
+    """
 
     NAMED_PULSES = "pings that carry a node's release and the health of its disks"
     GLOBAL_VERSION_IDS = "version ids that replicas keep"
@@ -24,7 +27,10 @@ class Feature(Enum):
 
 
 class Formats(NamedTuple):
-    """What the nodes of a cluster with one version send and write. `release` is the first that supports it."""
+    """The network protocol, storage formats and features of one cluster version.
+
+    `release` is the first software release that supports the version.
+    """
 
     release: str
     link_protocol: str
@@ -43,23 +49,31 @@ VERSIONS: Final[Mapping[int, Formats]] = {
         frozenset({Feature.NAMED_PULSES, Feature.GLOBAL_VERSION_IDS, Feature.DISK_TABLE, Feature.OPAQUE_TOKENS}),
     ),
 }
-"""The versions that this release supports. A row never changes once it is released (docs/reference/stability.md)."""
+"""The formats of each cluster version that this release supports.
+
+An entry never changes once it is released (docs/reference/stability.md).
+"""
 OLDEST: Final = min(VERSIONS)
 NEWEST: Final = max(VERSIONS)
 UNDECIDED: Final = 0
-"""The version of a node that has never served."""
+"""The cluster version that a node reports if it has never served."""
 
 
 def first_with(feature: Feature) -> int:
-    """The version from which a feature may be used."""
+    """Return the lowest cluster version in which a feature may be used."""
     return min(version for version, formats in VERSIONS.items() if feature in formats.features)
 
 
 def initial_version(wanted: int, others: Collection[str], reported: Mapping[str, int]) -> int:
-    """The version of a node that has never served, by those that other nodes have `reported` (spec: Start).
+    """Return the cluster version in which a node that has never served should start (spec: Start).
 
-    It is the `wanted` one only in a new cluster: a majority of a cluster that is in use has decided. In doubt it is the
-    oldest, which is always safe, as the node follows any peer with a later one.
+    If any peer has a version, the highest is used. Otherwise, if a majority of nodes is known to be undecided, the
+    cluster is new and `wanted` is used. In all other cases the result is the oldest version, which is always safe,
+    because the node follows any peer with a later one.
+
+    Args:
+        others: The ids of all other nodes.
+        reported: The version, or UNDECIDED, of each node that has responded.
     """
     if decided := [version for version in reported.values() if version != UNDECIDED]:
         return max(decided)
@@ -68,7 +82,10 @@ def initial_version(wanted: int, others: Collection[str], reported: Mapping[str,
 
 
 def obstacles(target: int, newest: Mapping[str, int | None]) -> list[str]:
-    """Why a version cannot be finalized. `newest` is the latest that each node supports, or None if it is down."""
+    """Return a message for each node that prevents finalizing the cluster version `target`, or [] if none does.
+
+    `newest` maps each node id to the newest version that the node supports, or to None if it is unreachable.
+    """
     return [
         f"{node} is down, or cannot be reached"
         if supported is None

@@ -1,14 +1,15 @@
-"""The index of a path's versions, which keeps its head small. Pure; spec/versions/Versions.tla.
+"""The pure rules of the version index, which keeps a head small by moving versions out (spec/versions/Versions.tla).
 
-A version that leaves the head has a register of its own. The head still decides every change, in one step, and
-overrides the registers for the versions that it has and for those that it lists as pending:
+A version that leaves the head has its own *version register*. The head still decides every change in one step, and
+takes precedence over the registers for the versions that it contains or lists as pending:
 
-    a write     makes, amends or removes a version in the head, which is then *pending*
-    a flush     brings the version's register up to date; it never replaces a later *stamp*
-    a release   drops flushed entries from the head, with their versions; the current one stays, without its body
+    a write     creates, amends or removes a version in the head, and lists the version as *pending*
+    a flush     brings the version's register up to date, unless the register has a later stamp
+    a release   drops flushed entries and their versions from the head; the current version stays, without its body
     a load      brings a version back into the head, without its body, as part of the change that needs it
 
-A version's *position* orders it among the others. That is its id, except for the null version.
+A *stamp* numbers a change of the object, and increases with the generation. A version's *position* orders it among the
+other versions. The position equals the version's id, except for the null version.
 """
 
 from collections.abc import Iterable
@@ -31,18 +32,25 @@ from impl.base.model import (
 from impl.protocol.retention import NO_LOCK, lock_of
 
 OLDER_BYTES_MAX: Final = 32 * 1024
-"""Older versions leave the head at this size, however few they are."""
+"""The total size above which older versions are moved out of a head, however few they are."""
 PART_REF_BYTES: Final = 80
 ENTRY: Final = STATE_START + "version"
-"""The attribute of a version register: the position, the stamp, and `marker` or `object`."""
+"""The name of the attribute that marks a version register.
+
+Its value is the position, the stamp, and `marker` or `object`, as in "7 9 object".
+"""
 _REMOVAL: Final = "removed "
-"""Followed by the stamp, the write id that leaves the tombstone of a version register."""
+"""The prefix of the write id that deletes a version register. The stamp of the removal follows the prefix."""
 
 
 class Load(msgspec.Struct, frozen=True):
-    """`versions` were read from their registers after a head with this `stamp`.
+    """Older versions that were read from their own registers, because a write to the object's head needs them.
 
-    The id `wanted` is among them if it exists, and so is each version at a position from `down_to` to below `up_to`.
+    Attributes:
+        stamp: The stamp (change number) of the head that was read before the versions.
+        wanted: A version id that was looked up, or None. That version is in `versions` if it exists.
+        down_to: The inclusive start of a range of positions in which every existing version was read.
+        up_to: The exclusive end of that range.
     """
 
     stamp: int
@@ -56,7 +64,11 @@ class Load(msgspec.Struct, frozen=True):
 
 
 def position_of(head: Head, version_id: int) -> int:
-    """The position of a version, which need not exist; 0 for a null version that does not."""
+    """Return the number that orders a version among an object's versions, with higher numbers for newer versions.
+
+    The position is the version's id, whether or not the version exists. The null version is the exception: its position
+    depends on when it was written, and is 0 if there is no null version.
+    """
     if version_id != NULL_VERSION:
         return version_id
     if head.index is not None:
@@ -68,9 +80,10 @@ def position_of(head: Head, version_id: int) -> int:
 
 
 def has_history(head: Head) -> bool:
-    """Does it have more than a plain object can say? Then its origin gets a record of each version (Records.tla).
+    """Return whether a head has versions, a delete marker or an object lock, which a plain object cannot represent.
 
-    A lock counts, too: the origin's own object lock is set with a record.
+    The origin then gets a record of each version (Records.tla). A lock counts because the origin's own object lock is
+    set with a record. The result is false for the head of a version register.
     """
     has_versions = bool(head.index or head.older or head.marker or head.version != NULL_VERSION)
     is_locked = not head.is_imported and lock_of(head.attributes) is not NO_LOCK
@@ -78,35 +91,44 @@ def has_history(head: Head) -> bool:
 
 
 def is_flushed(head: Head) -> bool:
-    """Are the registers of all its versions up to date, if it has a history?"""
+    """Return whether the registers of all versions of a head are up to date, or the head needs no such registers."""
     return not has_history(head) or (head.index is not None and not head.index.pending)
 
 
 def decided_ids(head: Head) -> set[int]:
-    """The ids for which the head overrides the registers."""
+    """Return the ids of the versions for which the head takes precedence over the version registers.
+
+    These are the versions in the head, and the versions with a pending change, including removed ones.
+    """
     return {*head.version_ids, *(each.id for each in (head.index.pending if head.index else ()))}
 
 
 def is_in_register(head: Head, version_id: int) -> bool:
-    """Does only its register say whether there is such a version?"""
+    """Return whether a version's own register must be read to learn if the version exists, as the head cannot tell."""
     if head.index is None or not 0 < position_of(head, version_id) < head.index.boundary:
         return False
     return version_id not in decided_ids(head)
 
 
 def lacks_predecessor(head: Head) -> bool:
-    """May the version before the current one be outside the head?"""
+    """Return whether the version just before the current one may have moved out of the head to its own register."""
     boundary = head.index.boundary if head.index else 0
     return boundary > (position_of(head, head.older[-1].id) if head.older else 0)
 
 
 def is_current(load: Load, head: Head) -> bool:
-    """Is every change of the loaded versions since they were read still pending in this head?"""
+    """Return whether the versions in `load` are recent enough to be merged into a head.
+
+    This is so if every amendment or removal since they were read is still listed as pending in the head.
+    """
     return head.index is not None and head.index.released <= load.stamp
 
 
 def loaded(head: Head, load: Load) -> Head:
-    """The head with the loaded versions; unchanged if they may be out of date (spec: Load)."""
+    """Return the head with the versions in `load` added without their bodies (spec: Load).
+
+    The head is returned unchanged if those versions may be out of date.
+    """
     if (index := head.index) is None or not is_current(load, head):
         return head
     new = (without_body(version) for version in load.versions if is_in_register(head, version.id))
@@ -116,7 +138,10 @@ def loaded(head: Head, load: Load) -> Head:
 
 
 def with_index(head: Head, stamp: int) -> Head:
-    """The head with an index. In a new one, all versions are pending."""
+    """Return the head with a new version index, in which all its versions are pending at `stamp`.
+
+    A head that already has an index, or has no versions, is returned unchanged.
+    """
     if head.index is not None or not head.version_ids:
         return head
     pending = tuple(Pending(version_id, stamp) for version_id in head.version_ids)
@@ -124,7 +149,14 @@ def with_index(head: Head, stamp: int) -> Head:
 
 
 def after_write(index: VersionIndex, version_id: int, stamp: int, operation: str) -> VersionIndex:
-    """The index after an operation has made, amended or removed a version (spec: Write)."""
+    """Return the version index after a write has created, amended or removed a version (spec: Write).
+
+    The version becomes pending, meaning that its register must be updated.
+
+    Args:
+        stamp: The number of this change, which must exceed `index.stamp`.
+        operation: "put", "mark", "amend" or "delete".
+    """
     assert stamp > index.stamp, "stamps grow with generations"
     null_position = index.null_position
     if version_id == NULL_VERSION and operation != "amend":
@@ -134,7 +166,11 @@ def after_write(index: VersionIndex, version_id: int, stamp: int, operation: str
 
 
 def released(head: Head, flushed: Iterable[Pending]) -> Head:
-    """The head without these entries, and without what only the registers need to have (spec: Release)."""
+    """Return the head without the pending entries in `flushed`, whose version registers are now up to date.
+
+    Older versions that are no longer pending leave the head. The current version stays, but loses its body unless it is
+    still pending. Spec: Release.
+    """
     if (index := head.index) is None:
         return head
     done = set(flushed).intersection(index.pending)
@@ -153,26 +189,30 @@ def released(head: Head, flushed: Iterable[Pending]) -> Head:
 
 
 def is_too_large(head: Head, versions_max: int) -> bool:
-    """Should its older versions leave the head?"""
+    """Return whether a head's older versions should move to their own registers, because of their number or size."""
     return len(head.older) >= versions_max or sum(map(_encoded_bytes, head.older)) > OLDER_BYTES_MAX
 
 
 def due(head: Head, versions_max: int) -> list[Pending]:
-    """The entries to flush now. New versions wait until the head is too large, so that they share one release."""
+    """Return the pending changes of a head that should be written to their version registers now.
+
+    New versions wait until the head is too large (`is_too_large`), so that one release removes many of them. A new
+    current version waits even then.
+    """
     waiting = head.versions[-1:] if is_too_large(head, versions_max) else head.versions
     new = {version.id for version in waiting if not version.is_indexed}
     return [each for each in head.index.pending if each.id not in new] if head.index else []
 
 
 def has_only_grown(head: Head, since_generation: int) -> bool:
-    """Is it certain that no version was amended, replaced or removed after this generation?"""
+    """Return whether it is certain that no version was amended, replaced or removed after `since_generation`."""
     if (index := head.index) is None:
         return head.generation == since_generation
     return index.stamp - _last_edit(index.released, index.pending) >= head.generation - since_generation
 
 
 def without_body(version: Version) -> Version:
-    """A version whose register has its body."""
+    """Return a version without its body and parts, marked as having its body in its own register."""
     return replace(version, body=None, parts=(), is_imported=False, is_indexed=True)
 
 
@@ -180,17 +220,20 @@ def without_body(version: Version) -> Version:
 
 
 def is_register(head: Head) -> bool:
-    """Is this the head of a version's register, and no tombstone?"""
+    """Return whether a head belongs to an undeleted version register, which stores one version of an object."""
     return bool(attribute(head.attributes, ENTRY))
 
 
 def attributes_of(version: Version, position: int, stamp: int) -> Attributes:
-    """The attributes of the register of a version."""
+    """Return the attributes to store in a version's register: the version's own, plus its position, stamp and kind."""
     return (*version.attributes, (ENTRY, f"{position} {stamp} {'marker' if version.marker else 'object'}"))
 
 
 def removal_id(stamp: int, after: Head | None = None) -> str:
-    """The write id that deletes the register of a removed version; leading zeros make it new `after` this head."""
+    """Return the write id for deleting the register of a version that was removed at `stamp`, such as "removed 12".
+
+    If the head `after` already records that id, leading zeros are added, so that the write is not taken for a retry.
+    """
     digits = str(stamp)
     while after is not None and any(each.write_id == _REMOVAL + digits for each in after.recent):
         digits = f"0{digits}"
@@ -198,12 +241,12 @@ def removal_id(stamp: int, after: Head | None = None) -> str:
 
 
 def position_in(register: Head | None) -> int:
-    """The position of the version in a register; 0 if it has none."""
+    """Return the sort position of the version in a version register, or 0 if the register is missing or deleted."""
     return 0 if register is None or register.deleted else int(attribute(register.attributes, ENTRY).split()[0])
 
 
 def stamp_in(register: Head | None) -> int:
-    """The stamp of the last flush that a register has taken; 0 for none."""
+    """Return the stamp (change number) last written to a version register, even by a removal, or 0 if there is none."""
     if register is None:
         return 0
     if register.version_ids:
@@ -213,7 +256,7 @@ def stamp_in(register: Head | None) -> int:
 
 
 def version_in(register: Head, version_id: int) -> Version:
-    """The version in a register that is not deleted, without its body."""
+    """Return the version that a version register stores, without its body. The register must not be deleted."""
     is_marker = attribute(register.attributes, ENTRY).endswith("marker")
     return Version(
         id=version_id,
@@ -230,7 +273,10 @@ def version_in(register: Head, version_id: int) -> Version:
 
 
 def _last_edit(stamp: int, entries: Iterable[Pending]) -> int:
-    """The stamp that made a version is its id, and that changed no other."""
+    """Return the highest of `stamp` and the stamps of the entries that amended, replaced or removed a version.
+
+    An entry whose stamp equals its id only created that version, and is ignored.
+    """
     return max([stamp, *(each.stamp for each in entries if each.stamp != each.id)])
 
 

@@ -1,15 +1,17 @@
-"""Keeps a delayed attempt from being applied after its retry has left the head's recent writes. Pure.
+"""The pure rules that keep a delayed attempt of a write from being applied long after its retry succeeded.
 
-A head has the outcomes of its last RECENT_WRITES_MAX writes. That is too few for an attempt that stalls in the network,
-in its body or in a queue. Refusing every attempt overtaken by that many writes would fail ordinary writes to a
-hot key. So a head also has fingerprints of many more write ids, and knows since when that list is complete:
+A head records the outcomes of its last RECENT_WRITES_MAX writes. That is too few for an attempt that stalls in the
+network, while sending its body, or in a queue. Refusing every attempt that so many writes have overtaken would fail
+ordinary writes to a hot key. A head therefore also keeps fingerprints of many more write ids, and the time since which
+that list is complete:
 
-    the id is among the recent writes                     the first outcome is replayed (change.py)
-    its fingerprint is in the list                        unknown
-    the list may have lost it since the attempt arrived   unknown
-    otherwise                                             it is a new write
+    the id is among the recent writes                         the first outcome is replayed (change.py)
+    the id's fingerprint is in the list                       the outcome is unknown
+    the list may have lost the id since the attempt arrived   the outcome is unknown
+    otherwise                                                 the write is new
 
-Only the third rule compares clocks. For "unknown" the coordinator proposes nothing, which Register.tla always allows.
+Only the third rule compares clocks. If the outcome is unknown, the coordinator proposes nothing, which Register.tla
+always allows.
 """
 
 import hashlib
@@ -21,15 +23,18 @@ from impl.base.errors import OutcomeUnknown
 from impl.base.model import RECENT_WRITES_MAX, Head, WriteIds
 
 FINGERPRINTS_MIN: Final = 512
-"""A head keeps the fingerprints of at least this many writes, and of up to twice as many."""
+"""The minimum number of past writes whose fingerprints a head keeps. It keeps up to about twice as many."""
 FINGERPRINT_BYTES: Final = 5
-"""On a path with a full list, about one new write in 10**9 is mistaken for an old one."""
+"""The length of a write id's fingerprint. With a full list, about one new write in 10**9 is mistaken for an old one."""
 DERIVED_START: Final = "s3 "
 """The prefix of write ids that are digests of a request, and so identify a write by themselves."""
 
 
 class Attempt(msgspec.Struct, frozen=True):
-    """One delivery of a client's write: when its request arrived at this node, and the etag of its body, if any."""
+    """A single delivery of a write that the client may send several times.
+
+    `received_ms` is the time at which the request arrived at this node. `etag` is the ETag of its body, or "".
+    """
 
     write_id: str
     received_ms: int
@@ -37,13 +42,20 @@ class Attempt(msgspec.Struct, frozen=True):
 
     @property
     def fingerprint(self) -> bytes:
-        """Equal for all attempts of one write. An id that a client chose may also have been used for another body."""
+        """A short hash that is equal for all attempts of the same write.
+
+        If the client chose the write id, the hash also covers the ETag, because the id may be reused for another body.
+        """
         identity = self.write_id if self.write_id.startswith(DERIVED_START) else f"{self.write_id} {self.etag}"
         return hashlib.blake2b(identity.encode(), digest_size=FINGERPRINT_BYTES).digest()
 
 
 def remember(known: WriteIds | None, attempt: Attempt, at_ms: int) -> WriteIds:
-    """The list after a write. At each checkpoint, it drops the ids that were no longer recent at the previous one."""
+    """Return a head's list of write fingerprints with that of `attempt` added, for a write applied at `at_ms`.
+
+    The list is trimmed after every `FINGERPRINTS_MIN` writes, by dropping the ids that had already left the head's
+    recent writes at the previous trim.
+    """
     known = known or WriteIds()
     fingerprints, count = known.fingerprints + attempt.fingerprint, known.count + 1
     if count % FINGERPRINTS_MIN:
@@ -53,9 +65,14 @@ def remember(known: WriteIds | None, attempt: Attempt, at_ms: int) -> WriteIds:
 
 
 def check_attempt(attempt: Attempt | None, found: Head | None, now_ms: int, tombstone_lifetime_s: float) -> None:
-    """Raises OutcomeUnknown if another attempt of this write may have been applied, and `found` cannot replay it.
+    """Check that a write can be applied to the head `found`, or replayed from it, without taking effect twice.
 
-    `tombstone_lifetime_s` is the time after which a deleted path may be forgotten, together with its write ids.
+    Args:
+        attempt: The delivery to check, or None for a write that no client can repeat.
+        tombstone_lifetime_s: The time after which a deleted path may be forgotten, together with its write ids.
+
+    Raises:
+        OutcomeUnknown: Another attempt may have been applied, and the head no longer records its outcome.
     """
     if attempt is None or found is None or any(each.write_id == attempt.write_id for each in found.recent):
         return

@@ -1,1 +1,4 @@
-"""The composition root (server.py, services.py), and the program `python -m impl.server` that runs it (main.py)."""
+"""The server program, `python -m impl.server`.
+
+server.py and services.py assemble a server from the other packages, and main.py runs it on a real machine.
+"""

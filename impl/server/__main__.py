@@ -1,10 +1,11 @@
-"""`python -m impl.server`, and `amberio` where it is installed. See command_line.py."""
+"""The entry point of `python -m impl.server` and of the `amberio` command. The commands are in command_line.py."""
 
 import gc
 from typing import NoReturn
 
 
 def run() -> NoReturn:
+    """Execute the command line of this process, and exit with the command's exit code."""
     # Imports leave next to no garbage, but looking for it would take a tenth of their time.
     gc.disable()
     from impl.server.command_line import main

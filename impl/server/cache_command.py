@@ -1,7 +1,9 @@
-"""`amberio cache`: the nodes of `quickstart`, with one bucket that is attached to an origin through the admin API.
+"""The command `amberio cache`, which serves a cloud bucket through a cache on this machine.
 
-The nodes find the origin's credentials in this process's environment. So none are stored, and those that expire are
-renewed. A later start sends only the settings that differ, and needs the origin only to test a new location or key.
+The command starts nodes as `quickstart` does, and attaches one bucket to its origin through the admin API. The nodes
+find the origin's credentials in this process's environment, so no credentials are stored, and expiring ones are
+renewed. A later start sends only the settings that have changed, and needs the origin only to test a new location or
+key.
 """
 
 import os
@@ -84,10 +86,12 @@ def cache(
 ) -> None:
     """Serve a cloud bucket through a cache on this machine.
 
-    The origin's credentials, region and endpoint are found as the AWS CLI finds them; the credentials are not stored.
-    The key that is printed reaches only this bucket's objects; the administrator's key is in admin.env in --data.
-    A later start keeps what is cached, applies the options that are given, and keeps the other settings.
-    Only --nodes, --host, --port, and whether the mode is shared cannot change.
+    The origin's credentials, region and endpoint are found as the AWS CLI finds them. The credentials are not stored.
+    The printed access key can reach only the objects of this bucket. The administrator's key is in the file admin.env
+    in the --data directory.
+
+    A later start keeps the cached data, applies the options that you give, and keeps all other settings. You cannot
+    change --nodes, --host or --port later, or switch to or from the shared mode.
     """
     default_endpoint, default_region = select_profile(profile)
     fields["url"] = url
@@ -128,7 +132,18 @@ app.command(cls=PlainCommand, epilog=epilog(EXAMPLES, NODE_EXIT_CODES))(cache)
 
 
 def select_profile(profile: str | None) -> tuple[str | None, str | None]:
-    """Have the nodes use this profile. Returns the endpoint and the region that the AWS CLI would use."""
+    """Select an AWS profile for this process and its child nodes by changing `os.environ`.
+
+    Args:
+        profile: The name of the profile. Credentials in the environment are removed, because they would override it.
+            None leaves the environment unchanged.
+
+    Returns:
+        The endpoint URL and the region that the AWS CLI would use. Each is None if it is not configured.
+
+    Raises:
+        ConfigError: The profile does not exist, or the AWS configuration is invalid.
+    """
     if profile is not None:
         for overriding in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_DEFAULT_PROFILE"):
             os.environ.pop(overriding, None)
@@ -143,9 +158,10 @@ def select_profile(profile: str | None) -> tuple[str | None, str | None]:
 
 @contextmanager
 def _removed_if_refused(directory: Path) -> Iterator[Event]:
-    """Create a missing directory, and remove it again if the block raises an AmberioError.
+    """Create a directory if it is missing, and undo that if the `with` block raises an AmberioError.
 
-    The block sets the event while an origin may be attached. The directory then stays, as it has the master key.
+    The block must keep the yielded event set while an origin may be attached. The directory is then never removed,
+    because it holds the master key.
     """
     is_new, may_be_attached = False, Event()
     with suppress(OSError):  # The directory exists, or `quickstart.prepare` reports why it cannot.
@@ -177,7 +193,11 @@ def _has_no_origin(session: Session) -> bool:
 
 
 def _export_master_key(trial: TrialDirectory) -> Path:
-    """A file with the master key: one for `recover --key`, or the configuration if that has several."""
+    """Write the master key to `master.key`, for `recover --key`, and return the file that the user must back up.
+
+    The configuration file is returned instead if it has several master keys or one with a custom name, or if
+    `master.key` cannot be written.
+    """
     keys = trial.settings.encryption.keys
     if [key.name for key in keys] in ([], [DEFAULT_KEY]):
         with suppress(OSError):
@@ -191,7 +211,7 @@ def _export_master_key(trial: TrialDirectory) -> Path:
 
 
 def _shortage_of_space(trial: TrialDirectory, directory: Path) -> str | None:
-    """A warning if the disk cannot hold the limit."""
+    """Return a warning if the disk of a directory has too little space for the configured cache, or else None."""
     limit_bytes = trial.settings.cache.size_bytes * len(trial.settings.nodes)
     try:
         if (space_bytes := shutil.disk_usage(directory).free) < limit_bytes:
@@ -214,7 +234,11 @@ def _edited(origin: Origin, fields: Mapping[str, object]) -> Origin:
 
 
 def _attach(session: Session, bucket: str, fields: dict[str, object], default_region: str | None) -> Origin:
-    """Attach the bucket, or change what differs. Raises AmberioError."""
+    """Attach a bucket to its origin, or update an existing attachment, and return the resulting origin.
+
+    Raises:
+        AmberioError: The options in `fields` are invalid, or the admin API refuses them.
+    """
     attachments = msgspec.convert(session.admin("GET", "/origins"), list[Attachment])
     before = next((each.origin for each in attachments if each.bucket == bucket), None)
     if before is None:
@@ -227,7 +251,13 @@ def _attach(session: Session, bucket: str, fields: dict[str, object], default_re
 
 
 def _changes(bucket: str, before: Origin, fields: dict[str, object]) -> dict[str, object]:
-    """The fields, without those that would cause a needless test of the origin."""
+    """Return the options to send for a bucket that is already attached to the origin `before`.
+
+    Options that would cause a needless test of the origin are set to None.
+
+    Raises:
+        ConfigError: The options would switch to or from the shared mode, or move an exclusive origin.
+    """
     if (after := _edited(before, fields)).is_shared != before.is_shared:
         leave = "" if before.is_shared else " --objects leave"
         raise ConfigError(
@@ -248,7 +278,7 @@ def _changes(bucket: str, before: Origin, fields: dict[str, object]) -> dict[str
 
 
 def _greeting(trial: TrialDirectory, key: Credential, bucket: str, origin: Origin) -> str:
-    """Its indented lines can be pasted into a shell."""
+    """Return the instructions to print once the cache is serving. Indented lines can be pasted into a shell."""
     limit = size(trial.settings.cache.size_bytes * len(trial.settings.nodes))
     return "\n".join(
         [

@@ -1,7 +1,8 @@
-"""The two keys of `amberio cache` and `amberio recover`: the clients', which is printed, and the administrator's.
+"""The access keys that `amberio cache` and `amberio recover` provide for clients and for the administrator.
 
-A root key can attach any bucket that the nodes' cloud credentials reach. So clients get the key of an IAM user, whose
-policy covers only the objects of one bucket. IAM shows a secret only once, so a private file keeps it for later starts.
+A root key can attach any bucket that the nodes' cloud credentials can reach. The key that is printed for clients
+therefore belongs to an IAM user, whose policy covers only the objects of one bucket. IAM shows a secret only once, so a
+private file keeps the key for later starts.
 """
 
 import json
@@ -31,7 +32,7 @@ _READS: Final = (
 )
 _WRITES: Final = ("s3:PutObject", "s3:PutObject*Tagging", "s3:DeleteObject*", "s3:AbortMultipartUpload")
 _PRIVATE_ACLS: Final = ("private", "bucket-owner-full-control")
-"""These share an object with nobody else, and some clients send one with every write."""
+"""The canned ACLs that clients may set. They grant nothing to others, and some clients send one with each write."""
 
 
 class ClientKey(msgspec.Struct, frozen=True, rename="pascal"):
@@ -43,7 +44,7 @@ class ClientKey(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 def admin_session(trial: TrialDirectory, key: Credential) -> Session:
-    """Return a session with the first node that signs with this key."""
+    """Return an admin API session that connects to the first node and signs its requests with the given key."""
     aws = botocore.session.Session()
     aws.set_credentials(key.identity.access_key_id, key.secret)
     aws.set_config_variable("region", trial.settings.s3.region)
@@ -51,9 +52,13 @@ def admin_session(trial: TrialDirectory, key: Credential) -> Session:
 
 
 def client_key_lines(trial: TrialDirectory, admin_key: Credential, bucket: str, origin: Origin) -> list[str]:
-    """Return the lines of a greeting with the clients' key, which is created if need be. Raises AmberioError.
+    """Return the lines of the startup message that show the clients' access key, creating the key if necessary.
 
-    For the default origin, `bucket` is ALL_BUCKETS, and the key covers all buckets of the administrator's account.
+    For the default origin, pass ALL_BUCKETS as `bucket`. The key then covers all buckets of the administrator's
+    account.
+
+    Raises:
+        AmberioError: A request to IAM failed, or the key cannot be saved.
     """
     iam = Iam(admin_session(trial, admin_key))
     key = _ensure_client_key(iam, trial.directory, bucket, is_read_only=origin.is_read_only)
@@ -68,7 +73,14 @@ def client_key_lines(trial: TrialDirectory, admin_key: Credential, bucket: str, 
 
 
 def admin_key_lines(trial: TrialDirectory, key: Credential, command: str) -> list[str]:
-    """Write a root key into a private file, and return lines that show its use with a command. Raises ConfigError."""
+    """Save a root key in the private file `admin.env`, and return the lines of a message that shows how to use it.
+
+    Args:
+        command: The arguments of `amberio` to show as an example, such as "cluster status".
+
+    Raises:
+        ConfigError: The file cannot be written.
+    """
     file = trial.directory / "admin.env"
     _save(file, exports({"AccessKeyId": key.identity.access_key_id, "SecretAccessKey": shlex.quote(key.secret)}))
     return [

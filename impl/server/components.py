@@ -1,6 +1,7 @@
-"""The list of components, and what they add up to. No other module of the server imports a component.
+"""The list of the server's optional components, and their combined settings, endpoints and handlers.
 
-A component whose folder is absent is left out, and a configuration that mentions it is refused.
+No other module of the server imports a component. A component whose folder is absent is left out, and a configuration
+that mentions it is refused.
 """
 
 from collections.abc import Sequence
@@ -32,7 +33,7 @@ FOLDERS: Final = {
     "grpc": ("grpc", "grpc_bind_addr"),
     "console": ("console",),
 }
-"""The folders in impl/components, each with the keys that need it: at the top of the configuration, or in a node."""
+"""The configuration keys, top-level or per node, that require each component, by its folder in impl/components."""
 
 
 def _import(folder: str) -> Component | None:
@@ -59,11 +60,11 @@ _FIELDS: Final = [(kind.KEY, kind, kind()) for kind in SETTINGS_SECTIONS]
 ServerSettings: Final = cast(
     type[Settings], msgspec.defstruct("ServerSettings", _FIELDS, bases=(Settings,), module=__name__, frozen=True)
 )
-"""`Settings` with one more field for each section of a component. Read those fields with `Settings.of`."""
+"""A subclass of `Settings` with a field for each section that a component adds. Read these with `Settings.of`."""
 
 
 def refuse_missing_components(root: Source) -> None:
-    """Report each key of a configuration that needs a component which is not installed."""
+    """Record an error in `root` for each configuration key that requires a component which is not installed."""
     if not MISSING:
         return
     nodes = root.at("initial_cluster.nodes")
@@ -75,7 +76,11 @@ def refuse_missing_components(root: Source) -> None:
 
 
 async def open_log(components: Sequence[Component], origins: OriginAccess) -> ExternalLog | None:
-    """Open the external log, if a component has one configured. Raises ConfigError."""
+    """Open the log tier's external log, or return None if no component has one configured.
+
+    Raises:
+        ConfigError: The log cannot be used as it is configured.
+    """
     for component in components:
         if log := await component.open_log(origins):
             return log
@@ -88,7 +93,10 @@ def s3_operations(components: Sequence[Component], workers: Workers) -> dict[str
 
 
 def tables(components: Sequence[Component], buckets: Buckets) -> TablesIn:
-    """Return a function that lists the tables of a bucket. It raises Conflict if no component can read the catalog."""
+    """Return a function that lists the lakehouse tables of a bucket.
+
+    The function raises Conflict if the bucket has a catalog that no installed component can read.
+    """
     return next(filter(None, (each.tables(buckets) for each in components)), partial(_require_no_catalog, buckets))
 
 

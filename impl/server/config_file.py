@@ -18,7 +18,7 @@ from impl.host.private_files import exposed_mode
 from impl.server.components import ServerSettings, refuse_missing_components
 
 Tree = Mapping[str, object]
-"""A configuration as it is written: nothing checked, no variable filled in."""
+"""A parsed configuration file, before validation and before environment variables are substituted."""
 
 
 def load(file: Path, environment: Mapping[str, str]) -> Settings:
@@ -27,7 +27,11 @@ def load(file: Path, environment: Mapping[str, str]) -> Settings:
 
 
 def read_tree(file: Path) -> Tree:
-    """The content of a configuration file, as it is written. Raises ConfigError."""
+    """Parse a YAML configuration file without validating its settings.
+
+    Raises:
+        ConfigError: The file cannot be read, or is not a YAML mapping.
+    """
     try:
         tree = read_yaml(file.read_text(encoding="utf-8"))
     except FileNotFoundError:
@@ -42,9 +46,16 @@ def read_tree(file: Path) -> Tree:
 
 
 def settings_of(tree: Tree, environment: Mapping[str, str], name: str, file: Path | None = None) -> Settings:
-    """The settings in a tree, which errors call `name`. If it comes from a `file`, its permissions are checked.
+    """Validate a parsed configuration, and return its settings.
 
-    Raises ConfigError with one line for each error.
+    Args:
+        environment: The values to substitute for `${NAME}`.
+        name: The name of the configuration in error messages.
+        file: The file from which the tree was read, if any. Relative paths start at its directory, and it must be
+            private if it contains a secret.
+
+    Raises:
+        ConfigError: The configuration is invalid. The message has one line for each error.
     """
     settings, errors = examine(tree, environment, name, file)
     errors.raise_any()
@@ -52,9 +63,10 @@ def settings_of(tree: Tree, environment: Mapping[str, str], name: str, file: Pat
 
 
 def examine(tree: Tree, environment: Mapping[str, str], name: str, file: Path | None = None) -> tuple[Settings, Errors]:
-    """As `settings_of`, for callers that have more to check before they raise all errors at once.
+    """Validate a parsed configuration like `settings_of`, but return the errors instead of raising them.
 
-    Where there is an error, the settings have a default or a placeholder.
+    The caller can add more errors, and then raise all at once. In the returned settings, each invalid value is replaced
+    by a default or a placeholder.
     """
     errors = Errors(name)
     if file is not None:
@@ -66,7 +78,7 @@ def examine(tree: Tree, environment: Mapping[str, str], name: str, file: Path | 
 
 
 def _with_environment(value: object, environment: Mapping[str, str], key: str, errors: Errors) -> object:
-    """The tree with every `${NAME}` replaced; an unset one is an error."""
+    """Return a configuration value with every `${NAME}` in it substituted. Unset variables are added to `errors`."""
     if isinstance(value, dict):
         return {
             name: _with_environment(part, environment, f"{key}.{name}".lstrip("."), errors)
@@ -87,7 +99,7 @@ def _with_environment(value: object, environment: Mapping[str, str], key: str, e
 
 
 def _refuse_open_secrets(file: Path, tree: Tree, errors: Errors) -> None:
-    """A file that contains a secret must be readable only by its owner."""
+    """Record an error for each secret in a configuration file, unless only the file's owner can read it."""
     mode = exposed_mode(file)
     if mode is None:
         return

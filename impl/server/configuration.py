@@ -1,4 +1,4 @@
-"""What a server starts from: its checked settings, the record of its cluster, and what it sends to joining nodes."""
+"""The inputs of a server's start: validated settings, the cluster record, and the configuration for joining nodes."""
 
 import os
 from collections.abc import Callable, Mapping, Sequence
@@ -30,18 +30,19 @@ SECRET_VARIABLE: Final = "AMBERIO_SECRET"
 
 
 class SharedConfig(msgspec.Struct, frozen=True):
-    """What a joining node gets: the cluster's record, as the registry has it, and the configuration as a tree.
+    """The cluster record and the configuration that a running node sends to a joining node.
 
-    Each secret is replaced by the name of a variable that must be in the joining node's environment. `routes` is left
-    out, as it describes one node's own routes to the others, and so is the address of the registry. Files that the
-    configuration names (access keys, TLS) must be on the joining node's own disk.
+    `record` is encoded as in the registry. In `configuration`, each secret is replaced by the name of a variable that
+    must be set in the joining node's environment. The registry's address and the section `routes` are left out, because
+    they apply only to the sending node. Files that the configuration names, such as access keys and certificates, must
+    be on the joining node's own disk.
     """
 
     record: bytes
     configuration: dict[str, object]
 
     def with_members(self, membership: Membership) -> "SharedConfig":
-        """The same with an entry for each added node that the configuration lacks."""
+        """Return a copy whose list of nodes has the members added since bootstrap, except those removed again."""
         cluster = self.configuration["initial_cluster"]
         assert isinstance(cluster, dict)
         kept = [node for node in cluster["nodes"] if not node.get("added") or node["node_id"] in membership.present]
@@ -51,10 +52,14 @@ class SharedConfig(msgspec.Struct, frozen=True):
 
 
 class NodeConfig(msgspec.Struct, frozen=True):
-    """A node to run: its identity, its cluster, and what it sends to joining nodes.
+    """The complete, validated configuration from which one node is started.
 
-    `me` has the disks that the node can use, not those of `settings`. `reread` reads the configuration again; None if
-    there is no file.
+    Attributes:
+        me: This node's settings. Its disks are those that the node can use, which may differ from the disks in
+            `settings`.
+        agreed: The cluster record on which all nodes agree.
+        shared: The configuration that this node sends to joining nodes.
+        reread: A function that loads the configuration file again, or None if there is no file.
     """
 
     settings: Settings
@@ -65,7 +70,14 @@ class NodeConfig(msgspec.Struct, frozen=True):
 
 
 def from_file(config: Path, node_id: str | None) -> NodeConfig:
-    """A node with a configuration file."""
+    """Load a node's configuration from a file, and check it against the cluster record.
+
+    The record is created at the first start. `node_id` may be None if the file lists only one node.
+
+    Raises:
+        ConfigError: The configuration is invalid, or contradicts the record.
+        RegistryUnavailable: The node needs the external registry, and cannot reach it.
+    """
     file = config.absolute()
     tree = read_tree(file)
     settings, me = _checked(tree, file, node_id)
@@ -77,9 +89,10 @@ def from_file(config: Path, node_id: str | None) -> NodeConfig:
 
 
 def _checked(tree: Tree, file: Path, node_id: str | None) -> tuple[Settings, NodeSettings]:
-    """The settings of the cluster and of one node; without an id, of its only node.
+    """Return the validated settings of the cluster and of one node. A `node_id` of None selects the only node.
 
-    Raises ConfigError with all errors, both in the configuration and in the files that it names.
+    Raises:
+        ConfigError: The configuration, or a file that it names, is invalid. The message lists all errors.
     """
     settings, errors = examine(tree, os.environ, file.name, file)
     errors.gather(lambda: settings.node(node_id))
@@ -88,7 +101,11 @@ def _checked(tree: Tree, file: Path, node_id: str | None) -> tuple[Settings, Nod
 
 
 def check_files(settings: Settings, errors: Errors) -> None:
-    """Check the files and libraries that the settings name, and raise ConfigError with all errors so far."""
+    """Check the access keys, certificates and erasure-coding libraries that the settings require.
+
+    Raises:
+        ConfigError: A check failed, or `errors` was not empty. The message lists all errors.
+    """
     errors.gather(lambda: read_keys(settings.s3.credentials_file))
     errors.gather(lambda: check_codes(settings.bodies))
     if settings.tls is not None and settings.tls.certificate_file.name and settings.tls.key_file.name:
@@ -99,13 +116,14 @@ def check_files(settings: Settings, errors: Errors) -> None:
 
 
 def tls_context(settings: Settings) -> TlsContext:
-    """The context for clients; raises ConfigError."""
+    """Return the TLS context for serving clients. Raises ConfigError if the section `tls` is missing or unusable."""
     if settings.tls is None:
         raise ConfigError("tls is missing, but this node serves TLS; restart it to end that")
     return server_context(settings.tls)
 
 
 def wanted_cluster(settings: Settings) -> Wanted:
+    """Return the initial nodes and replication parameters that the settings request for the cluster record."""
     return Wanted(
         namespace=settings.registry.namespace,
         sites=tuple(
@@ -126,7 +144,7 @@ def _entry(member: Member) -> dict[str, object]:
 
 
 def share(cluster: Cluster, tree: Tree) -> SharedConfig:
-    """What a node with this configuration sends to joining nodes."""
+    """Return the configuration to send to joining nodes, without secrets, routes or the registry's address."""
     own = {"registry": {"namespace": cluster.wanted.namespace}, "auth": {"cluster_secret": f"${{{SECRET_VARIABLE}}}"}}
     configuration = without_secrets({name: part for name, part in tree.items() if name not in ("routes", *own)})
     assert isinstance(configuration, dict)
@@ -134,7 +152,11 @@ def share(cluster: Cluster, tree: Tree) -> SharedConfig:
 
 
 def with_data(configuration: Mapping[str, object], me: NodeSettings, directories: Sequence[str]) -> dict[str, object]:
-    """The configuration with other directories for one node's disks. Raises ConfigError if there are too few."""
+    """Return a copy of a configuration in which one node's disks are the directories given with `--data`.
+
+    Raises:
+        ConfigError: An initial node, at its first start, is given fewer directories than it has disks.
+    """
     if (
         len(directories) < len(me.disks)
         and not me.is_added

@@ -1,4 +1,7 @@
-"""`join`: a node fetches its configuration from a running node, and keeps a copy for starts when none is running."""
+"""The command `amberio join`, with which a node fetches its configuration from a running node (a seed).
+
+The node saves a copy, so that it can start later even if no seed is running.
+"""
 
 import os
 import ssl
@@ -32,19 +35,23 @@ RETRY_S: Final = 0.5
 
 
 class SeedRegistry:
-    """The cluster's record, as fetched from one of its nodes; it was created long ago."""
+    """A read-only registry that holds the cluster record which was fetched from a running node."""
 
     def __init__(self, name: str, record: bytes) -> None:
         self.name = name
         self._record = record
 
     def create(self, record: bytes) -> tuple[bytes, bool]:
-        """Return the seed's record, whatever the caller wants to create."""
+        """Return the fetched record and False, meaning that a record already existed. The argument is ignored."""
         return self._record, False
 
 
 class Joined(msgspec.Struct, frozen=True):
-    """The settings of a joining node, and what it fetched. `notice` is set if a saved copy had to be used."""
+    """The settings of a joining node, and the fetched configuration from which they were read.
+
+    `source` names the configuration in error messages. `notice` is a warning for the log if a saved copy had to be
+    used, and is otherwise empty.
+    """
 
     settings: Settings
     shared: SharedConfig
@@ -61,7 +68,19 @@ def from_cluster(
     peer_tls: PeerTlsSettings | None,
     wait_s: float,
 ) -> NodeConfig:
-    """A node that fetches its configuration from another one."""
+    """Fetch a node's configuration from a running cluster, validate it, and record the cluster on the node's disks.
+
+    Args:
+        url: The nodes to ask, as in `cluster://host1:8080,host2:8080`.
+        disks: The directories given with `--data`. If there are any, they replace the configured disks, and a copy of
+            the configuration is saved in them.
+        secret_file: The file with the cluster secret, or None to read AMBERIO_SECRET.
+        wait_s: How long to retry while no node responds.
+
+    Raises:
+        PeerError: No node responded, and there is no saved copy.
+        ConfigError: An argument or the fetched configuration is invalid.
+    """
     secret = secret_of(os.environ, secret_file)
     tls = peer_context(peer_tls, is_server=False) if peer_tls else None
     joined = join(url, node_id, disks, secret=secret, environment=os.environ, wait_s=wait_s, tls=tls)
@@ -87,10 +106,19 @@ def join(
     wait_s: float,
     tls: ssl.SSLContext | None = None,
 ) -> Joined:
-    """Fetch the configuration from the nodes in `url`, trying for up to `wait_s` seconds. Uses TLS if `tls` is given.
+    """Fetch the configuration from one of the nodes in `url`, and return the joining node's settings.
 
-    If no node answers, the copy from the last start is used, if one of `directories` has one; otherwise raises
-    PeerError. Raises ConfigError.
+    If no node responds, the copy from the previous start is used at once. Without such a copy, the nodes are retried
+    for up to `wait_s` seconds.
+
+    Args:
+        directories: The data directories, which replace the configured disks and are searched for a saved copy. May be
+            empty.
+        tls: The context for connecting to the nodes, or None for plain HTTP.
+
+    Raises:
+        PeerError: No node responded, and there is no saved copy.
+        ConfigError: The URL or the configuration is invalid.
     """
     seeds = seeds_of(url)
     source, notice = f"the configuration of {url}", ""
@@ -112,7 +140,11 @@ def join(
 
 
 def keep(joined: Joined, directory: Path) -> None:
-    """Save what was fetched, for a start when no node answers. It contains no secrets. Raises ConfigError."""
+    """Save the fetched configuration, which contains no secrets, for a later start at which no node responds.
+
+    Raises:
+        ConfigError: The file cannot be written.
+    """
     temporary, copy = directory / f"{JOINED}.tmp", directory / JOINED
     try:
         with temporary.open("wb") as file:
@@ -125,7 +157,7 @@ def keep(joined: Joined, directory: Path) -> None:
 
 
 def seeds_of(url: str) -> list[Address]:
-    """Parse cluster://host:port, or several nodes separated by commas. Raises ConfigError."""
+    """Return the addresses in a URL such as `cluster://a:8080,b:8080`. Raises ConfigError if the URL is malformed."""
     seeds = []
     for text in url.removeprefix(SCHEME).rstrip("/").split(","):
         if not url.startswith(SCHEME) or (seed := Address.parse(text)) is None:
@@ -137,9 +169,10 @@ def seeds_of(url: str) -> list[Address]:
 
 
 def secret_of(environment: Mapping[str, str], file: Path | None) -> str:
-    """Read the cluster's secret from a file that only its owner can read, or else from the environment.
+    """Return the cluster secret from a file, or from the variable AMBERIO_SECRET if `file` is None.
 
-    Raises ConfigError.
+    Raises:
+        ConfigError: The secret is missing or empty, or the file is unreadable or is readable by other users.
     """
     if file is None:
         if not environment.get(SECRET_VARIABLE):

@@ -53,7 +53,13 @@ _SHOWING_STATE: Final = (ADMIN, "metrics", "internal_admin", "internal_drain")
 
 
 class SocketListeners(Job):
-    """See `Listeners`. If `http_workers` is more than 1, so many processes serve S3's clients. Raises ConfigError."""
+    """The implementation of `Listeners` that serves clients and other nodes on real sockets.
+
+    If `http_workers` is greater than 1, that many worker processes serve the S3 clients.
+
+    Raises:
+        ConfigError: The TLS certificate cannot be loaded.
+    """
 
     def __init__(
         self,
@@ -94,7 +100,10 @@ class SocketListeners(Job):
 
     @asynccontextmanager
     async def bootstrapping(self, node: Uninitialised) -> AsyncIterator[None]:
-        """Serves only links, health checks, and the configuration for joining nodes."""
+        """Listen for the duration of the `with` block, while an uninitialised node waits for the other nodes.
+
+        Only peer links, health checks and the configuration for joining nodes are served. Other requests get NotReady.
+        """
         settings, me = self._settings, self._config.me
 
         def why() -> str:
@@ -174,7 +183,7 @@ class SocketListeners(Job):
         yield CERTIFICATE_EXPIRY.by({(section,): at_s for section, at_s in self.expiries_s().items()})
 
     def expiries_s(self) -> dict[str, float]:
-        """When the certificates in use expire, by their section of the configuration."""
+        """Return the Unix time at which each certificate in use expires, by configuration section."""
         in_use = {
             "tls": self._certificate.current if self._certificate else None,
             "peer_tls": self._peer_tls.dialling if self._peer_tls else None,
@@ -183,7 +192,7 @@ class SocketListeners(Job):
         return {section: each.expires_at_s for section, each in in_use.items() if each and each.expires_at_s}
 
     def totals(self, families: Iterable[Metric]) -> Iterator[Metric]:
-        """See `Environment`."""
+        """Return the given metrics with the values of any HTTP workers added."""
         return self._workers.totals(families) if self._workers else iter(families)
 
     def _start_workers(self, server: Server, router: Router, *, has_http2: bool) -> None:
@@ -213,7 +222,10 @@ class SocketListeners(Job):
         workers.start()
 
     def _after_reports(self, operation: Operation) -> Operation:
-        """An operation that shows this node's requests, metrics or logs first gets those of its workers."""
+        """Wrap an operation that shows requests, metrics or logs, so that it first fetches the workers' reports.
+
+        Other operations are returned unchanged.
+        """
 
         async def handle(request: Request) -> Response:
             if self._workers is not None:
@@ -254,7 +266,7 @@ class SocketListeners(Job):
         metrics: HttpMetrics,
         before_bytes: Callable[[], None],
     ) -> Router:
-        """The router of a port without client APIs. `links` takes over connections that switch to the peer protocol."""
+        """Return a router for a port without client APIs. `links` handles upgrades to the peer protocol."""
         limits = self._settings.limits
         frontend = Frontend(
             observer=metrics,
@@ -283,7 +295,7 @@ class SocketListeners(Job):
         return listener
 
     def _with_spans(self, routes: tuple[Route, ...]) -> tuple[Route, ...]:
-        """The routes, with a span around each request if there is an OpenTelemetry collector."""
+        """Return the routes, wrapped to record a span for each request if OpenTelemetry is configured."""
         if not self._settings.opentelemetry.endpoint:
             return routes
         with importing("opentelemetry"):
@@ -294,7 +306,7 @@ class SocketListeners(Job):
 
 
 def split(routes: Sequence[Route]) -> tuple[tuple[Route, ...], tuple[Route, ...]]:
-    """The routes for clients and those for nodes, if nodes have their own port. Both get health and metrics."""
+    """Return the routes of the client port and the routes of the peer port. Both include health checks and metrics."""
     for_nodes = tuple(route for route in routes if route.pattern.startswith(PREFIX))
     of_both = tuple(route for route in routes if route.pattern in MONITORING)
     # Prometheus's default path; on the port for clients, it is a bucket
@@ -303,9 +315,12 @@ def split(routes: Sequence[Route]) -> tuple[tuple[Route, ...], tuple[Route, ...]
 
 
 def _load_certificate(settings: Settings) -> tuple[TlsContext, bytes]:
-    """The context for clients, and its key and certificates for HTTP workers, which may start when the files are gone.
+    """Return the TLS context for serving clients, and its certificates and private key as PEM.
 
-    Raises ConfigError.
+    The PEM bytes are kept for HTTP workers, which may start after the files have been removed.
+
+    Raises:
+        ConfigError: The certificate or key is missing or invalid.
     """
     context, files = tls_context(settings), settings.tls
     assert files is not None, "there is a context"

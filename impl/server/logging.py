@@ -20,7 +20,7 @@ from impl.config.monitoring import LoggingSettings
 from impl.host.printable import printable, printable_json
 
 SHOWN: Final = "amberio.shown"
-"""A logger whose lines are shown from level info on, whatever the configured level: the ones operators wait for."""
+"""The name of the logger for lines that operators wait for. Its level is info, whatever level is configured."""
 RECENT_LINES_MAX: Final = 1000
 RECENT_CHARACTERS_MAX: Final = 4000
 _COLOUR: Final = re.compile(r"\x1b\[[0-9;]*m")
@@ -35,17 +35,17 @@ class _Remembering(logging.StreamHandler[TextIO]):
 
 
 def recent_lines() -> list[str]:
-    """The last lines that this process has logged, without colours."""
+    """Return the most recent log lines of this process and its HTTP workers, oldest first, without colour codes."""
     return [_COLOUR.sub("", line) for line in tuple(_recent)]
 
 
 def take_recent_lines() -> list[str]:
-    """The same, each only once: for an HTTP worker, whose node is to `remember` them."""
+    """Remove and return the buffered log lines. An HTTP worker sends them to its node, which calls `remember`."""
     return [_recent.popleft() for _ in range(len(_recent))]
 
 
 def remember(lines: Iterable[str]) -> None:
-    """Add to the recent lines those that another process has logged."""
+    """Add the log lines of another process to the buffer that `recent_lines` returns."""
     _recent.extend(lines)
 
 
@@ -88,7 +88,7 @@ def set_up(settings: LoggingSettings, node_id: str, **fields: str) -> structlog.
 
 
 def set_level(level: str) -> None:
-    """Set the log level, to one that the configuration allows."""
+    """Set the log level of this process to a valid value of `logging.level`, such as "info"."""
     logging.getLogger().setLevel(level.upper())
 
 
@@ -102,7 +102,7 @@ def _escaped(_: object, __: str, event: EventDict) -> EventDict:
 
 
 def _traceback(out: TextIO, error: ExcInfo) -> None:
-    """A plain traceback: the pretty ones print local variables, which may include secrets."""
+    """Write a plain traceback. The richer formats would print local variables, which may include secrets."""
     text = io.StringIO()
     structlog.dev.plain_traceback(text, error)
     out.write(printable(text.getvalue(), keep="\n"))

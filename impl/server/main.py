@@ -57,7 +57,10 @@ from impl.storage.reserve import RealSpace
 RELAY_CONCURRENCY = 32
 
 Greeting = Callable[[], str]
-"""Returns what to print once all nodes serve. It runs in a thread and may call them; an AmberioError stops them."""
+"""A function that returns the message to print once all nodes are serving.
+
+The function runs in a thread, and may send requests to the nodes. If it raises an AmberioError, the nodes stop.
+"""
 T = TypeVar("T")
 
 
@@ -68,9 +71,17 @@ async def serve(
     greeting: Greeting | None = None,
     http_workers: int | None = None,
 ) -> int:
-    """Run a server until it has stopped, in the steps of `StopSignals`. Raises AmberioError if it cannot start.
+    """Run a server until it is asked to stop or its storage fails, and shut it down (see `StopSignals`).
 
-    Returns the exit code: 1 if a disk failed; or RESTART.
+    Args:
+        may_migrate: Whether data on disk may be upgraded to a newer format.
+        http_workers: The number of processes that serve S3 clients, or None for `limits.http_workers`.
+
+    Returns:
+        The exit code: 0 after a requested stop, 1 if a disk failed, or RESTART if a restart was requested.
+
+    Raises:
+        AmberioError: The server cannot start.
     """
     settings, me = config.settings, config.me
     log = logs.set_up(settings.logging, me.node_id)
@@ -105,7 +116,7 @@ async def serve(
 
 
 async def _until_recovered(takeover: Takeover, *stops: asyncio.Event) -> None:
-    """Show the progress of a recovery, if there is one. Raises its failure."""
+    """Show the progress of any site recovery until it ends or a stop event is set. Raises the recovery's error."""
     if takeover.step:
         with progress(takeover.step) as shown:
             while not any(event.is_set() for event in (takeover.ended, *stops)):
@@ -116,7 +127,7 @@ async def _until_recovered(takeover: Takeover, *stops: asyncio.Event) -> None:
 
 
 async def greet(greeting: Greeting, stop: StopSignals) -> None:
-    """Print the greeting, unless a stop is requested first. Raises what it does."""
+    """Call `greeting` in a thread and print its result, unless a stop is requested first. Errors propagate."""
     thread = ThreadPoolExecutor(1, "greeting")  # not one of the loop's, for which its end would wait
     try:
         text = await _unless(stop.leave, asyncio.wrap_future(thread.submit(greeting)))
@@ -127,7 +138,7 @@ async def greet(greeting: Greeting, stop: StopSignals) -> None:
 
 
 def node_environment(peer_tls: PeerTls | None = None) -> NodeEnvironment:
-    """The clock, randomness, disks and network of this machine. Links to other nodes use `peer_tls`."""
+    """Return a node environment with the real clock, randomness, disks and network. Peer links use `peer_tls`."""
     clock, random, disk = RealClock(), RealRandom(), RealDisk()
     return NodeEnvironment(
         clock=clock,
@@ -196,7 +207,10 @@ def _environment(
 
 
 class _RelayClient(Job):
-    """Posts operations of the admin API to other nodes. It has its own threads, which a silent node may block."""
+    """The HTTP client that relays admin operations to other nodes.
+
+    The client has its own threads, because an unresponsive node may block them.
+    """
 
     def __init__(self, settings: Settings, peer_tls: PeerTls | None) -> None:
         self._secret = Secret(settings.auth.cluster_secret)
@@ -228,7 +242,7 @@ def _log_anonymous_access(settings: Settings, me: NodeSettings, log: structlog.s
 async def _with_remedy(
     starting: Coroutine[Any, Any, Server], me: NodeSettings, log: structlog.stdlib.BoundLogger
 ) -> Server:
-    """Wait until the node has started. If its disks are damaged in an unforeseen way, the error says what to do."""
+    """Await a server's start, and convert unexpected errors into a ConfigError that advises replacing the disks."""
     try:
         return await starting
     except InternalError as error:
@@ -242,7 +256,7 @@ async def _with_remedy(
 
 
 async def _unless(stopped: asyncio.Event, starting: Awaitable[T]) -> T | None:
-    """Wait for a step of the start, which may depend on other machines; None if the node is asked to stop first."""
+    """Return the result of `starting`, or cancel it and return None if the event `stopped` is set first."""
     started, stop = asyncio.ensure_future(starting), asyncio.ensure_future(stopped.wait())
     await asyncio.wait((started, stop), return_when=asyncio.FIRST_COMPLETED)
     stop.cancel()
@@ -253,7 +267,10 @@ async def _unless(stopped: asyncio.Event, starting: Awaitable[T]) -> T | None:
 
 
 def leave(code: int) -> NoReturn:
-    """Exit without waiting for threads that are blocked by a silent origin. For RESTART, run the program again."""
+    """Exit the process with an exit code, or execute the program again if the code is RESTART.
+
+    Other threads are not awaited, because an unresponsive origin may be blocking them.
+    """
     if code == RESTART:
         os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
     for late in (signal.SIGTERM, signal.SIGINT):

@@ -20,15 +20,21 @@ from impl.storage.layout import NEEDS_ORIGIN
 from impl.storage.records import FIRST
 
 NEEDED_START: Final = SYSTEM_START + "needs-origin/"
-"""Followed by the default origin's id: a register that exists if that origin may have the only copy of some bodies."""
+"""The path prefix of the registers which record that a default origin may have the only copy of some bodies.
+
+The origin's id follows the prefix.
+"""
 WAIT_S_MAX: Final = 300
 
 
 class OriginMarker(Job):
-    """Keeps a node from starting without its default origin once that may hold the only copy of some bodies.
+    """A guard against starting a node without a default origin that may hold the only copy of some bodies.
 
-    Without the origin, reads of such objects would fail. Worse, a new version of one would not bring the old body back
-    first, and would replace it in the origin when that is configured again. Raises ConfigError.
+    Without the origin, reads of such objects would fail. Worse, writing a new version would not fetch the old body
+    first, and would overwrite that body once the origin is configured again.
+
+    Raises:
+        ConfigError: A disk has the marker file, but the default origin has been removed or changed.
     """
 
     def __init__(self, settings: Settings, me: NodeSettings) -> None:
@@ -59,15 +65,19 @@ class OriginMarker(Job):
             return False
 
     def start(self) -> None:
-        """Mark the disks of a node that may evict or import. A full or failed one is tried again at the next start."""
+        """Write the marker file to every disk, if this node may evict or import bodies or already has a marker.
+
+        A full or failed disk is tried again at the next start.
+        """
         if self._is_needed or self._was_marked:
             self._mark()
 
     def sharing(self, origins: OriginAccess) -> Job | None:
-        """Return the job that passes the marker on to nodes with new disks, or None if this node has no part in that.
+        """Return the job that spreads the marker to nodes with new disks, or None if this node needs no such job.
 
         Once eviction and `init_scan` are switched off, the settings no longer show that the origin is needed. Nodes
-        with the marker then create a register, for which the nodes that were added or replaced keep looking.
+        that have the marker then create a register. Nodes that were added or replaced poll for that register, and mark
+        their own disks when it appears.
         """
         context, node, default = origins.context, origins.node, origins.resolver.default
         is_new = context.store.records.disk_generation > FIRST or context.settings.node(node.node_id).is_added

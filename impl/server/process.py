@@ -42,13 +42,20 @@ from impl.server.logging import recent_lines
 
 STANDARD_INPUT: Final = 0
 RESTART: Final = -1
-"""Instead of an exit code: the process is to run its program again."""
+"""A special exit code that makes the process execute its program again instead of exiting."""
 CONFIGURATION: Final = "configuration"
 Loaded = TypeVar("Loaded")
 
 
 class StopSignals:
-    """The steps, each an event that is set when the step begins: leave service, close the port, cut connections."""
+    """The progress of a server's shutdown, as three events that successive signals set.
+
+    Attributes:
+        leave: Set when the server must start to fail health checks, while it still serves requests.
+        close: Set when the server must close its ports and finish the requests in flight.
+        cut: Set when the server must cut the remaining connections.
+        restarts: Whether the process starts again after it has stopped.
+    """
 
     def __init__(self) -> None:
         self.leave = asyncio.Event()
@@ -57,15 +64,16 @@ class StopSignals:
         self.restarts = False
 
     def restart(self) -> None:
-        """Stop as after SIGTERM, in order to start again. A signal, before or after this, still ends the process."""
+        """Request a graceful stop followed by a new start. An earlier or later stop signal cancels the restart."""
         if not self.leave.is_set():
             self.restarts = True
             self.leave.set()
 
     def listen(self, reload: Callable[[], None] | None = None) -> None:
-        """Handle SIGTERM and SIGINT with `receive`, and SIGHUP with `reload`.
+        """Install signal handlers, so that SIGTERM and SIGINT call `receive`, and SIGHUP calls `reload`.
 
-        SIGHUP stops the process if it cannot reload, or if the terminal that it was started in is gone.
+        SIGHUP stops the process instead if `reload` is None, or if the process has lost the terminal in which it
+        started.
         """
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT):
@@ -81,7 +89,7 @@ class StopSignals:
         loop.add_signal_handler(signal.SIGHUP, hang_up)
 
     def receive(self, number: signal.Signals) -> None:
-        """Begin the next step."""
+        """Advance the shutdown by one step in response to a signal. SIGINT also skips the lame-duck phase."""
         self.restarts = False
         following = next((step for step in (self.leave, self.close, self.cut) if not step.is_set()), None)
         if following is not None:
@@ -106,21 +114,23 @@ class _Part(Generic[Loaded]):
 
 
 class Reloads(Job):
-    """The parts that can be reloaded, and the settings that were last loaded.
+    """The job that reloads the configuration, and applies it to the parts of the server that have registered.
 
-    `reread` reads the configuration again; None if there is no file, and then the settings never change.
+    `reread` is a function that loads the configuration file again. If it is None, there is no file, and the settings
+    never change.
     """
 
     def __init__(
         self, settings: Settings, reread: Callable[[], Settings] | None, log: structlog.stdlib.BoundLogger
     ) -> None:
         self.settings = settings
-        """The settings as last accepted; those that no part covers only take effect after a restart."""
+        """The most recently accepted settings. Changes that no registered part applies need a restart."""
         self.refusals: dict[str, str] = {}
-        """Why the last load of a part was refused, by its name."""
+        """The error message of each part whose most recent reload was refused, by the part's name."""
         self.applied: Signal[[]] = Signal()
+        """The signal that is emitted after each part has been reloaded successfully."""
         self.reread: Signal[[]] = Signal()
-        """`applied` is emitted after each part that was loaded, and `reread` after the configuration itself."""
+        """The signal that is emitted after the configuration file has been read again and accepted."""
         self._started_with = settings
         self._reread = reread
         self.log = log
@@ -138,21 +148,31 @@ class Reloads(Job):
         apply: Callable[[Loaded], None],
         covers: tuple[str, ...] = (),
     ) -> None:
-        """Register a part. `covers` names the settings that it applies, such as `s3.credentials_file`."""
+        """Register a part of the server whose configuration can change without a restart.
+
+        Args:
+            name: The part's name in logs and metrics.
+            load: Reads and validates the new state, in a thread. If it raises, the part keeps its current state.
+            apply: Puts the result of `load` into effect, on the event loop. It must not fail.
+            covers: The keys or sections that the part applies, such as `s3.credentials_file`.
+        """
         self._parts.append(_Part(name, load, apply))
         self._covered.update(covers)
 
     def request(self) -> None:
-        """Request a reload: the handler of SIGHUP. Requests during the start are handled after it."""
+        """Schedule a reload, as the handler of SIGHUP. A request made during startup is handled afterwards."""
         self._requested.set()
 
     async def until_requested(self) -> None:
-        """Wait for the next request."""
+        """Wait until a reload is requested, and clear the request."""
         await self._requested.wait()
         self._requested.clear()
 
     async def reload(self, only: str | None = None) -> bool:
-        """Reload the configuration and then each part, or just the part named `only`. False if anything was refused."""
+        """Reload the configuration file and every registered part, and return whether all were accepted.
+
+        If `only` names a part, just that part is reloaded, with the current settings.
+        """
         async with self._running:
             is_accepted = only is not None or await self._reload_settings()
             for part in self._parts:
@@ -161,7 +181,10 @@ class Reloads(Job):
             return is_accepted
 
     def restart_needed(self, *, has_new_disk: bool) -> list[str]:
-        """The settings that have changed since the start, and that no part applies."""
+        """Return the keys of the settings that have changed since the start and take effect only after a restart.
+
+        Changes to disks and weights count only if `has_new_disk` is true.
+        """
         old, new = self._started_with, self.settings
         if not has_new_disk:  # a node's disks are those of its disk table, whatever else the list says
             old, new = _without_disks(old), _without_disks(new)
@@ -199,12 +222,12 @@ class Reloads(Job):
         return True
 
     def collect(self) -> Iterator[Metric]:
-        """Counts of reloads by part and result."""
+        """Yield the metric that counts reloads by part and result."""
         yield metrics.RELOADS.by(self._results)
 
 
 def changes(old: Settings, new: Settings) -> list[str]:
-    """The settings that differ, by their names in the configuration file: `logging.level`, `initial_cluster.nodes`."""
+    """Return the configuration keys whose values differ, such as `logging.level` or `initial_cluster.nodes`."""
     return [_in_the_file(key) for key in _differing("", old, new)]
 
 
@@ -228,7 +251,13 @@ def _in_the_file(key: str) -> str:
 
 
 class ServerProcess:
-    """`configuration` is that of the start, without secrets. `problems` are added to the node's report."""
+    """The admin API's access to the server process: metrics, diagnostics, reloading and restarting.
+
+    Args:
+        configuration: The configuration with which the server started, without secrets.
+        problems: Returns messages to add to the node's status report.
+        has_new_disk: Returns whether a start with the given settings would add a disk to this node.
+    """
 
     def __init__(
         self,
@@ -241,7 +270,6 @@ class ServerProcess:
         missing_keys: Callable[[], Awaitable[list[str]]],
         has_new_disk: Callable[[Settings], bool],
     ) -> None:
-        """`has_new_disk` says whether a start with some settings would add a disk to this node."""
         self._has_new_disk = has_new_disk
         self._missing_keys = missing_keys
         self._configuration = configuration
@@ -253,15 +281,15 @@ class ServerProcess:
         reloads.reread.subscribe(self._warn_of_restart)
 
     def figures(self) -> Figures:
-        """The current metrics."""
+        """Return a snapshot of the current metrics."""
         return Figures(self._metrics.collect())
 
     def other_requests(self) -> int:
-        """The requests in progress, without the one that asks."""
+        """Return the number of requests in progress, excluding the caller's own."""
         return max(0, self._in_flight() - 1)
 
     def diagnostics(self) -> Diagnostics:
-        """What goes into a support bundle."""
+        """Return the software versions, redacted configuration, metrics and recent log for a support bundle."""
         versions = {
             "amberio": release(),
             "python": platform.python_version(),
@@ -273,12 +301,15 @@ class ServerProcess:
         return Diagnostics(versions, configuration, generate_latest(self._metrics).decode(), log)
 
     async def reload(self) -> Reloaded:
-        """Reload as on SIGHUP."""
+        """Reload the configuration as SIGHUP does.
+
+        The result lists the errors, the changed settings that need a restart, and the master keys that are missing.
+        """
         await self._reloads.reload()
         return Reloaded(list(self._reloads.refusals.values()), self._restart_needed(), await self._missing_keys())
 
     def restart(self) -> None:
-        """Stop as on SIGTERM, and start again."""
+        """Request a graceful stop, as SIGTERM does, followed by a new start."""
         self._stop.restart()
 
     def _restart_needed(self) -> list[str]:

@@ -1,7 +1,7 @@
-"""`quickstart`: a trial server from nothing. Writes a configuration and keys once, then explains how to use them.
+"""The command `amberio quickstart`, which creates a configuration and keys, and runs a trial cluster with them.
 
-The result is an ordinary configuration, which can be edited and run with `start --conf`. A later start changes only
-the cache's size in it, if asked to. Several nodes run as child processes, which start and stop together.
+The result is an ordinary configuration, which can be edited and run with `start --conf`. A later start changes nothing
+in it, except for the cache's size if one is given. Several nodes run as child processes, which start and stop together.
 """
 
 import asyncio
@@ -75,18 +75,18 @@ keys:
 
 
 class QuickstartOptions(msgspec.Struct, frozen=True):
-    """Options from the command line; None means the existing value, or the default."""
+    """The command-line options of a trial cluster. None selects the existing value, or else the default."""
 
     nodes: int | None = None
     host: str | None = None
     port: int | None = None
     trace: bool | None = None
     cache_bytes: int | None = None
-    """For all nodes together. Unlike the others, it may change."""
+    """The total cache size of all nodes. This is the only option that may change after the first start."""
 
 
 class TrialDirectory(msgspec.Struct, frozen=True):
-    """A directory with everything that a server needs to start."""
+    """The directory that holds a trial cluster's configuration, keys and data, with the settings loaded from it."""
 
     directory: Path
     configuration: Path
@@ -94,12 +94,17 @@ class TrialDirectory(msgspec.Struct, frozen=True):
 
     @property
     def urls(self) -> list[str]:
-        """Where local clients reach the nodes."""
+        """The URLs at which clients on this machine reach the nodes."""
         return [f"http://{_dialled(node.bind_addr)}" for node in self.settings.nodes]
 
 
 def prepare(directory: Path, options: QuickstartOptions) -> TrialDirectory:
-    """Write the configuration and keys unless they exist. Raises ConfigError if existing ones contradict `options`."""
+    """Create the configuration and access keys of a trial cluster unless they exist, and load the configuration.
+
+    Raises:
+        ConfigError: The directory or an option is unusable, or an existing configuration is invalid or contradicts the
+            options.
+    """
     directory = directory.absolute()
     file = directory / "config.yaml"
     if not file.exists():
@@ -124,7 +129,7 @@ def run_nodes(trial: TrialDirectory, greeting: Greeting, workers: int | None = N
 
 
 def whereabouts(trial: TrialDirectory) -> list[str]:
-    """The lines of a greeting that say where the nodes and their files are."""
+    """Return the lines of the startup message that give the nodes' URLs and the data directory."""
     urls = trial.urls
     others = f" (also {', '.join(urls[1:])})" if urls[1:] else ""
     return [
@@ -135,7 +140,10 @@ def whereabouts(trial: TrialDirectory) -> list[str]:
 
 
 def shell_setup(trial: TrialDirectory, access_key_id: str, secret: str) -> list[str]:
-    """The lines of a greeting that point a shell with an origin's credentials at the nodes."""
+    """Return the lines of the startup message that configure another shell to use the nodes with an access key.
+
+    The commands also unset AWS variables that the shell may have for the origin.
+    """
     return [
         "",
         "Use it from another shell:",
@@ -148,7 +156,7 @@ def shell_setup(trial: TrialDirectory, access_key_id: str, secret: str) -> list[
 
 
 def greeting(trial: TrialDirectory) -> str:
-    """The introduction for a first-time user. Its indented lines can be pasted into a shell."""
+    """Return the startup message of `quickstart`, with URLs, the root key, and commands to paste into a shell."""
     urls, lines = trial.urls, whereabouts(trial)
     if (credential := root_key(trial.settings)) is None:
         return "\n".join(lines)
@@ -178,7 +186,11 @@ def greeting(trial: TrialDirectory) -> str:
 
 
 def configuration_text(directory: Path, file: Path, options: QuickstartOptions) -> str:
-    """A configuration with a new secret, and ports that are free now. Raises ConfigError."""
+    """Return the YAML configuration of a new trial cluster, with a random secret and currently free ports.
+
+    Raises:
+        ConfigError: The host is not an address of this machine, or the ports are not available.
+    """
     host, count = options.host or HOST, options.nodes or 1
     ports = _ports(host, count, options.port)
     nodes = "\n".join(
@@ -200,7 +212,10 @@ def configuration_text(directory: Path, file: Path, options: QuickstartOptions) 
 
 
 def _resize_cache(file: Path, settings: Settings, total_bytes: int) -> Settings:
-    """Replace one number in the file, and keep whatever else was edited."""
+    """Set `cache.size_bytes` in the file to each node's share of a total, and return the new settings.
+
+    The rest of the file, which the user may have edited, is preserved.
+    """
     size_bytes = total_bytes // len(settings.nodes)
     if size_bytes not in CACHE_BYTES:
         raise ConfigError(f"--size is {total_bytes} bytes; use 1M to 1024P for each node, with a unit as in 100G")
@@ -231,7 +246,11 @@ def _write_keys(file: Path) -> None:
 
 
 def write_private(file: Path, text: str, *, may_replace: bool = False) -> None:
-    """Write a file atomically, readable only by its owner."""
+    """Write a file atomically, so that only its owner can read it.
+
+    Raises:
+        FileExistsError: The file exists, and `may_replace` is false.
+    """
     temporary = file.with_name(f"{file.name}.{secrets.token_hex(4)}.tmp")
     descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     try:
@@ -245,7 +264,11 @@ def write_private(file: Path, text: str, *, may_replace: bool = False) -> None:
 
 
 def _ports(host: str, count: int, first: int | None) -> list[int]:
-    """Free ports in a row: from the one that was asked for, else from the usual one or the next that will do."""
+    """Return `count` consecutive free ports, starting at `first` or, if that is None, at or shortly after PORT.
+
+    Raises:
+        ConfigError: No such ports are available.
+    """
     for start in range(PORT, PORT + PORTS_TRIED) if first is None else (first,):
         ports = list(range(start, start + count))
         if start < 1 or ports[-1] > PORT_MAX:
@@ -271,7 +294,7 @@ def _is_free(host: str, port: int) -> bool:
 
 
 def _compare(file: Path, settings: Settings, options: QuickstartOptions) -> None:
-    """Options only apply to the first start; raises ConfigError for one that would be ignored now."""
+    """Raise ConfigError if an option that applies only to the first start differs from the existing settings."""
     first = settings.nodes[0].bind_addr
     for option, given, there in (
         ("nodes", options.nodes, len(settings.nodes)),
@@ -285,12 +308,12 @@ def _compare(file: Path, settings: Settings, options: QuickstartOptions) -> None
 
 
 def _dialled(address: Address) -> Address:
-    """The address at which local clients reach a listener."""
+    """Return the address at which local clients reach a listener, replacing a wildcard host with 127.0.0.1."""
     return Address(HOST, address.port) if address.host in WILDCARDS else address
 
 
 def root_key(settings: Settings) -> Credential | None:
-    """The first root key in the file of keys."""
+    """Return the first root key in `s3.credentials_file`, or None if no root key is configured."""
     if settings.s3.credentials_file is None:
         return None
     keys = load_keys(settings.s3.credentials_file)
@@ -299,7 +322,7 @@ def root_key(settings: Settings) -> Credential | None:
 
 
 class NodeProcess(msgspec.Struct, frozen=True):
-    """A node that was started; its output goes to the file `log`."""
+    """A child process that runs one node of a trial cluster, and writes its output to the file `log`."""
 
     node_id: str
     address: Address
@@ -309,11 +332,13 @@ class NodeProcess(msgspec.Struct, frozen=True):
 
 
 async def _run_cluster(configuration: Path, settings: Settings, greeting: Greeting, workers: int | None) -> int:
-    """Run all nodes of a configuration until SIGINT, SIGTERM or SIGHUP; `greeting` is printed once all of them serve.
+    """Run each configured node as a child process until SIGINT, SIGTERM or SIGHUP arrives.
 
-    If a node exits by itself, that is reported, with the consequences for the others; if not all nodes serve yet, the
-    others are stopped as well. Returns the exit code: 0 if asked to stop, 1 if no node is left, 2 if not all have
-    started.
+    The greeting is printed once all nodes are serving. If a node exits by itself, the exit and its consequences are
+    reported. If that happens before all nodes are serving, the others are stopped too.
+
+    Returns:
+        The exit code: 0 after a requested stop, 1 if no node is left, or 2 if not all nodes started.
     """
     stop = StopSignals()
     stop.listen()
@@ -358,7 +383,7 @@ async def _start(configuration: Path, node_id: str, address: Address, workers: i
 
 
 def _end_with_parent() -> None:
-    """Runs in the child before the node starts: the kernel will send SIGINT when the parent dies, even by kill -9."""
+    """Ask Linux to send SIGINT to this child process when its parent dies, even by kill -9."""
     _LIBC.prctl(_PR_SET_PDEATHSIG, signal.SIGINT)
 
 
@@ -385,7 +410,10 @@ async def _report_end(
 
 
 def outlook(running: int, nodes: int, replication: Replication) -> str:
-    """What the cluster can still do with this many running nodes, going by the slots that lost the most replicas."""
+    """Return a phrase that says whether a cluster can still read and write with only `running` of its nodes.
+
+    The phrase describes the slots that have lost the most replicas.
+    """
     if not running:
         return "no node is left"
     replicas = replication.factor - (nodes - running)
@@ -400,14 +428,14 @@ def outlook(running: int, nodes: int, replication: Replication) -> str:
 
 
 def _last_lines(log: Path, after_bytes: int, count: int = 5) -> list[str]:
-    """The last lines that were logged after this offset."""
+    """Return the last `count` lines of a log file, ignoring everything before the offset `after_bytes`."""
     with log.open("rb") as opened:
         opened.seek(max(after_bytes, log.stat().st_size - LAST_BYTES))
         return opened.read().decode(errors="replace").splitlines()[-count:]
 
 
 async def _wait_until_all_serve(children: Sequence[NodeProcess]) -> Mapping[str, int]:
-    """Wait until all nodes serve. Returns the size of each node's log at that time, which covers its start."""
+    """Wait until all nodes are serving, and return the size in bytes of each node's log at that time, by node id."""
     clock = RealClock()
     for child in children:
         # any status but 503 will do: health checks may require credentials
@@ -417,7 +445,7 @@ async def _wait_until_all_serve(children: Sequence[NodeProcess]) -> Mapping[str,
 
 
 def _status(address: Address) -> int | None:
-    """The status of a node's health check; None if no node answers."""
+    """Return the HTTP status of a node's health check, or None if no Amberio node responds at the address."""
     try:
         with HttpClient(f"http://{address}", RESPONSE_S) as client:
             response = client.send("GET", HEALTH)

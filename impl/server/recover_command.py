@@ -1,6 +1,7 @@
-"""`amberio recover`: verifies what a lost site has left at an origin, completes the configuration, and runs nodes.
+"""The command `amberio recover`, which rebuilds a lost site from the checkpoint at its origin.
 
-The nodes do the rest (impl/services/recovery/takeover.py). Nothing is written before all checks have passed.
+The command verifies the checkpoint, completes the configuration, and runs the nodes, which restore the state
+(impl/services/recovery/takeover.py). Nothing is written before all checks have passed.
 """
 
 import asyncio
@@ -100,13 +101,16 @@ def recover(
 ) -> None:
     """Bring a lost site back from its origin, and serve it.
 
-    It needs the origin's credentials, found as the AWS CLI finds them, and the site's master key, from --key or
-    AMBERIO_MASTER_KEY: the first of its encryption.keys, or else its auth.cluster_secret. THE FORMER SITE CAN THEN NO
-    LONGER WRITE TO ITS ORIGINS.
+    You need the origin's credentials, which are found as the AWS CLI finds them, and the lost site's master key, given
+    with --key or AMBERIO_MASTER_KEY. The master key is the first of the site's encryption.keys, or its
+    auth.cluster_secret if it had none. THE FORMER SITE CAN THEN NO LONGER WRITE TO ITS ORIGINS.
 
-    Alone, it writes a configuration and runs all nodes here, as quickstart does. With --conf, run it on each machine:
-    it adds the section `site` to the file, and `archive` and `log` if they are missing. The disks must be empty. If it
-    is interrupted, run it again. On the disks of a recovered site, it only starts the nodes.
+    Without --conf, the command writes a configuration and runs all nodes on this machine, as quickstart does. With
+    --conf, run the command on each machine. It adds the section `site` to the file, and also `archive` and `log` if
+    they are missing.
+
+    The disks must be empty. If the recovery is interrupted, run the command again. On a site that has already been
+    recovered, the command only starts the nodes.
     """
     if (config and (key or size_bytes or nodes or host or port)) or (node and not config):
         raise ConfigError("give either --conf and --node, with the keys in encryption.keys; or --key, --size, --nodes")
@@ -139,7 +143,7 @@ app.command(cls=PlainCommand, epilog=epilog(EXAMPLES, EXIT_CODES))(recover)
 
 @dataclass(frozen=True)
 class _Draft:
-    """A configuration before it is completed. If it `is_new`, its file does not exist yet."""
+    """The new site's configuration before recovery completes it. If `is_new` is true, it is not on disk yet."""
 
     file: Path
     text: str
@@ -149,7 +153,10 @@ class _Draft:
 
 @dataclass(frozen=True)
 class _Found:
-    """What an origin has. `place` has its actual region, and `epoch` is that of the next site."""
+    """The checkpoint found at an origin, with the result of verifying it.
+
+    `place` has the origin's actual region, and `epoch` is the site epoch that a new site must use.
+    """
 
     place: Location
     checkpoint: Checkpoint
@@ -158,7 +165,7 @@ class _Found:
 
 
 def _greeting(trial: TrialDirectory, place: Location, summary: str) -> str:
-    """Return the text for a site that serves, with a key for the clients of the origin at `place`."""
+    """Return the startup message of a recovered site, with a key for the clients of the origin at `place`."""
     lines = [summary, *quickstart.whereabouts(trial), "The keys that clients had at the lost site still work."]
     if (root := quickstart.root_key(trial.settings)) is None:
         return "\n".join(lines)
@@ -215,7 +222,13 @@ def _begin(place: Location, draft: _Draft, accepts_problems: bool) -> _Found:
 
 
 def _resume(place: Location, draft: _Draft, disk: Path) -> _Found | None:
-    """What an unfinished recovery will restore. A finished one starts without its origin."""
+    """Return the checkpoint that an interrupted recovery will restore, or None if the recovery has finished.
+
+    An unreadable origin causes a warning and also gives None, because a recovered site can start without it.
+
+    Raises:
+        ConfigError: The disk belongs to a cluster that was not recovered, or to a site that has since been replaced.
+    """
     if not (epoch := draft.settings.site.epoch):
         raise ConfigError(f"{disk} has the data of a cluster; recover onto empty disks, such as a new --data")
     try:
@@ -247,7 +260,11 @@ def _summary(title: str, check: RecoveryCheck, as_json: bool, **more: object) ->
 
 
 def _examine(place: Location, settings: Settings, *, reads_all: bool) -> _Found:
-    """Raises Unrecoverable."""
+    """Read and verify the checkpoint at an origin. Unless `reads_all` is true, only a sample of data is checked.
+
+    Raises:
+        Unrecoverable: The origin is unreadable, or has no usable checkpoint.
+    """
 
     async def examine() -> _Found:
         async with AsyncExitStack() as opened:
@@ -277,7 +294,10 @@ def _examine(place: Location, settings: Settings, *, reads_all: bool) -> _Found:
 
 
 async def _prefix_in(origin_bucket: OriginBucket, prefix: str) -> str:
-    """A URL's prefix ends with a slash, but `archive.key_prefix` need not."""
+    """Return the prefix under which a site's state is stored, trying it with and without its trailing slash.
+
+    A URL's prefix always ends with a slash, but `archive.key_prefix` need not.
+    """
     with suppress(OriginError):  # reading the checkpoint reports it
         for each in (prefix, prefix.removesuffix("/")):
             if (await origin_bucket.list(each + SITE_START, None, 1)).objects:
@@ -286,7 +306,10 @@ async def _prefix_in(origin_bucket: OriginBucket, prefix: str) -> str:
 
 
 def _require_home(place: Location, checkpoint: Checkpoint) -> None:
-    """A recovery from a copy would fence and use the original, which the bucket still names."""
+    """Raise Unrecoverable if a checkpoint was read from a copy of its bucket's origin.
+
+    The bucket still names the original location, so the recovery would fence and use the original.
+    """
     if origin := checkpoint.origins().get(checkpoint.manifest.home.bucket):
         urls = [each.location.url for each in (origin, origin.previous) if each]
         if without_links(place).url not in urls:
@@ -307,7 +330,7 @@ def _required_options(found: _Found) -> dict[str, object]:
 
 
 async def _open(connector: Connector, place: Location, settings: Settings) -> tuple[Location, OriginBucket, str]:
-    """Return the place with its actual region, its bucket, and the prefix of its keys."""
+    """Open an origin, and return its location with the actual region, its bucket, and the prefix of its keys."""
     if (default := default_origin(settings)) and recover_config.is_default_origin(place, settings):
         return place, connector.open(default, configured_key(settings)), default.location.prefix
     if not place.directory:

@@ -1,4 +1,4 @@
-"""The configuration of a recovered site: the operator's, with what it lacks of the lost site's. No file is written."""
+"""Completes the configuration of a recovered site with the lost site's settings. This module writes no files."""
 
 import json
 import os
@@ -27,13 +27,19 @@ FOR_CLIENTS: Final = (
     "encryption",
     "recovery",
 )
-"""The sections that say how a site behaves, and not on which machines."""
+"""The configuration sections that define how a site behaves for clients, independently of its machines."""
 
 
 def data_sections(saved: Sections, own: Settings, archive: Location | None) -> Sections:
-    """The sections `archive`, `init_scan` and `log`, if only the lost site has them. `archive` is where that is.
+    """Return the sections, such as `archive`, `init_scan` and `log`, that a new site lacks to reach the old data.
 
-    Raises ConfigError if those of `own` would hide data.
+    Args:
+        saved: The lost site's configuration.
+        own: The new site's settings.
+        archive: The location of the lost site's default origin, or None if the recovery is from another origin.
+
+    Raises:
+        ConfigError: The new settings would hide data, or the lost site used a component that is not installed.
     """
     errors = Errors("the saved configuration")
     refuse_missing_components(Source(saved, errors))
@@ -62,7 +68,12 @@ def is_default_origin(place: Location, settings: Settings) -> bool:
 
 
 def client_sections(saved: Sections, own: Mapping[str, Any]) -> tuple[Sections, list[str]]:
-    """The sections FOR_CLIENTS with the lost site's settings, and the keys of those that are not valid here."""
+    """Merge the lost site's client-facing settings (`saved`) into the new site's (`own`), which take precedence.
+
+    Returns:
+        The merged sections of FOR_CLIENTS, and the keys of saved settings that were left out because they are invalid
+        on this machine.
+    """
     sections, left_out = Sections(), []
     for name in FOR_CLIENTS:
         for key, value in (saved.get(name) or {}).items():
@@ -76,7 +87,10 @@ def client_sections(saved: Sections, own: Mapping[str, Any]) -> tuple[Sections, 
 
 
 def with_sections(text: str, sections: Sections) -> str:
-    """A configuration file with these sections added or replaced. Its comments stay, unless its style is unusual."""
+    """Return the text of a YAML configuration with the given top-level sections added or replaced.
+
+    Comments in other sections are preserved, unless an unusual layout requires rewriting the whole file.
+    """
     tree = read_yaml(text)
     assert isinstance(tree, dict)
     for name in sections:
@@ -89,12 +103,15 @@ def with_sections(text: str, sections: Sections) -> str:
 
 
 def lines_of(sections: Sections) -> list[str]:
-    """A line of YAML for each section."""
+    """Format each configuration section as one line of YAML."""
     return [f"{name}: {json.dumps(value, ensure_ascii=False)}" for name, value in sections.items()]
 
 
 def _archive(saved: Sections, place: Location | None) -> Sections:
-    """The nodes find its credentials in their environment."""
+    """Return the lost site's `archive` section without credentials, and pointed at `place` if that is given.
+
+    The nodes find the credentials in their environment.
+    """
     if place is not None and place.directory:
         return saved | {"directory": {"path": place.directory}}
     s3 = {name: value for name, value in (saved.get("s3") or {}).items() if name != "credentials"}

@@ -105,30 +105,36 @@ _Running = TypeVar("_Running", bound=RunningComponent)
 
 
 class Listeners(Protocol):
-    """How clients and other nodes reach a server: sockets (listeners.py), or the simulator's network."""
+    """The interface through which clients and other nodes reach a server.
+
+    The real implementation uses sockets (listeners.py), and the simulator's uses its own network.
+    """
 
     def bootstrapping(self, node: Uninitialised) -> AbstractAsyncContextManager[object]:
-        """A context in which other nodes can reach a node that is not initialised yet."""
+        """Return a context manager within which other nodes can reach this node before it is initialised."""
 
     async def open(self, server: "Server") -> None:
-        """Serve the server's routes, and accept links to its node. Raises ConfigError."""
+        """Start to serve the server's HTTP routes and to accept peer links. Raises ConfigError if that fails."""
 
     def in_flight(self) -> int:
-        """The number of requests in progress."""
+        """Return the number of requests in progress."""
 
     def close_after_responses(self) -> None:
         """Keep serving, but close each connection after its next response."""
 
     async def drain(self, drain_s: float, is_urgent: Callable[[], bool]) -> int:
-        """Stop accepting, and wait for requests for `drain_s` or until `is_urgent`. Returns the connections cut."""
+        """Stop accepting connections, let requests finish, and return the number of connections that were cut.
+
+        The remaining connections are cut after `drain_s` seconds, or as soon as `is_urgent` returns true.
+        """
 
 
 @dataclass(frozen=True, kw_only=True)
 class Environment:
-    """Everything that a server gets from outside."""
+    """The external dependencies of a server, which either the real program or the simulator supplies."""
 
     node: NodeEnvironment
-    """Clock, randomness, disks and network."""
+    """The node's clock, randomness, disks and network."""
     origins: OriginEnvironment
     components: Sequence[Component]
     listeners: Listeners
@@ -137,27 +143,32 @@ class Environment:
     issuer_client: IssuerClient
     delivery_client: DeliveryClient
     relay: Callable[[Address, bytes], Awaitable[bytes]]
-    """Posts an operation of the admin API to another node, and returns the body of the response."""
+    """A function that posts an encoded admin operation to another node, and returns the response's body."""
     audit_directory: Path | None
-    """None keeps the audit log in memory."""
+    """The directory of the audit log, or None to keep the log in memory."""
     spool_directory: Path | None
-    """For temporary files; None is the system's default."""
+    """The directory for temporary files, or None for the system's default."""
     reloads: Reloads
     stop: StopSignals
     examine: Callable[[NodeRuntime, Origins], Awaitable[list[Finding]]]
-    """Runs the checks of `amberio doctor`."""
+    """A function that runs the checks of `amberio doctor` on this node."""
     host: Job
-    """The background work and the metrics of all the above. It starts last, and closes first."""
+    """The job with the environment's own background tasks and metrics. It starts last and closes first."""
     totals: Callable[[Iterable[Metric]], Iterator[Metric]] = iter
-    """Adds the metrics of any HTTP workers to those of this process."""
+    """A function that adds the metrics of any HTTP workers to those of this process."""
     share_marker: Callable[[OriginAccess], Job | None] = lambda _: None
-    """See `OriginMarker.sharing`."""
+    """A factory for the job that spreads the `needs-archive` marker to new disks (see `OriginMarker.sharing`)."""
 
 
 async def start_server(config: NodeConfig, environment: Environment, *, may_migrate: bool = True) -> "Server":
-    """Start a server, which may have to wait for other nodes. Data of an older format is migrated if `may_migrate`.
+    """Open a node's disks, build its server, start the background jobs, and return once the server is listening.
 
-    Raises ConfigError, DiskFull.
+    The start may have to wait for other nodes. Data in an older format is migrated only if `may_migrate` is true. Stop
+    the server with `Server.shut_down`.
+
+    Raises:
+        ConfigError: The configuration, a disk or a port cannot be used.
+        DiskFull: A disk has too little space for the node to start.
     """
     settings, cluster, listeners = config.settings, config.agreed.cluster, environment.listeners
     context = await open_node(
@@ -249,7 +260,7 @@ class Server(Collector):
         return next(each for each in self.components if isinstance(each, kind))
 
     def collect(self) -> Iterator[Metric]:
-        """All metrics of the server."""
+        """Yield all metrics of the server, including those of its HTTP workers."""
         collectors = self.jobs, self.health, self.services.verifier.stages
         families = [family for each in collectors for family in each.collect()]
         in_use = metrics.IN_USE.by({(name,): used for name, used in self.in_use().items()})
@@ -257,16 +268,23 @@ class Server(Collector):
         yield from task_metrics(self.jobs.all_tasks())
 
     def in_use(self) -> dict[str, int]:
-        """Return how much requests hold of each limited resource. Whatever an idle server still holds has leaked."""
+        """Return the amount of each limited resource that requests hold, by the resource's name.
+
+        On an idle server, any amount above 0 indicates a leak.
+        """
         return {**self.runtime.in_use(), "ships": self.tiering.ships()}
 
     def abandon(self) -> None:
-        """Drop all files without writing anything more, as a kill does. This is for the simulator."""
+        """Close all files without writing anything more, so that the simulator can imitate a killed process."""
         self.origins.cache.store.abandon()
         self.runtime.context.abandon()
 
     async def shut_down(self) -> None:
-        """Fail the health check while still serving, let requests finish, and close all jobs (see `StopSignals`)."""
+        """Stop the server gracefully.
+
+        The server first fails its health check while it still serves, then lets requests finish, and finally closes all
+        jobs. Further signals shorten these steps (see `StopSignals`).
+        """
         stop, listeners, failed = self._environment.stop, self._environment.listeners, self.runtime.failed
         limits = self._environment.reloads.settings.limits
         self.services.native.draining = self.runtime.liveness.draining = True
@@ -367,7 +385,7 @@ class Server(Collector):
         )
 
     def _configuration(self) -> Configuration:
-        """Return what the checkpoint saves of the configuration file and of the file of access keys."""
+        """Return the configuration and access keys that the recovery checkpoint saves."""
         default, ring = self.origins.cache.origins.default, self._environment.access_keys
         modes: dict[str, str] = (
             {"": default.mode, **{rule.prefix: rule.mode for rule in default.rules}} if default else {}

@@ -1,6 +1,6 @@
-"""The upper half of the composition root: from a node to the services on it, and to the APIs for clients.
+"""Assembles the services (buckets, identities, encryption) and the client APIs on top of a node.
 
-It needs only the node's interface, so the tests of the APIs run it over a double.
+This module needs only the node's interface, so the tests of the APIs can use it with a test double.
 """
 
 from collections.abc import Mapping, Sequence
@@ -38,7 +38,10 @@ from impl.services.recovery.guards import CheckpointGuards
 
 
 class Services:
-    """The services and client APIs of one node; see `Environment` for the arguments. Raises ConfigError."""
+    """The services and client APIs of one node, constructed and connected to each other.
+
+    Most arguments come from the server's `Environment`. The constructor raises ConfigError for unusable settings.
+    """
 
     def __init__(
         self,
@@ -95,10 +98,13 @@ class Services:
         self._guard = AccessGuard(buckets, verifier, settings.native, settings.monitoring)
 
     def routes(self, for_clients: Sequence[Route] = (), unguarded: Sequence[Route] = ()) -> tuple[Route, ...]:
-        """The routes of these APIs and the given ones, in the order in which they match.
+        """Return the routes of the native and S3 APIs together with the given routes, in matching order.
 
-        Those for clients are put behind the guard. S3 checks access itself, and so must the `unguarded` routes.
         `integration/access/test_unauthorized.py` requests each route without permission.
+
+        Args:
+            for_clients: Routes to put behind the access guard, like those of the native API.
+            unguarded: Routes that must check access themselves, as those of S3 do.
         """
         return (
             *self._guard.guarded((*self.native.routes(), *self._ownership.routes(), *for_clients)),
@@ -108,5 +114,5 @@ class Services:
 
 
 def master_keys(settings: Settings) -> MasterKeys:
-    """The configured master keys. Raises ConfigError."""
+    """Return the master keys from `encryption.keys` and the cluster secrets. Raises ConfigError if one is invalid."""
     return configured(settings.encryption, *settings.auth.secrets)

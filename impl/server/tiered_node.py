@@ -1,4 +1,4 @@
-"""Combines the stores of a server into the node that its services use. impl/origin/interface.py has its methods."""
+"""Combines a server's stores into the single node that its services use (see impl/origin/interface.py)."""
 
 from collections.abc import Sequence
 from typing import Literal, NamedTuple, Self
@@ -13,18 +13,18 @@ from impl.origin.interface import Lag, OriginTrouble
 from impl.services.external_log import BeforeWrite, ExternalLog, LoggedStore
 
 View = Literal["routed", "registers", "log"]
-"""With `routed`, the setting `log.buckets` selects the store of each path. Otherwise one store has all paths."""
+"""The choice of a node's store: by path according to `log.buckets` ("routed"), or one store for all paths."""
 
 
 class Log(NamedTuple):
-    """A node's log tier, and a store on it."""
+    """A node's log tier, and an object store that reads and writes through that log."""
 
     service: ExternalLog
     store: LoggedStore
 
 
 class RoutedView(Node):
-    """A `RoutedNode`: it stores paths in `registers`, except those that the `log` decides."""
+    """A `RoutedNode` that keeps the paths of logged buckets in the log tier, and all other paths in registers."""
 
     def __init__(self, context: NodeContext, registers: ObjectStore, log: Log | None, view: View = "routed") -> None:
         self._registers, self._log, self._view = registers, log, view
@@ -49,7 +49,7 @@ class RoutedView(Node):
 
 
 class TieredView(RoutedView):
-    """A `TieredNode`: the registers may have exclusive origins."""
+    """A `TieredNode`: a routed node whose objects may also be shipped to, and read from, exclusive origins."""
 
     def __init__(self, context: NodeContext, origins: OriginStore, log: Log | None, view: View = "routed") -> None:
         super().__init__(context, origins, log, view)
@@ -100,5 +100,5 @@ class TieredView(RoutedView):
 
 
 def log_with(service: ExternalLog | None, registers: ObjectWriter, before_write: BeforeWrite) -> Log | None:
-    """Return a log tier with a store that has these arguments, or None if there is no `service`."""
+    """Create an object store on an external log, and return both as a `Log`. Return None if `service` is None."""
     return None if service is None else Log(service, service.store(registers, before_write))

@@ -13,37 +13,53 @@ from impl.node.store import ObjectStore
 from impl.protocol.operations import Write
 
 BeforeWrite = Callable[[str, Write], Awaitable[None]]
-"""Returns once a write may go into the log, which ships it without further checks. Raises AmberioError."""
+"""A hook that receives a path and a write, and waits until the write may be appended to the log.
+
+The log ships its entries to the origin without further checks. The hook raises `AmberioError` to refuse the write.
+"""
 
 
 class LoggedStore(ObjectStore, Protocol):
-    """A store that keeps every path in the log."""
+    """An object store that keeps all its paths in the external log, instead of in replicated registers."""
 
     async def restore(self, path: str) -> int:
-        """Read and verify the body of a path, and return its size. Raises NeverWritten, ChecksumMismatch."""
+        """Read and verify the body of a path, and return its size in bytes.
+
+        Raises:
+            NeverWritten: There is no object at the path.
+            ChecksumMismatch: The body is corrupt.
+        """
 
     def beside(self, registers: ObjectStore) -> ObjectStore:
-        """Return a store that uses this one for the paths that the log decides, and `registers` for all others."""
+        """Return a combined store that routes the logged paths to this store, and all others to `registers`."""
 
 
 class ExternalLog(Job):
-    """One node's access to the log, which ships its entries to the default origin. Coroutines raise AmberioError."""
+    """A node's interface to the external log, which stores some buckets and ships its entries to the default origin.
+
+    An implementation must report the failures of its asynchronous methods as `AmberioError`.
+    """
 
     settings: ExternalLogSettings
 
     @abstractmethod
     def store(self, registers: ObjectWriter, before_write: BeforeWrite) -> LoggedStore:
-        """Return a store on the log. The store uses `registers` to record that the cluster has used this log."""
+        """Return an object store that keeps its objects in this log.
+
+        Args:
+            registers: The replicated store in which to record that the cluster has used this log.
+            before_write: Awaited before a write is appended to the log.
+        """
 
     @property
     @abstractmethod
     def shipped_seq(self) -> int:
-        """The sequence number up to which this node knows that the origin has the log."""
+        """The sequence number up to which this node knows the log to have been shipped to the origin."""
 
     @property
     @abstractmethod
     def lag_s(self) -> float:
-        """The time for which this node has had an entry that the origin lacks."""
+        """The number of seconds for which this node has had a log entry that is not yet at the origin."""
 
     @abstractmethod
     async def last_seq(self) -> int:
@@ -51,7 +67,7 @@ class ExternalLog(Job):
 
     @abstractmethod
     async def await_shipped(self) -> None:
-        """Wait until the origin has all entries so far."""
+        """Wait until all entries that are now in the log have been shipped to the origin."""
 
     @abstractmethod
     async def verify(self) -> list[str]:
@@ -71,10 +87,14 @@ class ExternalLog(Job):
 
 @dataclass
 class Viewpoint:
-    """`at` is the exact sequence number to read at, or None for the present, which is not before `at_least`.
+    """The position in the external log at which one request reads, and the position that it has observed.
 
-    A follower may answer a request that `only_reads` without asking the log. `seen` is set by the node: the sequence
-    number of the request's last read or write; None if the log decides none of them.
+    Attributes:
+        only_reads: Whether the request only reads, so that a follower may answer it without asking the log.
+        at_least: The lowest sequence number that a read of the current state must reflect.
+        at: The exact sequence number at which to read, or None for the current state.
+        seen: Set by the node to the sequence number of the request's last read or write. It stays None if the request
+            touches no logged path.
     """
 
     only_reads: bool = False

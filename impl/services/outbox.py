@@ -1,10 +1,11 @@
-"""The outbox of an object: its changes that targets have yet to get. Spec: Outbox.tla.
+"""Outboxes, which hold the changes of an object that notification and replication targets have yet to receive.
 
-An object and its outbox are two registers, which no write changes together. So a change is announced in the outbox
-before it is made, and confirmed there afterwards. If its node dies in between, the recent writes in the object's head
-show anybody else whether it happened.
+An object and its outbox are two registers, and no write can change both atomically. A change is therefore *announced*
+in the outbox before it is made, and *confirmed* there afterwards. If the writing node dies in between, any other node
+can tell from the recent writes in the object's head whether the change happened.
 
-Its register is `/o/<bucket>/<key>`, for as long as it has entries. The functions on entries are pure.
+An outbox is stored at `/o/<bucket>/<key>` for as long as it has entries. The functions on entries are pure. Spec:
+Outbox.tla.
 """
 
 from collections.abc import AsyncIterator, Callable
@@ -23,11 +24,15 @@ from impl.services.rules.notification import EventName
 from impl.services.rules.replication import Destination, Stamp
 
 UNCONFIRMED_MAX: Final = RECENT_WRITES_MAX - 4
-"""So that no change leaves the head's recent writes unseen. The margin is for changes that no target gets."""
+"""The maximum number of unconfirmed entries in an outbox.
+
+The limit ensures that a change is confirmed before it drops out of the head's recent writes. The margin allows for
+changes that no target receives.
+"""
 BYTES_MAX: Final = INLINE_BODY_BYTES_MAX * 3 // 4
-"""A fuller outbox takes no new entry. The rest of its head is for confirmations."""
+"""The maximum encoded size of an outbox with a newly announced entry. The rest of the head is for confirmations."""
 ABANDON_MS: Final = 60_000
-"""An announced change that has not happened by then is given up."""
+"""The time after which an announced change that has not happened is abandoned."""
 
 START: Final = SYSTEM_START + "o/"
 TRIES_MAX: Final = 32
@@ -35,7 +40,11 @@ _NEVER: Final = Condition("etag_is", "no version has this")
 
 
 class Origin(msgspec.Struct, frozen=True, array_like=True):
-    """The request behind a change. `operation` is named as in the metrics; a replicated change has a `stamp`."""
+    """The request or job that caused a change of an object. This class is unrelated to a bucket's origin.
+
+    `operation` is named as in the metrics, for example "s3_copy_object". `address` is the client's IP address. `stamp`
+    is set only if the change is an incoming replica.
+    """
 
     operation: str
     request_id: str = ""
@@ -45,7 +54,10 @@ class Origin(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Delivery(msgspec.Struct, frozen=True, array_like=True):
-    """What a target must get by the rule with this id: a replica if there is a `destination`, else a notification."""
+    """A pending delivery of a change to the target named `target`, as required by the rule with the id `rule`.
+
+    The delivery is a replication to `destination`, or a notification if `destination` is None.
+    """
 
     target: str
     rule: str
@@ -53,7 +65,11 @@ class Delivery(msgspec.Struct, frozen=True, array_like=True):
 
 
 class OutboxEntry(msgspec.Struct, frozen=True, array_like=True):
-    """One change in a bucket of `owner`. `id` is unique; `applied` is None until it is known to have happened."""
+    """The record of one change of an object, with the deliveries to targets that are still pending.
+
+    `id` is unique in the cluster, and `owner` is the account that owns the bucket. `applied` is the result of the
+    write, or None until the change is confirmed to have happened.
+    """
 
     id: str
     write_id: str
@@ -63,14 +79,14 @@ class OutboxEntry(msgspec.Struct, frozen=True, array_like=True):
     origin: Origin
     deliveries: tuple[Delivery, ...]
     creation_id: str = ""
-    """That of its bucket."""
+    """The creation id of the object's bucket, which distinguishes it from a later bucket of the same name."""
     applied: Applied | None = None
     global_id: str = ""
-    """That attribute of its version (objects/versions.py)."""
+    """The attribute `GLOBAL_ID` of the changed version (objects/versions.py), or "" if it has none."""
 
     @property
     def generation(self) -> int:
-        """The generation that the change made; 0 while it is unconfirmed."""
+        """The generation of the object that the change produced, or 0 while the change is unconfirmed."""
         return self.applied.generation if self.applied else 0
 
 
@@ -78,9 +94,10 @@ Entries = tuple[OutboxEntry, ...]
 
 
 def confirmed(entries: Entries, head: Head | None) -> Entries:
-    """The entries with what the head shows of them, in the order of their changes (spec: Confirmed).
+    """Return the entries, with each change that the object's head records marked as applied.
 
-    Several attempts of one write become one entry.
+    The result is sorted by generation, with unconfirmed entries first. Several attempts of one applied write are merged
+    into one entry. This is `Confirmed` in Outbox.tla.
     """
     unique: dict[int | str, OutboxEntry] = {}
     for entry in entries:
@@ -90,7 +107,11 @@ def confirmed(entries: Entries, head: Head | None) -> Entries:
 
 
 def announced(entries: Entries, entry: OutboxEntry) -> Entries:
-    """The entries with a new one (spec: Announce). Raises Overloaded."""
+    """Return the entries with a new, unconfirmed entry appended (`Announce` in Outbox.tla).
+
+    Raises:
+        Overloaded: The outbox has too many unconfirmed entries, or would become too large.
+    """
     if sum(other.applied is None for other in entries) >= UNCONFIRMED_MAX:
         raise Overloaded("too many changes of this object are under way, or of unknown outcome; slow down")
     if len(msgspec.msgpack.encode((*entries, entry))) > BYTES_MAX:
@@ -99,9 +120,10 @@ def announced(entries: Entries, entry: OutboxEntry) -> Entries:
 
 
 def finished(entries: Entries, entry: OutboxEntry, now_ms: int) -> Entries:
-    """The entries once the writer knows what its change made (spec: Finish).
+    """Return the entries with an announced entry replaced by its confirmed form, `entry` (`Finish` in Outbox.tla).
 
-    If its entry is gone, it was delivered; or abandoned, which takes long. Then it is better delivered twice.
+    If the announced entry is gone, it was either delivered or abandoned. It is added again only if it is old enough
+    that it may have been abandoned, because a duplicate delivery is better than none.
     """
     found = next((other for other in entries if other.id == entry.id), None)
     is_needed = found.applied is None if found else now_ms > entry.time_ms + ABANDON_MS // 2
@@ -109,18 +131,24 @@ def finished(entries: Entries, entry: OutboxEntry, now_ms: int) -> Entries:
 
 
 def withdrawn(entries: Entries, entry: OutboxEntry) -> Entries:
-    """The entries without this one, unless it has turned out to have happened (spec: Abandon)."""
+    """Return the entries without `entry`, unless its change has been confirmed (`Abandon` in Outbox.tla)."""
     return tuple(other for other in entries if other.id != entry.id or other.applied is not None)
 
 
 def next_for(entries: Entries, target: str) -> tuple[OutboxEntry, Delivery] | None:
-    """The oldest confirmed change that is pending for a target (spec: Send)."""
+    """Return the oldest confirmed entry that a target still needs, and its delivery, or None if there is none.
+
+    This is `Send` in Outbox.tla.
+    """
     pending = ((entry, delivery) for entry in entries if entry.applied for delivery in entry.deliveries)
     return next((pair for pair in pending if pair[1].target == target), None)
 
 
 def delivered(entries: Entries, entry: OutboxEntry, delivery: Delivery) -> Entries:
-    """The entries without one delivery (spec: Remove)."""
+    """Return the entries with a completed delivery removed from `entry` (`Remove` in Outbox.tla).
+
+    An entry with no deliveries left is dropped.
+    """
 
     def rest(other: OutboxEntry) -> OutboxEntry:
         return replace(other, deliveries=tuple(each for each in other.deliveries if each != delivery))
@@ -133,28 +161,38 @@ _decode = msgspec.msgpack.Decoder(Entries).decode
 
 
 class Waiting(msgspec.Struct):
-    """How many changes are pending for a target, and the time of the oldest."""
+    """The backlog of one target: the number of undelivered changes, and the time of the oldest."""
 
     changes: int
     since_ms: int
 
 
 class Outboxes:
-    """Reads and changes outboxes. Paths are those of their objects."""
+    """Access to the outboxes, the registers that hold each object's undelivered notifications and replications.
+
+    Every `path` is the path of the object, not of its outbox.
+    """
 
     def __init__(self, node: ObjectNode) -> None:
         self._node = node
         self._ids = 0
 
     def new_id(self) -> str:
-        """A text that is unique in the cluster. The time distinguishes the disk generations of a node."""
+        """Return a new identifier that is unique in the cluster.
+
+        The identifier includes the time, so that a node does not repeat one after its disk has been replaced.
+        """
         self._ids += 1
         return f"{self._node.node_id}.{self._node.incarnation}.{self._ids}.{self._node.quorum_time().latest_ms:x}"
 
     async def update(self, path: str, edit: Callable[[Entries], Entries] = lambda entries: entries) -> Entries:
-        """Confirm what has happened, edit the entries, and return them. Raises what the node does, and Overloaded.
+        """Confirm the entries of an object's outbox, apply `edit` to them, and store and return the result.
 
-        The object is read while the outbox is unchanged. So if an entry is confirmed, all earlier changes are, too.
+        The object is read while the outbox is unchanged, so if an entry is confirmed, all earlier changes are confirmed
+        too. `edit` is called again after a conflict. Errors of the node and of `edit` propagate.
+
+        Raises:
+            Overloaded: Every attempt conflicted with another update.
         """
         for _ in range(TRIES_MAX):
             box = await self._node.head(START + path)
@@ -166,15 +204,20 @@ class Outboxes:
         raise Overloaded(f"{path!r} is changed too often; slow down")
 
     async def abandon(self, path: str, entry: OutboxEntry) -> Entries:
-        """Give up an announced change, unless it has happened.
+        """Remove an announced change from the outbox unless it has happened, and return the remaining entries.
 
-        A minority may have accepted it, which a read need not notice. A refused write decides it permanently.
+        A minority of the replicas may have accepted the change, which a read might not notice. This method therefore
+        first makes a write that is always refused, which decides the outcome of the change permanently.
         """
         await self._node.delete(path, condition=_NEVER, write_id=None, version=NULL_VERSION)
         return await self.update(path, lambda entries: withdrawn(entries, entry))
 
     async def waiting(self) -> AsyncIterator[tuple[str, str, Waiting]]:
-        """Each path with each target for which it has pending changes. Raises NoQuorum."""
+        """Yield (object path, target name, backlog) for every object and target with undelivered changes.
+
+        Raises:
+            NoQuorum: The outboxes cannot be listed.
+        """
         async for path, box in walk(self._node, START):
             for target, summary in box.attributes:
                 yield path.removeprefix(START), target, Waiting(*map(int, summary.split()))

@@ -1,4 +1,4 @@
-"""What services do with a node's registers: read, walk and amend them, and queue the changes of each."""
+"""Operations on registers that the services share: reading, listing, amending, and queueing changes by path."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -14,22 +14,22 @@ from impl.services.rules.bucket import Bucket
 
 AMEND_ATTEMPTS_MAX: Final = 16
 WAITING_MAX: Final = 256
-"""How many changes of one path may be queued or running; further ones get Overloaded."""
+"""The maximum number of queued or running changes of one path. Further changes fail with `Overloaded`."""
 WAIT_S: Final = 10.0
 
 Item = TypeVar("Item")
 Page = tuple[list[tuple[str, Head, Item]], str | None]
-"""Items, each after its path and head; and the path after which the next page begins, if there is one."""
+"""A page of a listing: its (path, head, item) rows, and the path to continue after, or None on the last page."""
 
 
 async def live_head(node: Node, path: str) -> Head | None:
-    """The head of a register; None if it was never written, or is deleted."""
+    """Return the head (metadata record) of a path, or None if the path was never written or is deleted."""
     head = await node.head(path)
     return None if head is None or head.deleted else head
 
 
 async def whole_body(node: ObjectNode, path: str, head: Head) -> bytes:
-    """The body of a register, inline or not."""
+    """Read the entire body of a register into memory, whether it is inline in the head or stored in parts."""
     if head.body is not None:
         return head.body
     return b"".join([bytes(piece) async for piece in node.body(path, head, 0, head.size_bytes)])
@@ -38,9 +38,16 @@ async def whole_body(node: ObjectNode, path: str, head: Head) -> bytes:
 async def amend_version(
     node: ObjectNode, path: str, version_id: int, edit: Callable[[Attributes], Awaitable[Attributes | None]]
 ) -> bool:
-    """Edit a version's attributes without undoing a concurrent change. Raises Overloaded after too many conflicts.
+    """Edit the attributes of one version of an object, without overwriting a concurrent change.
 
-    False if there is nothing to do: the version is gone or a delete marker, or `edit` returns None.
+    Args:
+        edit: Returns the new attributes, or None to change nothing. It is called again after a conflict.
+
+    Returns:
+        True if the attributes were written. False if the version is gone or is a delete marker, or `edit` gave None.
+
+    Raises:
+        Overloaded: Every attempt conflicted with another write.
     """
     for _ in range(AMEND_ATTEMPTS_MAX):
         version = await version_of(node, path, version_id)
@@ -61,10 +68,16 @@ async def walk(
     after: str | None = None,
     is_abridged: bool = False,
 ) -> AsyncIterator[tuple[str, Head]]:
-    """All live paths with this prefix, with their heads as lists have them, `limit` at a time. Raises NoQuorum.
+    """Yield (path, head) for every live path with the prefix `start`, in order. The heads have no bodies.
 
-    `with_older`: all paths that have a version, for `versions_of`. `is_abridged`: sizes suffice, so objects
-    that are only at an origin need not be looked up.
+    Args:
+        limit: The page size of the underlying listings, or None for the default. It does not limit the total.
+        with_older: Whether to include every path that has any version, as `versions_of` needs.
+        after: The path after which to begin, or None to begin with the first.
+        is_abridged: Whether sizes are enough, so that objects which are only at an origin need not be looked up.
+
+    Raises:
+        NoQuorum: Too few replicas responded.
     """
     while True:
         page = await node.list(start, limit or node.advanced.list_page_paths, after, False, with_older, is_abridged)
@@ -75,7 +88,10 @@ async def walk(
 
 
 def is_ours(node: Node, path: str) -> bool:
-    """Is this node responsible for the path? While nodes disagree, several may be, or none."""
+    """Return whether this node is a path's preferred replica, and so does the background work for that path.
+
+    This is not a lock. While nodes disagree about which are alive, it may be true on several nodes or on none.
+    """
     return node.by_preference(node.locate(path)[1].nodes)[0] == node.node_id
 
 
@@ -86,7 +102,15 @@ async def visible_page(
     limit: int,
     skip_limit: int,
 ) -> tuple[list[Item], str | None]:
-    """Up to `limit` items, and the path to continue after. Neither reveals a tombstone that `bucket` has inherited."""
+    """Return up to `limit` items of a listing, and the path to continue after, or None on the last page.
+
+    Neither result reveals a tombstone from before `bucket` was created, because its key belongs to a former owner.
+
+    Args:
+        read_page: Reads one page, given the path to continue after and the page size.
+        bucket: The listed bucket, or None to hide nothing.
+        skip_limit: The page size for further reads when a whole page was hidden.
+    """
     rows, after = await read_page(after, limit)
     if bucket is None:
         return [item for _, _, item in rows], after
@@ -114,7 +138,14 @@ class PathQueues:
 
     @asynccontextmanager
     async def turn(self, path: str) -> AsyncIterator[bool]:
-        """Wait for exclusive access to a path on this node. Yields True if others were first. Raises Overloaded."""
+        """Hold exclusive access to a path on this node for the duration of an `async with` block.
+
+        Yields:
+            True if the caller had to wait for other changes, so that anything it read earlier may be out of date.
+
+        Raises:
+            Overloaded: The path's queue is full, or the wait exceeds `WAIT_S`.
+        """
         queue = self._queues.setdefault(path, _Queue())
         if queue.length >= WAITING_MAX:
             raise Overloaded(f"{queue.length} changes to {path!r} are already queued; slow down")

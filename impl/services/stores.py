@@ -1,13 +1,14 @@
-"""The complete enumeration of stored heads, for whatever decides a deletion or a retirement, or reports on all data.
+"""Enumeration of all stored heads, for code that decides a deletion or a key's retirement, or reports on all data.
 
-A node's ordinary reads and lists show what its configuration selects. They leave out:
+A node's ordinary reads and listings show only the data that its configuration selects. They leave out:
 
-- the registers of a bucket that is in `log.buckets`, and the log's entries of a bucket that is not;
-- a whole log that is no longer configured;
-- logs and buckets in the origin that are not discovered yet (`TieredNode.awaits_import`).
+- the registers of a bucket that is in `log.buckets`, and the log entries of a bucket that is not;
+- an entire log that is no longer configured;
+- logs and buckets at the origin that have not been discovered yet (`TieredNode.awaits_import`).
 
-The first can be read through `TieredNode.stores`. The others cannot, so a decision that depends on them is refused.
-Objects that are only at an exclusive origin are in every list (impl/origin/exclusive/overlay.py).
+Data of the first kind is called *hidden*, and can be read through `TieredNode.stores`. The other kinds cannot be read,
+so a decision that depends on them is refused. Objects that are only at an exclusive origin appear in every listing
+(impl/origin/exclusive/overlay.py).
 """
 
 from collections.abc import AsyncIterator
@@ -20,7 +21,7 @@ from impl.services.rules.bucket import path_of
 
 
 async def require_all_logs(node: RoutedNode) -> None:
-    """Raises Conflict if the cluster has had buckets in a log that this node is not configured with."""
+    """Raise `Conflict` if the cluster has stored buckets in an external log that this node is not configured with."""
     async for path, _ in walk(node, LOGS_START):
         if (name := path.removeprefix(LOGS_START)) != node.log_name:
             raise Conflict(
@@ -30,26 +31,37 @@ async def require_all_logs(node: RoutedNode) -> None:
 
 
 async def require_complete(node: TieredNode) -> None:
-    """Raises Conflict unless the node's stores have every head of the cluster, and OriginError."""
+    """Check that listing the node's stores would find all data of the cluster.
+
+    Raises:
+        Conflict: A log that the cluster has used is not configured, or the origin may have undiscovered buckets.
+        OriginError: The origin could not be asked.
+    """
     await require_all_logs(node)
     if await node.awaits_import(""):
         raise Conflict("the origin has buckets that may not be discovered yet; try again in a moment")
 
 
 async def walk_stores(node: TieredNode, prefix: str) -> AsyncIterator[tuple[TieredNode, str, Head]]:
-    """Each path with this prefix that has a version, hidden or not, with its store and its head as lists have it."""
+    """Yield (store, path, head) for each path with this prefix that has a version, in the registers or the log.
+
+    Paths that the setting `log.buckets` hides from clients are included. As in any listing, the heads have no bodies.
+    """
     for store in node.stores():
         async for path, head in walk(store, prefix, with_older=True):
             yield store, path, head
 
 
 def is_hidden(node: TieredNode, store: TieredNode, path: str) -> bool:
-    """Whether requests for a path go to another store than this one."""
+    """Return whether clients cannot see a path in `store`, because the node routes that path to another store."""
     return store.is_logged(path) != node.is_logged(path)
 
 
 async def require_not_hidden(node: TieredNode, bucket: str) -> None:
-    """Call this before concluding that a bucket was deleted. Raises Conflict if it may only be hidden."""
+    """Raise `Conflict` if a bucket that seems to be missing may only be hidden by the configuration of the log.
+
+    Call this function before concluding that a bucket has been deleted.
+    """
     await require_all_logs(node)
     path = path_of(bucket)
     for store in node.stores():

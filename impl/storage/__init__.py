@@ -1,1 +1,1 @@
-"""What a node stores on its disks: registers (start at `store.py`), and the parts of bodies (`parts.py`)."""
+"""A node's local storage: registers (start reading at `store.py`) and the parts of bodies (`parts.py`)."""

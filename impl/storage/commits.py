@@ -1,7 +1,8 @@
-"""Group commit: steps that were decided while the writer was busy share one fsync, and are published in order.
+"""Group commit: register steps that were queued while the disk's writer was busy share one fsync.
 
-The trace has the causes of a step before the step is on disk. If a commit fails, every step that was decided on top of
-it fails too.
+The steps of a group are published in the order in which they were decided. The trace is flushed before each commit, so
+it contains the causes of a step before the step is on disk. If a commit fails, every step queued behind it fails too,
+because those steps may depend on it.
 """
 
 import asyncio
@@ -24,10 +25,14 @@ QUEUE_BYTES_MAX: Final = 64 * 1024 * 1024
 
 
 class GroupCommits:
-    """The commit queue of one disk.
+    """The commit queue of one disk, which writes pending steps in groups, with one transaction for each group.
 
-    `publish` gets each group that is on disk, and how long its sync took in seconds. `refuse` gets the jobs that
-    failed, the error, and whether to retry those that may use the disk's reserve. Both must call `left` for each job.
+    Both callbacks run on the event loop, and must call `left` for each job that they receive.
+
+    Args:
+        publish: Called when a group is durable, with the disk, the jobs, and the duration of the sync in seconds.
+        refuse: Called when a commit has failed, with the disk, all failed jobs, the error, and whether to retry the
+            jobs that may use the disk's reserved space.
     """
 
     def __init__(
@@ -61,11 +66,11 @@ class GroupCommits:
 
     @property
     def is_full(self) -> bool:
-        """Has the queue reached its limit of jobs or bytes?"""
+        """Whether the queue has reached its limit of jobs or bytes."""
         return self.jobs >= self._advanced.commit_queue_max or self.size_bytes >= QUEUE_BYTES_MAX
 
     def add(self, job: PendingStep) -> None:
-        """Append a step to the queue."""
+        """Queue a step for a later commit. The caller must check `is_full` first."""
         self.jobs += 1
         self.size_bytes += job.size_bytes
         self._outgoing.append(job)
@@ -75,7 +80,7 @@ class GroupCommits:
             self._loop.call_soon(self._commit_next)
 
     def left(self, job: PendingStep) -> None:
-        """Remove a job that was published or refused from the totals."""
+        """Subtract a job that has been published or refused from the queue's counts of jobs and bytes."""
         self.jobs -= 1
         self.size_bytes -= job.size_bytes
 
@@ -85,7 +90,12 @@ class GroupCommits:
             await self._idle.wait()
 
     async def await_published(self, prefix: str, rows: Rows) -> None:
-        """If these rows of a scan show the commit in progress, wait until it is published."""
+        """Wait for the commit in progress to be published, if the result of a scan already reflects that commit.
+
+        Args:
+            prefix: The prefix of the paths that were scanned.
+            rows: The result of the scan.
+        """
         accepting = {
             (job.path, job.step.register.accepted)
             for job in self._group
@@ -99,7 +109,7 @@ class GroupCommits:
                 await self._group_ended.wait()
 
     def _commit_next(self) -> None:
-        """Commit all steps decided since the last commit began, as one group."""
+        """Start committing the oldest queued steps as one group of at most `commit_batch` steps."""
         self._is_scheduled = False
         self._is_committing = True
         self._tracer.flush()
@@ -137,7 +147,7 @@ class GroupCommits:
             self._idle.set()
 
     def _write(self, group: list[PendingStep], prune: int, watermark: int) -> float:
-        """Make a group durable, in the writer thread; returns the seconds that the sync took."""
+        """Make a group durable, and return the duration of the sync in seconds. Runs in the writer thread."""
         state = self._disk.state
         # only the last state of each path is worth writing
         newest = {job.path: job for job in group if job.step.taken}

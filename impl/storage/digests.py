@@ -1,8 +1,8 @@
-"""One digest for each slot, over everything accepted in it: equal on two replicas if there is nothing to heal.
+"""Per-slot digests of accepted ballots, which replicas compare to find the slots that need healing.
 
-A digest is the XOR of a hash of each path with the ballot accepted there. So a commit updates it with two hashes, in
-any order. If two digests differ, one replica has accepted something that the other has not. The probability that slots
-which differ have equal digests is 2**-64.
+A slot's digest is the XOR of one hash for each path, computed from the path and its accepted ballot. A commit therefore
+updates the digest with two hashes, and updates can be applied in any order. If two digests differ, one replica has
+accepted something that the other has not. Slots that differ have equal digests with a probability of 2**-64.
 
 *Slotlets* are finer digests, computed on demand for tools that compare replicas through the internal API.
 """
@@ -29,10 +29,11 @@ _hash: Final = xxhash.xxh3_64_intdigest
 
 
 class SlotDigests:
-    """The digests of a node's slots. A slot in which nothing is accepted has digest 0, and is left out.
+    """The current digest of the accepted ballots in each of a node's slots.
 
-    What a disk held at the start is added in the background, as a million registers take seconds. Commits can continue
-    meanwhile, as order does not matter.
+    A slot in which nothing is accepted has the digest 0. The registers that a disk holds at startup are hashed in the
+    background, because a million registers take seconds. Commits can continue meanwhile, because the order of updates
+    does not matter.
     """
 
     def __init__(self, disks: DiskSet) -> None:
@@ -44,7 +45,11 @@ class SlotDigests:
         self._computing: dict[DataDisk, asyncio.Future[dict[int, int]]] = {}
 
     def all(self) -> Mapping[int, int]:
-        """The digest of each slot in service that has one. Raises NotReady while they are being computed."""
+        """Return the digests by slot, omitting empty slots and the slots of failed disks.
+
+        Raises:
+            NotReady: The digests of a disk are still being computed.
+        """
         serving = self._disks.serving
         if not self._loaded.issuperset(serving):
             raise NotReady("this node is still computing the digests of its slots; try again later")
@@ -57,7 +62,10 @@ class SlotDigests:
             digests[slot] = digests.get(slot, 0) ^ digest_of([(path, ballot) for ballot in (before, after) if ballot])
 
     def compute(self, loop: asyncio.AbstractEventLoop, disk: DataDisk) -> None:
-        """Compute the digests of a disk from its rows. Call it while nothing is being committed there."""
+        """Recompute the digests of a disk from its rows, in the background if its engine supports snapshots.
+
+        No commit may be in progress on the disk during this call.
+        """
         self._digests[disk].clear()
         self._loaded.discard(disk)
         if not disk.engine.has_snapshots:
@@ -79,7 +87,10 @@ class SlotDigests:
         self._computing[disk].add_done_callback(partial(self._computed, disk))
 
     def move(self, loop: asyncio.AbstractEventLoop, source: DataDisk, target: DataDisk, slots: Iterable[int]) -> None:
-        """These slots now belong to `target`. Call it while nothing is being committed on either disk."""
+        """Transfer the digests of slots that have been handed over from the disk `source` to the disk `target`.
+
+        No commit may be in progress on either disk during this call.
+        """
         if self._loaded.issuperset((source, target)):
             self._digests[target].update({slot: self._digests[source].pop(slot, 0) for slot in slots})
         else:
@@ -87,7 +98,7 @@ class SlotDigests:
             self.compute(loop, target)
 
     async def close(self, disk: DataDisk) -> None:
-        """Abandon a computation in progress."""
+        """Stop any background computation of a disk's digests, and shut down its thread."""
         self._closing.add(disk)
         if disk in self._computing:
             await asyncio.wait((self._computing[disk],))
@@ -119,7 +130,7 @@ class SlotDigests:
 
 
 def digest_of(accepted: Iterable[tuple[str, Ballot]]) -> int:
-    """The digest of paths with the ballots accepted there."""
+    """Return the 64-bit digest of some pairs of a path and its accepted ballot. Their order does not matter."""
     digest = 0
     for path, ballot in accepted:
         digest ^= _hash(f"{ballot.round} {ballot.node} {path}".encode())
@@ -127,7 +138,10 @@ def digest_of(accepted: Iterable[tuple[str, Ballot]]) -> int:
 
 
 def slot_digests(accepted: Iterable[tuple[int, str]], is_over: Callable[[], bool] = lambda: False) -> dict[int, int]:
-    """Compute digests from the rows of `engine.View.accepted`. Stops early if `is_over`."""
+    """Return the digest of each slot, computed from the output of `engine.View.accepted`.
+
+    `is_over` is polled periodically. If it returns true, the computation stops and the result is incomplete.
+    """
     digests: dict[int, int] = {}
     for number, (slot, text) in enumerate(accepted):
         digests[slot] = digests.get(slot, 0) ^ _hash(text.encode())
@@ -137,7 +151,7 @@ def slot_digests(accepted: Iterable[tuple[int, str]], is_over: Callable[[], bool
 
 
 class Slotlet(msgspec.Struct, frozen=True):
-    """The heads of a slot whose path's hash begins with `prefix`: how many, and a digest over all of them."""
+    """The digest and the number of those heads in a slot whose `path_hash` begins with `prefix`."""
 
     prefix: str
     digest: str
@@ -145,12 +159,16 @@ class Slotlet(msgspec.Struct, frozen=True):
 
 
 def path_hash(path: str) -> str:
-    """The hash that groups paths: xxh3_64 in hex."""
+    """Return the hexadecimal xxh3_64 hash of a path, whose leading digits select the path's slotlet."""
     return xxhash.xxh3_64_hexdigest(path.encode())
 
 
 def slotlets_of(registers: Iterable[tuple[str, Register]], prefix_len: int) -> list[Slotlet]:
-    """Digests of registers by the first `prefix_len` digits of the hash of their paths; in order."""
+    """Group registers by the first `prefix_len` digits of `path_hash`, and return a digest for each group.
+
+    The pairs of a path and its register must be sorted by path. Registers with no head or a vacant head are ignored.
+    The result is sorted by prefix.
+    """
     digests: dict[str, xxhash.xxh3_64] = {}
     counts: dict[str, int] = {}
     for path, register in registers:

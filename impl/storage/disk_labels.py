@@ -1,21 +1,23 @@
-"""Which disks a node has, from what each disk records about itself: so that no disk is mistaken for another, or missed.
+"""Identification of a node's disks from their labels, so that no disk is missed or mistaken for another.
 
 The disks of a node are numbered from 1 at its first start, in the order of the configuration, and keep their numbers
-wherever they are mounted later. Each disk's database has the whole list, and its own number. Slots are placed by the
-numbers and weights of that first start (`place_on_disks`). As with the cluster's own table, the first configuration
-wins: a slot that silently moves to another disk is an acceptor that has forgotten what it promised.
+wherever they are mounted later. Each disk's database stores the disk's own number and the list of all disks. Slots are
+placed by the numbers and weights of the first start (`place_on_disks`). As with the cluster's own table, the first
+configuration wins: if a slot silently moved to another disk, its acceptor would forget its promises.
 
-The list is first written to all disks (*named*), and then each disk records that all have it (*finalized*). The node
-does not vote before that. So an empty disk beside a finalized one was replaced, and an empty disk beside one that is
-only named belongs to a first start that crashed. `DiskEntry.disk_generation` counts how often a number was given to an
-empty disk: a disk with a lower count was removed permanently. A replacement disk gets its number in the transaction in
-which its node begins a new disk generation with it (records.py). Until then it is empty, however often the node tries
-to start.
+Labels are written in two phases, and the node does not vote until both have finished. First the list is written to all
+disks (they are *named*). Then each disk records that all disks have the list (it is *finalized*). An empty disk beside
+a finalized disk is therefore a replacement, whereas an empty disk beside a disk that is only named belongs to a first
+start that crashed.
 
-From cluster version 2, the disk table takes over from this list once it is written (impl/protocol/disks.py). The list
-is kept up to date, so that a node whose tables were deleted refuses to start with fewer disks.
+`DiskEntry.disk_generation` counts how often a number was given to an empty disk, so a disk with a lower count has been
+permanently replaced. A replacement gets its number in the transaction that begins the node's new disk generation
+(records.py). Until then the replacement stays empty, however often the node tries to start.
 
-`identify` is the rule, and pure; `disks.py` reads and writes what a disk records.
+From cluster version 2, the disk table supersedes this list once it is written (impl/protocol/disks.py). The list is
+still kept up to date, so that a node whose tables were deleted refuses to start with fewer disks.
+
+This module is pure, and `identify` is its entry point. `disks.py` reads and writes the labels.
 """
 
 from collections.abc import Sequence
@@ -39,7 +41,14 @@ class DiskEntry(msgspec.Struct, frozen=True, array_like=True):
 
 
 class DiskLabel(msgspec.Struct, frozen=True):
-    """What a disk records about itself: its number (0 if it has none), the list, and whether it was ever used."""
+    """The identity that a disk records in its own database.
+
+    Attributes:
+        disk: The disk's number within its node, or 0 if it has none yet.
+        is_finalized: Whether all disks of the node are known to have stored the list of disks.
+        is_used: Whether a node has recorded a start or a disk generation on the disk.
+        listed: All disks of the node.
+    """
 
     disk: int = 0
     is_finalized: bool = False
@@ -55,7 +64,13 @@ class ConfiguredDisk(msgspec.Struct, frozen=True):
 
 
 class DiskNumbers(msgspec.Struct, frozen=True):
-    """The result: `disks[i]` is the number of the i-th configured disk; `fresh` are the empty replacements."""
+    """The assignment of disk numbers to a node's configured disks.
+
+    Attributes:
+        disks: The number of each disk, in the order of the configuration.
+        listed: The node's list of disks.
+        fresh: The numbers that were assigned to empty replacement disks.
+    """
 
     disks: tuple[int, ...]
     listed: tuple[DiskEntry, ...]
@@ -63,10 +78,14 @@ class DiskNumbers(msgspec.Struct, frozen=True):
 
 
 def identify(node_id: str, configured: Sequence[ConfiguredDisk], labels: Sequence[DiskLabel]) -> DiskNumbers:
-    """Match each configured disk to one of the node's disks. `claims[i]` is the claim of the i-th one.
+    """Determine the number of each configured disk from the labels found on the disks.
 
-    Raises ConfigError for a disk of another node, for one that appears twice or was removed before, and for a list of
-    disks that differs from that of the first start.
+    `labels[i]` is the label of `configured[i]`. At the first start, disks are numbered in order. At a later start, an
+    empty disk takes the number of a missing disk, preferably one of the same weight.
+
+    Raises:
+        ConfigError: A disk belongs to another node, appears twice or was replaced earlier, or the number or the weights
+            of the disks differ from the recorded list.
     """
     for place, label in zip(configured, labels, strict=True):
         owner = label.listed[0].node_id if label.listed else node_id
@@ -112,7 +131,7 @@ def _first_start(node_id: str, configured: Sequence[ConfiguredDisk], labels: Seq
 
 
 def _newest(finalized: Sequence[DiskLabel]) -> dict[int, DiskEntry]:
-    """The latest disk generation of each disk number that any disk has recorded."""
+    """Return, for each disk number, the entry with the highest disk generation in any of the labels."""
     newest: dict[int, DiskEntry] = {}
     for label in finalized:
         for disk in label.listed:
@@ -137,7 +156,11 @@ def _check_count(
 def _known(
     configured: Sequence[ConfiguredDisk], labels: Sequence[DiskLabel], listed: dict[int, DiskEntry]
 ) -> list[int]:
-    """The number of each disk that has one, and 0 for the others."""
+    """Return the number in each disk's label, or 0 for an unlabelled disk.
+
+    Raises:
+        ConfigError: A disk was replaced earlier, or appears twice.
+    """
     disks = [0] * len(labels)
     for at, label in enumerate(labels):
         if not label.disk:
@@ -160,7 +183,10 @@ def _disks(count: int) -> str:
 
 
 def renewed(numbers: DiskNumbers) -> tuple[DiskEntry, ...]:
-    """The list of disks once the fresh ones belong to the node; the disks that they replace are then retired."""
+    """Return the list of disks with the disk generation of each empty replacement increased by one.
+
+    Once this list is stored, the node refuses the disks that were replaced.
+    """
     return tuple(
         msgspec.structs.replace(disk, disk_generation=disk.disk_generation + 1) if disk.disk in numbers.fresh else disk
         for disk in numbers.listed

@@ -1,11 +1,11 @@
-"""The databases of a node's disks. `DataDisk` runs transactions and queries on one; `DiskSet` routes slots to them.
+"""Access to a node's databases: `DataDisk` runs queries and transactions, and `DiskSet` maps slots to disks.
 
 Each disk has its own engine, writer thread and reader thread, so a slow disk delays only its own slots.
 
-A disk on which a write or fsync has failed has unknown contents, and is out of service until the node restarts or
-the disk is replaced. Its slots are not voted for, read or listed, so to the protocol it is an acceptor that is down.
-The other disks continue; when the last one fails, the node stops. A full disk refuses only writes. A database with
-copies on several disks (multidisk/mirror.py) fails only with the last of them.
+A disk on which a write or an fsync has failed has unknown contents, and is out of service until the node restarts or
+the disk is replaced. The node does not vote on, read or list that disk's slots, so the protocol sees an acceptor that
+is down. The other disks continue, and the node stops when the last one fails. A full disk refuses only writes. A
+database that is mirrored on several disks (multidisk/mirror.py) fails only when its last copy fails.
 """
 
 import asyncio
@@ -45,25 +45,31 @@ from impl.storage.reserve import Lender
 from impl.storage.threads import DiskThread
 
 GRACE_S: Final = 0.5
-"""How long an operation that bypasses a failed disk may go on once its replacement has begun."""
+"""The time for which an operation that bypasses a failed disk may continue once the disk's replacement begins."""
 T = TypeVar("T")
 OnCorrupt = Callable[[str], object]
-"""Receives the path of a corrupt row."""
+"""A callback that receives the path of a corrupt row."""
 OnRepaired = Callable[["DataDisk", Sequence[str], Waiting], None]
-"""Receives the disk, the paths whose registers a rebuild has lost, and by how much the origin backlog shrank."""
+"""A callback that runs after a database has been rebuilt.
+
+Its arguments are the disk, the paths whose registers were lost, and the amount by which the origin backlog shrank.
+"""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass(frozen=True)
 class StoreOptions:
-    """What a store needs to know of its node."""
+    """The node's settings that its register store needs. `cache_bytes` limits the in-memory register cache."""
 
     node_id: str
     cache_bytes: int
     total_slots: int = TOTAL_SLOTS
     is_only_copy: Callable[[], bool] = lambda: False
-    """True while no other node has a replica of any slot. A corrupt row is then lost permanently, and lists omit it."""
+    """A callback that returns true while no other node has a replica of any slot.
+
+    A corrupt row is then lost permanently, so listings omit the row instead of failing.
+    """
     advanced: AdvancedSettings = ADVANCED_DEFAULTS
 
     def slot_of(self, path: str) -> int:
@@ -71,42 +77,55 @@ class StoreOptions:
 
 
 class DataDisk:
-    """One disk: its engine, the threads that use it, and whether it is in service."""
+    """The register database of one disk, with its reader and writer threads and its failure status."""
 
     def __init__(
         self, engine: Engine, options: StoreOptions, weight: float = 1.0, reserve: Lender | None = None
     ) -> None:
-        """Take over an open engine; `reserve` is the space kept for deletes. Raises Damaged, InternalError."""
+        """Take ownership of an open engine and read its state. The engine is closed if the read fails.
+
+        Args:
+            weight: The disk's relative share of the node's slots.
+            reserve: The space that deletes may use when the disk is full, or None if no space is reserved.
+
+        Raises:
+            Damaged: The stored state is corrupt.
+            InternalError: The disk failed.
+        """
         self.engine = engine
         self.directory = engine.place.parent
         self.weight = weight
         self.reserve = reserve
         try:
             self.state = engine.state()
-            """As of the last commit."""
+            """The disk's counters, floors and other small state as of the last commit."""
         except AmberioError as error:
             engine.abandon()
             if isinstance(error, CorruptPages):
                 raise Damaged(f"{engine.place}: is damaged: {error}; {replacement(self.directory)}") from error
             raise
         self.number = self.label.disk
-        """Its number within the node; an empty disk gets one when it joins a `DiskSet`."""
+        """The disk's number within the node. An empty disk has 0 until it joins a `DiskSet`."""
         self.last_event = 0
         """The number of the last committed event. The writer numbers events, so a failed commit leaves no gap."""
         self.last_traced = 0
-        """The trace has all events up to this number; the next group commit deletes them."""
+        """The highest event number known to be in the trace file. The next group commit deletes events up to it."""
         self.failure = engine.reason if isinstance(engine, AbsentEngine) else ""
         self.is_failed = bool(self.failure)
         self.refusal: AmberioError | None = _refusal(self.failure) if self.failure else None
-        """What every step and query fails with, once the disk has failed or is closed."""
+        """The error with which all steps and queries fail once the disk has failed or is closed, otherwise None."""
         self.in_doubt: set[str] = set()
         """The paths whose Claim or Rejoin was in the commit queue when the disk failed, and may be on the disk."""
         self._users = InProgress()
         self._deadlines: dict[asyncio.Timeout, None] = {}
         self.is_being_replaced = False
-        """The spec's Lose is about to void all that the node knows of its slots, so no operation may bypass it."""
+        """Whether an empty disk is about to replace this disk.
+
+        No operation may bypass the disk meanwhile, because the replacement voids all that the node knows about the
+        disk's slots (spec: Lose).
+        """
         self.own_slots: frozenset[int] | None = None
-        """Its slots, while it may have rows of others, too. Queries do not see those."""
+        """The slots to which queries are restricted while the database may contain rows of other disks, else None."""
         self._options = options
         self._writer = DiskThread("registers-writer")
         self._reader = DiskThread("registers-reader")
@@ -121,17 +140,17 @@ class DataDisk:
 
     @property
     def label(self) -> DiskLabel:
-        """What the disk records about its identity."""
+        """The disk's recorded identity: its number and the list of its node's disks."""
         number = self.state.number
         is_used = number(INCARNATION) > 0 or self.disk_generation > 0
         return DiskLabel(number("disk"), number("is_finalized") == 1, is_used, self.state.disks)
 
     def labelling(self, listed: Sequence[DiskEntry], *, is_finalized: bool) -> Batch:
-        """The transaction that records which of the listed disks this is."""
+        """Return an uncommitted batch that records this disk's number and the node's list of disks."""
         return Batch(numbers={"disk": self.number, "is_finalized": int(is_finalized)}, disks=tuple(listed))
 
     def write_before_start(self, batch: Batch) -> None:
-        """Commit in the calling thread; raises DiskFull, InternalError."""
+        """Commit a batch in the calling thread, for use before `start`. Raises DiskFull or InternalError."""
         unless_corrupt(lambda: self.engine.commit(batch), self._rebuild)
         self.state = self.state.after(batch)
 
@@ -142,7 +161,13 @@ class DataDisk:
         on_repaired: OnRepaired,
         on_failed: Callable[["DataDisk"], None],
     ) -> None:
-        """Start serving. The callbacks run on the event loop."""
+        """Open the reader's view and register the callbacks, which run on the event loop.
+
+        Args:
+            on_corrupt: Called with the path of each corrupt row that a query finds.
+            on_repaired: Called after the database has been rebuilt.
+            on_failed: Called once, when the disk goes out of service.
+        """
         self._loop = loop
         self._on_corrupt = on_corrupt
         self._on_repaired = on_repaired
@@ -150,7 +175,7 @@ class DataDisk:
         self._view = self.engine.open_view()
 
     async def close(self) -> None:
-        """Wait for the threads, then close the engine."""
+        """Refuse new work, wait for the reader and writer threads to finish, and close the engine."""
         if self._is_closed:
             return
         # a closed engine would fail a late step, and that would count as a failure of the disk
@@ -167,7 +192,7 @@ class DataDisk:
             self.engine.close()
 
     def abandon(self) -> None:
-        """Close without writing anything, as a kill would."""
+        """Close the engine without writing anything, as if the process had been killed."""
         self._is_closed = True
         self._cancel_checkpoint()
         self.engine.abandon()
@@ -175,15 +200,23 @@ class DataDisk:
     # -- queries and transactions
 
     def in_reader(self, query: Callable[[View], T], *, with_foreign: bool = False) -> asyncio.Future[T]:
-        """Run a query on the reader's view, which sees the last commit; fails as the engine does."""
+        """Run a query in the reader thread, on a view that sees the last commit.
+
+        The future fails with the engine's untranslated errors. Rows of other disks' slots are hidden unless
+        `with_foreign` is true.
+        """
         return self._loop.run_in_executor(self._reader, query, self._view if with_foreign else self.owned(self._view))
 
     def owned(self, view: View) -> View:
-        """A view of its engine without the rows of other disks' slots."""
+        """Return a view that shows only those rows of `view` that belong to this disk's slots."""
         return view if self.own_slots is None else OwnedView(view, self.own_slots, self._options.slot_of)
 
     async def wrap_engine(self, wrap: Callable[[Engine], Engine]) -> None:
-        """Use an engine that is made around the present one from now on. Raises AmberioError."""
+        """Replace the engine with `wrap(engine)` between two commits, and reopen the reader's view.
+
+        Raises:
+            AmberioError: The disk is out of service, or `wrap` failed.
+        """
 
         def swap() -> None:
             self.engine = wrap(self.engine)
@@ -193,19 +226,32 @@ class DataDisk:
         await self._loop.run_in_executor(self._reader, before.close)
 
     def in_writer(self, call: Callable[[], T]) -> asyncio.Future[T]:
-        """Run `call` in the writer thread, so between other commits; fails as the engine does."""
+        """Run `call` in the writer thread, between commits. The future fails with the engine's untranslated errors."""
         return self._loop.run_in_executor(self._writer, call)
 
     async def query(self, query: Callable[[View], T]) -> T:
-        """`in_reader`, with the error handling of `run`."""
+        """Run a query in the reader thread and return its result. Errors are handled as described for `run`."""
         return await self.run(lambda: self.in_reader(query))
 
     async def commit(self, change: Callable[[DiskState], Batch], *, may_use_reserve: bool = True) -> None:
-        """Commit the batch that `change` makes of the latest state, as a transaction of its own."""
+        """Durably commit one batch in a transaction of its own, outside group commit.
+
+        Args:
+            change: Builds the batch from the disk's latest state. It runs in the writer thread, possibly twice.
+            may_use_reserve: Whether the commit may use the reserved space if the disk is full.
+
+        Raises:
+            DiskFull: There is no space, and nothing was written.
+            DiskFailed: The disk was already out of service.
+            InternalError: The write failed, and the disk is now out of service.
+        """
         await self.between_commits(lambda: self.write(change(self.state), lambda: may_use_reserve))
 
     async def between_commits(self, call: Callable[[], T]) -> T:
-        """`in_writer` for a call that writes, with the error handling of `run`."""
+        """Run a function that writes to the engine in the writer thread, and return its result.
+
+        Errors are handled as described for `run`. In addition, an InternalError takes the disk out of service.
+        """
         try:
             result = await self.run(lambda: self.in_writer(call))
         except AmberioError as error:
@@ -215,7 +261,15 @@ class DataDisk:
         return result
 
     async def run(self, begin: Callable[[], asyncio.Future[T]]) -> T:
-        """Await work on the engine; if it hits corrupt pages, repair them and retry once. Raises only AmberioError."""
+        """Start an engine operation by calling `begin`, and return the operation's result.
+
+        If the operation finds corrupt pages, the database is repaired and `begin` is called once more. Every failure is
+        raised as an AmberioError.
+
+        Raises:
+            DiskFailed: The disk is out of service.
+            NotReady: The disk is closed, or the operation found corrupt rows, whose recovery has now been requested.
+        """
         if self.refusal is not None:
             raise self.refusal
         try:
@@ -231,14 +285,18 @@ class DataDisk:
             raise self.translate(error) from error
 
     def write(self, batch: Batch, may_use_reserve: Callable[[], bool] = lambda: True) -> float:
-        """Commit, in the writer thread; returns the seconds that the sync took."""
+        """Commit a batch, update `state`, and return the duration of the sync in seconds.
+
+        Call this method only in the writer thread. If the disk is full, `may_use_reserve` is called to decide whether
+        the batch may use the reserved space.
+        """
         commit_s = unless_corrupt(lambda: self._write_freeing_space(batch, may_use_reserve), self.repair)
         self.state = self.state.after(batch)
         self.last_event += len(batch.events)
         return commit_s
 
     def _write_freeing_space(self, batch: Batch, may_use_reserve: Callable[[], bool]) -> float:
-        """Commit; on a full disk, retry with the space of the log, and then with that of the reserve if allowed."""
+        """Commit a batch. On a full disk, retry after freeing the log, and then with the reserve if allowed."""
         engine = self.engine
         try:
             return engine.commit(batch)
@@ -261,7 +319,7 @@ class DataDisk:
     # -- checkpoints
 
     def plan_checkpoint(self) -> None:
-        """After a commit: schedule a checkpoint if the engine asks for one."""
+        """Schedule a checkpoint if the engine asks for one. Call this method after each commit."""
         if self._is_closed:
             return
         in_s = self.engine.checkpoint_in_s(None if self.reserve is None else self.reserve.log_bytes_max)
@@ -280,7 +338,10 @@ class DataDisk:
         self.in_writer(self.engine.checkpoint).add_done_callback(self._after_checkpoint)
 
     def _after_checkpoint(self, made: asyncio.Future[None]) -> None:
-        """If a checkpoint has failed, the log is still durable; the next commit tries again."""
+        """Log a failed checkpoint, and take the disk out of service if the error is fatal.
+
+        After any other error the log is still durable, and the next commit tries the checkpoint again.
+        """
         if (cause := made.exception()) is not None:
             error = as_error(cause)
             log.warning("checkpoint failed", error=str(error))
@@ -290,7 +351,13 @@ class DataDisk:
 
     @asynccontextmanager
     async def used(self) -> AsyncIterator[None]:
-        """The context of an operation that goes on if this disk fails. Its replacement ends that with DiskFailed."""
+        """Return a context for an operation that may continue without this disk if the disk fails.
+
+        A replacement of the disk waits for such operations, and cancels them after `GRACE_S`.
+
+        Raises:
+            DiskFailed: The operation was cancelled because the disk is being replaced.
+        """
         deadline = asyncio.timeout(GRACE_S if self.is_being_replaced else None)
         try:
             with self._users:
@@ -306,7 +373,10 @@ class DataDisk:
 
     @asynccontextmanager
     async def being_replaced(self) -> AsyncIterator[None]:
-        """A context that begins once the operations in `used` have ended. Later ones cannot bypass the disk."""
+        """Return a context in which the disk can be replaced, because no operation is allowed to bypass it.
+
+        Entering the context waits for the operations inside `used`, which are cancelled after `GRACE_S`.
+        """
         self.is_being_replaced = True
         try:
             for deadline in (each for each in self._deadlines if each.when() is None):
@@ -319,7 +389,10 @@ class DataDisk:
     # -- corruption and failure
 
     def report_corrupt(self, rows: Sequence[CorruptRow]) -> None:
-        """Have these rows rewritten or recovered. If the path of one is corrupt, the disk fails."""
+        """Request that corrupt rows be rewritten from memory or recovered from other replicas.
+
+        If a row's path is itself corrupt, the disk goes out of service, because the affected register is unknown.
+        """
         for row in rows:
             if not row.is_path_right:
                 # the original path now seems to have no register, and this replica would vote accordingly
@@ -328,15 +401,19 @@ class DataDisk:
             self._on_corrupt(row.path)
 
     def repaired(self) -> asyncio.Future[None]:
-        """Run `repair` in the writer thread; concurrent callers share one run."""
+        """Start `repair` in the writer thread and return its future. Concurrent callers share one repair."""
         if self._repairing is None or self._repairing.done():
             self._repairing = self.in_writer(self.repair)
         return self._repairing
 
     def repair(self) -> None:
-        """Rebuild a database with corrupt pages, while nothing else writes, and report what was lost.
+        """Rebuild a database with corrupt pages, and report the lost registers to the `on_repaired` callback.
 
-        Raises CorruptPages if it is unknown what is missing, DiskFull.
+        The call blocks, and nothing else may write meanwhile.
+
+        Raises:
+            CorruptPages: The damage makes it impossible to tell which data is missing.
+            DiskFull: There is not enough space for the rebuild.
         """
         self._loop.call_soon_threadsafe(self._on_repaired, self, *self._rebuild())
 
@@ -356,13 +433,19 @@ class DataDisk:
         return lost, (before[0] - after[0], before[1] - after[1], before[2] - after[2])
 
     def translate(self, error: BaseException) -> AmberioError:
-        """The error to raise to a caller. A disk that cannot be repaired is taken out of service."""
+        """Convert an engine's error into the AmberioError to raise to a caller.
+
+        CorruptPages and FilesRemoved are treated as irreparable, and also take the disk out of service.
+        """
         if isinstance(error, CorruptPages | FilesRemoved):
             self.fail(str(error))
         return as_error(error)
 
     def fail_if_fatal(self, error: AmberioError) -> None:
-        """After a failed fsync the disk's contents are unknown, so nothing may be served from memory any more."""
+        """Take the disk out of service if `error` is an InternalError, such as a failed fsync.
+
+        The disk's contents are unknown after such an error, so its registers must not be served even from memory.
+        """
         if isinstance(error, InternalError):
             self.fail(str(error))
 
@@ -375,12 +458,20 @@ class DataDisk:
 
 
 class DiskSet:
-    """Which disk holds each slot, and which slots are available. A single disk is a set of one."""
+    """The disks of a node, with the mapping from slots to disks and the availability of each slot.
+
+    A node with a single disk uses this class too.
+    """
 
     def __init__(self, disks: Sequence[DataDisk], options: StoreOptions, table: DiskTable | None = None) -> None:
-        """`disks` are in the order of the `table`. Without one, number and label them (disk_labels.py).
+        """Number the disks, and assign each slot to a disk.
 
-        Raises ConfigError, DiskFull.
+        If a disk table is given, it supplies the numbers and slots, and `disks` must be in its order. Otherwise the
+        disks are identified by their labels, which are written if necessary (disk_labels.py).
+
+        Raises:
+            ConfigError: The labels do not match the configured disks.
+            DiskFull: There is no space for a label.
         """
         if table is None:
             self.numbers = _label(options.node_id, disks)
@@ -391,16 +482,16 @@ class DiskSet:
             for disk, number in zip(disks, table.numbers, strict=True):
                 disk.number, disk.own_slots = number, frozenset() if table.has_foreign_rows else None
         self.changes = 0
-        """How often disks or slots have been assigned."""
+        """The number of calls to `assign` so far, by which a query detects that slots moved while it ran."""
         self.assign(disks, slots)
         self.behind: frozenset[int] = frozenset().union(*(disk.state.behind for disk in disks))
         """The slots that were lost with a disk and have not caught up: this node does not vote there."""
         self.failed = asyncio.Event()
-        """Set once no disk is in service."""
+        """An event that is set once all disks are out of service."""
         self.disk_failed: Signal[[DataDisk]] = Signal()
 
     def assign(self, disks: Collection[DataDisk], slots: Sequence[int]) -> None:
-        """Route each slot to the disk with its number in `slots`."""
+        """Replace the set of disks and the routing of slots. `slots[i]` is the number of the disk for slot i."""
         self.all = tuple(sorted(disks, key=lambda disk: disk.number))
         self.by_number = {disk.number: disk for disk in self.all}
         self.by_slot = tuple(self.by_number[number] for number in slots)
@@ -414,7 +505,7 @@ class DiskSet:
         return frozenset(slot for slot, its in enumerate(self.by_slot) if its is disk)
 
     def start(self, disk: DataDisk, on_corrupt: OnCorrupt, on_repaired: OnRepaired) -> None:
-        """Start one of the disks, or one that is about to be."""
+        """Start a disk that belongs to this set or is about to join it, and watch for its failure."""
         disk.start(asyncio.get_running_loop(), on_corrupt, on_repaired, self._disk_failed)
 
     def of_path(self, path: str) -> DataDisk:
@@ -428,12 +519,18 @@ class DiskSet:
         return by_disk
 
     async def gather(self, calls: Iterable[Awaitable[T]]) -> list[T]:
-        """Await calls to different disks concurrently. A single disk needs no task for that."""
+        """Await calls to different disks concurrently, and return their results in order.
+
+        On a node with one disk, the calls are awaited directly to save the cost of a task.
+        """
         return [await call for call in calls] if self._only else await asyncio.gather(*calls)
 
     @property
     def serving(self) -> Sequence[DataDisk]:
-        """The disks in service. If there is none, all disks: a call must then fail, rather than succeed on none."""
+        """The disks that are in service, or all disks if none is.
+
+        The result is never empty, so that an operation on every disk fails instead of succeeding without any effect.
+        """
         return [disk for disk in self.all if not disk.is_failed] or self.all
 
     @property
@@ -442,11 +539,14 @@ class DiskSet:
         return {disk.number: not disk.is_failed for disk in self.all}
 
     def is_serving(self, slot: int) -> bool:
-        """Is the disk of this slot in service?"""
+        """Return whether the disk that holds a slot is in service."""
         return not self.by_slot[slot].is_failed
 
     def set_behind(self, slots: Collection[int], is_behind: bool) -> None:
-        """Publish a change of `behind` that is durable."""
+        """Add slots to `behind`, the slots that must catch up before voting, or remove them if `is_behind` is false.
+
+        Only memory is updated. The caller must already have made the change durable.
+        """
         self.behind = self.behind.union(slots) if is_behind else self.behind.difference(slots)
 
     def fail(self, numbers: Collection[int], reason: str) -> None:
@@ -455,7 +555,7 @@ class DiskSet:
             self.by_number[number].fail(reason)
 
     def prune_events(self, number: int, disk: int = 1) -> None:
-        """The trace has all events of this disk up to this number: its next group commit deletes them."""
+        """Allow a disk's next group commit to delete its stored events up to `number`, which are now in the trace."""
         if disk in self.by_number:
             self.by_number[disk].last_traced = number
 
@@ -469,7 +569,7 @@ class DiskSet:
 
 
 def listed_in(table: DiskTable) -> tuple[DiskEntry, ...]:
-    """The disks of a table, as each database lists them."""
+    """Convert the disks of a disk table into the list entries that each database stores."""
     return tuple(DiskEntry(disk.number, table.node_id, disk.weight, disk.generation) for disk in table.disks)
 
 
@@ -478,7 +578,10 @@ def _refusal(reason: str) -> DiskFailed:
 
 
 def _label(node_id: str, disks: Sequence[DataDisk]) -> DiskNumbers:
-    """Write the list of disks to all, then finalize it on each. An empty replacement stays empty until `initialise`."""
+    """Identify the disks, write the list of disks to all of them, and then mark each label as finalized.
+
+    An empty replacement disk is not written to until `NodeRecords.initialise`.
+    """
     configured = [ConfiguredDisk(disk.directory, disk.weight) for disk in disks]
     numbers = identify(node_id, configured, [disk.label for disk in disks])
     for disk, number in zip(disks, numbers.disks, strict=True):

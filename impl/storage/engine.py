@@ -1,12 +1,14 @@
-"""What an engine is: the part of a disk's store that keeps bytes, and knows no rules (docs/internals/engines.md).
+"""The interface of a storage engine, which stores the registers of one disk (docs/internals/engines.md).
 
-Group commit, the cache, the numbering of events, floors, disk generations and watermarks are above this interface, once
-for all engines. They hand an engine each transaction as a `Batch` of plain values.
+An engine contains no protocol rules. Group commit, the cache, the numbering of events, floors, disk generations and
+watermarks are implemented once, above this interface. The store passes each transaction to the engine as a `Batch` of
+plain values.
 
-There are two ways to write one. `keyvalue/` builds an engine from any atomic, durable map from text to bytes; `memory`
-and `files` are such maps. An engine that answers queries from indexes of its own implements `Engine`, as `sqlite` does.
+There are two ways to write an engine. `keyvalue/` builds an engine from any atomic, durable map from text to bytes,
+which is how `memory` and `files` work. An engine that answers queries from its own indexes implements `Engine`
+directly, as `sqlite` does.
 
-All methods block. Unless stated otherwise they raise only these:
+All methods block. Unless stated otherwise, they raise only these errors:
 
 | error | meaning | what the store does |
 |---|---|---|
@@ -31,25 +33,31 @@ from impl.storage.disk_labels import DiskEntry
 
 T = TypeVar("T")
 Waiting = tuple[int, int, int]
-"""The number of registers that wait to be shipped, their size in bytes, and the number of those quarantined."""
+"""The totals of an origin backlog: (registers waiting to be shipped, their bytes, quarantined registers)."""
 
 # Keys of `DiskState.numbers`
 INCARNATION: Final = "incarnation"
-"""The last start that the disk has recorded."""
+"""The key of the counter that holds the number of the node's last start recorded on this disk."""
 DISK_GENERATION: Final = "disk_generation"
 RESTORED: Final = "restored"
-"""The disk generation that began when the whole cluster was restored from backups; 0 if it never was."""
+"""The key of the counter that holds the disk generation begun by a restore of the whole cluster, or 0 if none."""
 BACKFILLED: Final = "backfilled"
-"""1 if the versions of all shipped heads are shipped or queued, too (impl/origin/exclusive/backfill.py)."""
+"""The key of a flag that is 1 once the versions of all shipped heads are also shipped or queued.
+
+See impl/origin/exclusive/backfill.py.
+"""
 CLUSTER_VERSION: Final = "cluster_version"
-"""The cluster version that the node has entered, if it is not the first."""
+"""The key of the counter that holds the node's cluster version. The counter is unset in the first version."""
 WATERMARK: Final = "watermark"
 ROUNDS: Final = "rounds"
-"""The last ballot round that was reserved."""
+"""The key of the counter that holds the last ballot round that the node has reserved."""
 PROMISED: Final = "promised"
-"""An upper bound of the rounds ever promised on this disk. It outlives the rows with the promises."""
+"""The key of the counter that holds an upper bound on all rounds ever promised on this disk.
+
+The bound remains available if the row with a promise is lost.
+"""
 ALL_EVENTS: Final = 2**63 - 1
-"""As `Batch.prune`."""
+"""The value of `Batch.prune` that deletes all previously stored trace events."""
 
 log = structlog.get_logger(__name__)
 
@@ -63,28 +71,39 @@ class Put(msgspec.Struct, frozen=True, gc=False):
 
 
 class Batch(msgspec.Struct, frozen=True, kw_only=True):
-    """One transaction."""
+    """The changes that an engine commits atomically in one transaction. Each field defaults to no change."""
 
     puts: Sequence[Put] = ()
-    """A deletion that is agreed on stays so while its accepted ballot is the same."""
+    """The registers to insert or replace.
+
+    A deletion that was marked by `agreed` keeps the mark as long as its accepted ballot is unchanged.
+    """
     gone: Sequence[str] = ()
-    """Paths whose registers are removed; none of them is in `puts`."""
+    """The paths whose registers are removed. None of them may also be in `puts`."""
     agreed: Sequence[tuple[str, Ballot]] = ()
-    """Deletions that are on a write quorum. Those that are not accepted here at this ballot are ignored."""
+    """The deletions to mark as known to be on a write quorum, each as a path and a ballot.
+
+    An entry is ignored unless the path has a deletion accepted at exactly that ballot.
+    """
     events: Sequence[tuple[int, bytes]] = ()
-    """Trace events with consecutive numbers, each a line of JSON."""
+    """The trace events to store, each as a number and a line of JSON. The numbers must be consecutive."""
     prune: int = 0
-    """Remove the events of each earlier batch whose last number is at most this."""
+    """The event number up to which stored events are deleted, or 0 to delete none.
+
+    The events of an earlier batch are deleted together, if the last of their numbers is at most this number.
+    """
     numbers: Mapping[str, int | None] = {}
-    """Counters to set; None removes one."""
+    """The new values of counters, by key. A value of None removes the counter."""
     floors: Mapping[int, Register] = {}
-    """Floors to set, by slot."""
+    """The new floors, by slot. A floor is the register that stands for every path without a row."""
     disk_generations: Mapping[str, int] | None = None
-    """This and the following replace their part of `DiskState` as a whole, unless they are None."""
+    """The complete new mapping from other nodes' ids to their disk generations, or None for no change."""
     behind: frozenset[int] | None = None
+    """The complete new set of slots that have yet to catch up after a disk loss, or None for no change."""
     disks: tuple[DiskEntry, ...] | None = None
+    """The complete new list of the node's disks, or None for no change."""
     version: int = OLDEST
-    """First take the format of this cluster version, unless the disk has it or a later one."""
+    """The cluster version to whose format the disk is upgraded before the other changes. There is no downgrade."""
 
 
 class DiskState(msgspec.Struct, frozen=True):
@@ -99,16 +118,16 @@ class DiskState(msgspec.Struct, frozen=True):
     """The cluster version whose format the disk has. A new engine has the oldest."""
 
     def number(self, key: str) -> int:
-        """A counter; 0 if it was never set."""
+        """Return the value of a counter, or 0 if it was never set."""
         return self.numbers.get(key, 0)
 
     @property
     def is_restored(self) -> bool:
-        """Did the current disk generation begin with a restore?"""
+        """Whether the current disk generation began with a restore of the whole cluster from backups."""
         return 0 < self.number(RESTORED) == self.number(DISK_GENERATION)
 
     def after(self, batch: Batch) -> "DiskState":
-        """The state once this batch is committed."""
+        """Return the state that results from committing a batch."""
         numbers = self.numbers
         if batch.numbers:
             numbers = {key: value for key, value in {**numbers, **batch.numbers}.items() if value is not None}
@@ -123,11 +142,19 @@ class DiskState(msgspec.Struct, frozen=True):
 
 
 class DiskScan(msgspec.Struct, frozen=True):
-    """The arguments of `Queries.scan`, and what bounds its response.
+    """A request for one page of a disk's registers, in path order.
 
-    The response ends early when its encoded heads reach `bytes_max`. With `may_skip`, corrupt rows are left out. With
-    `may_pack`, a page that has only objects may be `Rows.packed`, with summaries in place of heads; those need
-    `Packed.ballots` beside them only `with_ballots`.
+    Attributes:
+        prefix: The prefix that all paths must have.
+        after: The path after which the page starts, or None for the first page.
+        limit: The maximum number of registers.
+        with_older: Whether heads include their older versions.
+        with_tombstones: Whether deleted paths are returned as registers. See `Queries.scan`.
+        with_heads: Whether heads are needed in addition to accepted ballots.
+        bytes_max: The total size of encoded heads at which the page ends early.
+        may_skip: Whether corrupt rows are omitted instead of raising CorruptRows.
+        may_pack: Whether a page without deletions may be returned as `Rows.packed`, with summaries instead of heads.
+        with_ballots: Whether a packed page with summaries must also have `Packed.ballots`.
     """
 
     prefix: str
@@ -153,9 +180,10 @@ class Loaded(msgspec.Struct, frozen=True, gc=False):
 
 
 class CorruptRow(msgspec.Struct, frozen=True):
-    """A row that has changed since it was written. Its contents may be wrong, and only serve to correct the totals.
+    """A row that has failed its checksum.
 
-    `is_path_right` is False if this path was never written here, so that the original path is unknown.
+    The fields may be wrong, and serve only to correct the slot digests and the backlog totals. If `is_path_right` is
+    false, the path itself is corrupt, so it is unknown which register was damaged.
     """
 
     path: str
@@ -166,7 +194,7 @@ class CorruptRow(msgspec.Struct, frozen=True):
 
 
 class CorruptRows(Exception):
-    """Rows that were read are corrupt."""
+    """A read found rows that fail their checksums. The attribute `rows` lists them."""
 
     def __init__(self, rows: Sequence[CorruptRow]) -> None:
         super().__init__(f"{len(rows)} rows are corrupt, among them that of {rows[0].path!r}")
@@ -174,130 +202,206 @@ class CorruptRows(Exception):
 
 
 class FilesRemoved(InternalError):
-    """An open file was deleted or replaced. It can still be read and written, but the next start would not find it."""
+    """A database file was deleted or replaced while it was open, so the next start would not find its data."""
 
 
 class CorruptPages(InternalError):
-    """Something other than single rows is corrupt; `Engine.repair` may help."""
+    """The internal structures of a database are corrupt, not only individual rows.
+
+    `Engine.repair` may be able to rebuild the database.
+    """
 
 
 class View(Protocol):
-    """Reads, for one thread. Each call sees all of a commit or nothing of it, and every commit that has returned.
+    """The read-only interface to the registers of one disk, for use by one thread.
 
-    Paths are in byte order of their UTF-8. Methods without a docstring answer as those of `Queries` do.
+    Each call must see every commit that has returned, and must never see only part of a commit. Paths are ordered by
+    their UTF-8 bytes. An `after` argument is exclusive, and "" starts at the first path.
     """
 
     def read_all(self, paths: Sequence[str]) -> dict[str, Register]:
-        """The registers of those paths that have one, with bodies."""
+        """Return the registers of the given paths, by path and with inline bodies. Paths without a row are omitted.
+
+        Raises:
+            CorruptRows: One of the rows is corrupt.
+        """
         ...
 
     def page(self, after: str, limit: int, *, with_bodies: bool) -> list[Loaded | CorruptRow]:
-        """The next `limit` rows after a path. With bodies, they are verified, and read past the engine's cache."""
+        """Return up to `limit` rows after the path `after`, in path order, with a `CorruptRow` for each corrupt one.
+
+        If `with_bodies` is true, inline bodies are also read and verified, and the engine's cache is bypassed.
+        """
         ...
 
     def tombstones(self, after: str, limit: int) -> list[Loaded | CorruptRow]:
-        """Like `page`, but only tombstones. No other row is read."""
+        """Return up to `limit` tombstones after the path `after`, in path order, without reading any other row."""
         ...
 
     def of_slot(self, slot: int) -> list[tuple[str, Register]]:
-        """The registers of one slot, without bodies, in order."""
+        """Return the paths and registers of one slot, in path order and without bodies."""
         ...
 
     def scan(self, scan: DiskScan) -> tuple[Rows, int]:
-        """A page for a list, and the number of the last event of the same commit; 0 if no event is stored."""
+        """Return one page of a listing and the number of the last stored trace event, both as of the same commit.
+
+        The number is 0 if no event is stored.
+        """
         ...
 
     def accepted(self) -> Iterator[tuple[int, str]]:
-        """For each register that has accepted something, its slot and the text `"{round} {node} {path}"`."""
+        """Yield the slot and the text `"{round} {node} {path}"` for each register that has accepted a ballot.
+
+        The slot digests are computed from these texts. The order does not matter.
+        """
         ...
 
-    def waiting(self) -> Waiting: ...
-    def at(self, paths: Sequence[str], bytes_max: int) -> Rows: ...
-    def fresh_deletions(self, after: str, limit: int) -> list[tuple[str, Ballot]]: ...
-    def lacking(self, deletions: Sequence[tuple[str, Ballot]]) -> list[str]: ...
-    def accepted_page(self, slots: Collection[int], after: str | None, limit: int) -> AcceptedPage: ...
-    def unshipped(self, after: tuple[int, str], limit: int) -> list[Unshipped]: ...
-    def unfinalized(self, after: str, limit: int) -> list[tuple[str, int]]: ...
-    def quarantined(self, after: str, limit: int) -> list[tuple[str, Quarantine]]: ...
+    def waiting(self) -> Waiting:
+        """Return the origin backlog: (registers waiting to be shipped, their bytes, quarantined registers)."""
+
+    def at(self, paths: Sequence[str], bytes_max: int) -> Rows:
+        """Return the registers of those paths that have a row, without bodies. A tombstone has only its ballot.
+
+        The result ends early, with `has_more` set, once its encoded heads reach `bytes_max`.
+        """
+
+    def fresh_deletions(self, after: str, limit: int) -> list[tuple[str, Ballot]]:
+        """Return the paths and ballots of the next `limit` deletions that are not known to be on a write quorum."""
+
+    def lacking(self, deletions: Sequence[tuple[str, Ballot]]) -> list[str]:
+        """Return the paths in `deletions` for which this disk has no deletion accepted at the given ballot."""
+
+    def accepted_page(self, slots: Collection[int], after: str | None, limit: int) -> AcceptedPage:
+        """Examine the next `limit` rows, and return the accepted ballots of the rows that belong to `slots`."""
+
+    def unshipped(self, after: tuple[int, str], limit: int) -> list[Unshipped]:
+        """Return up to `limit` registers that wait to be shipped to an origin, ordered by write time and path.
+
+        `after` is the write time in milliseconds and the path of the previous page's last entry.
+        """
+
+    def unfinalized(self, after: str, limit: int) -> list[tuple[str, int]]:
+        """Return the next `limit` paths whose shipped generation is not finalized, each with that generation."""
+
+    def quarantined(self, after: str, limit: int) -> list[tuple[str, Quarantine]]:
+        """Return the next `limit` paths whose heads the origin refuses, each with the reason."""
+
     def close(self) -> None: ...
 
 
 class Engine(View, Protocol):
-    """The registers of one disk. One thread at a time calls it, and others read through `open_view`.
+    """The interface to the durable, transactional storage of one disk's registers.
 
-    Opening one recovers it, and makes what it finds durable: a killed process may have left it in the page cache.
-    That raises Damaged if it is unknown what is missing, ConfigError, or DiskFull.
+    Only one thread at a time calls an engine. Other threads read through `open_view`.
+
+    Opening an engine must perform crash recovery and make the recovered data durable, because a killed process may have
+    left data only in the page cache. Opening raises Damaged if data is missing and the engine cannot tell which, and
+    may also raise ConfigError or DiskFull.
     """
 
     @property
     def place(self) -> Path:
-        """Its file or directory, within the data directory."""
+        """The path of the engine's file or directory within the data directory."""
         ...
 
     @property
     def has_snapshots(self) -> bool:
-        """Does a view's `accepted`, once it has yielded, ignore later commits? Then it runs in the background."""
+        """Whether the iterator from `View.accepted` ignores all commits made after it yields its first item.
+
+        If so, the store runs that scan and `check_structure` in the background, concurrently with commits.
+        """
         ...
 
     def state(self) -> DiskState:
-        """Read what the disk records about itself and its node."""
+        """Return the stored counters, floors and other small state of the disk and its node."""
         ...
 
     def events(self) -> list[tuple[int, bytes]]:
-        """The stored events, in order of their numbers."""
+        """Return the stored trace events in ascending order, each as its number and a line of JSON."""
         ...
 
     def commit(self, batch: Batch) -> float:
-        """Store all of the batch or nothing, durably, and only then show it; returns the seconds that the sync took."""
+        """Store a batch atomically and durably, and return the duration of the sync in seconds.
+
+        Readers must not see the batch before it is durable.
+
+        Raises:
+            DiskFull: There is no space, and nothing was written.
+            InternalError: The disk failed, and the batch may or may not be stored.
+        """
         ...
 
     def open_view(self) -> View:
-        """A view for another thread, which does not wait for the sync of a commit."""
+        """Return a read-only view for another thread. Its reads must not wait for the sync of a commit."""
         ...
 
     def checkpoint_in_s(self, log_bytes_max: int | None) -> float | None:
-        """After a commit: in how many seconds `checkpoint` is due, or None. It must not block.
+        """Return the seconds until `checkpoint` should be called: 0 for now, or None if no checkpoint is needed.
 
-        `log_bytes_max` bounds the engine's log while the disk is short of space.
+        The store calls this method on the event loop after each commit, so it must not block.
+
+        Args:
+            log_bytes_max: The size limit of the engine's log while the disk is short of space, otherwise None.
         """
         ...
 
     def checkpoint(self) -> None:
-        """Move what is in the log to its final place. An error changes nothing that was committed."""
+        """Move committed data from the write-ahead log to the main storage. An error must not affect that data."""
         ...
 
     def free_space(self) -> None:
-        """The disk is full: give back what space can be given back. Does not raise DiskFull."""
+        """Try to release space on a full disk, for example by truncating the log. Never raises DiskFull."""
         ...
 
     def compact(self) -> bool:
-        """Give back a little of the space of removed rows, with hardly any free space; True if there is more."""
+        """Release a small amount of the space of deleted rows, and return whether another call can release more.
+
+        The method must work on a disk that has almost no free space.
+        """
         ...
 
     def check_file(self, first: int, count: int) -> tuple[int, bool]:
-        """Verify `count` pages of its own structures, from any thread: how many there were, and if all are valid."""
+        """Verify the checksums of up to `count` pages of the engine's file, starting at the zero-based page `first`.
+
+        Any thread may call this method.
+
+        Returns:
+            The number of pages read, which is 0 beyond the end of the file, and whether all of them are valid.
+        """
         ...
 
     @property
     def needs_structure_check(self) -> bool:
-        """Whether `check_file` has left something that only `check_structure` can decide."""
+        """Whether `check_structure` must run, because `check_file` alone could not rule out corruption."""
         ...
 
     def check_structure(self, is_cancelled: Callable[[], bool]) -> bool:
-        """Verify its own structures as a whole. From any thread if it `has_snapshots`, else between commits."""
+        """Verify the engine's internal structures as a whole, and return whether they are intact.
+
+        The store calls this method from any thread if `has_snapshots` is true, and otherwise between commits. A long
+        check should poll `is_cancelled`, and stop if that returns true.
+        """
         ...
 
     def repair(self, slot_of: Callable[[str], int], *, keep: bool) -> list[str]:
-        """Rebuild after CorruptPages; returns the paths of lost registers. With `keep`, what is corrupt is kept."""
+        """Rebuild the database after CorruptPages, and return the paths of the registers that were lost.
+
+        Args:
+            slot_of: Returns the slot of a path.
+            keep: Whether to keep a copy of the corrupt database if any register is lost.
+        """
         ...
 
     def abandon(self) -> None:
-        """Close without writing anything, as a kill would. It may be called again, and after `close`."""
+        """Close the engine without writing anything, as if the process had been killed.
+
+        The method may be called repeatedly, and after `close`.
+        """
         ...
 
 
 def unless_corrupt(ask: Callable[[], T], repair: Callable[[], object]) -> T:
-    """Return the result of `ask`. If it needs a corrupt page, call `repair` and try once more."""
+    """Return the result of `ask`. If it raises CorruptPages, call `repair` and try once more."""
     try:
         return ask()
     except CorruptPages:
@@ -306,7 +410,11 @@ def unless_corrupt(ask: Callable[[], T], repair: Callable[[], object]) -> T:
 
 
 def as_error(error: BaseException) -> AmberioError:
-    """Translate an error from a thread of the store. Any but an engine's own is a bug before the write."""
+    """Convert an exception from one of the store's threads into an AmberioError.
+
+    An AmberioError is returned unchanged. Any other exception indicates a bug that occurred before the write, so it is
+    logged and returned as NothingWritten.
+    """
     if isinstance(error, AmberioError):
         return error
     log.error("the registers' database could not be read or written", error=repr(error), exc_info=error)

@@ -1,8 +1,6 @@
-"""The engines to choose from with `storage.engine`, and how each is opened on a data directory.
+"""The registry of storage engines that the setting `storage.engine` can select (docs/internals/engines.md).
 
-See docs/internals/engines.md.
-
-A new engine adds a row to `ENGINES`, and its name to `impl/config/storage.py`.
+To add an engine, add an entry to `ENGINES` and its name to `impl/config/storage.py`.
 """
 
 from collections.abc import Callable, Mapping
@@ -25,7 +23,7 @@ from impl.storage.sqlite.engine import Sqlite
 
 @dataclass(frozen=True)
 class EngineOptions:
-    """The options for opening an engine. `budget` is for what it keeps in memory instead of on the disk."""
+    """The options for opening an engine. `budget` limits the data that it stores in memory instead of on disk."""
 
     disk: Disk
     budget: MemoryQuota
@@ -35,9 +33,13 @@ class EngineOptions:
 
 @dataclass(frozen=True)
 class EngineType:
-    """An engine. It is at `place` in a data directory, and in the files beside it that have these `suffixes`.
+    """A kind of storage engine: where it stores its data, and how it is opened.
 
-    Unless it `is_durable`, each start finds it empty, and the parts of bodies are in memory, too.
+    Attributes:
+        place: The name of the engine's file or directory within a data directory.
+        open: Opens the engine, given the full path of `place`.
+        suffixes: The suffixes that turn `place` into the names of companion files, such as "-wal".
+        is_durable: False if the engine is empty after each start. The parts of bodies are then kept in memory too.
     """
 
     place: str
@@ -63,9 +65,13 @@ ENGINES: Final[Mapping[str, EngineType]] = {
 
 
 def open_engine(name: str, directory: Path, opening: EngineOptions) -> Engine:
-    """Open an engine in a data directory; raises Damaged, DiskFull, ConfigError.
+    """Open the engine called `name` in a data directory, creating an empty database if there is none.
 
-    The directory must not hold the data of another engine: it would look empty now, and be rolled back later.
+    Raises:
+        ConfigError: The directory is unusable, or holds another engine's data. Such a disk would look empty now, and
+            rolled back if the other engine were selected again.
+        Damaged: The database is corrupt beyond repair.
+        DiskFull: There is not enough space to open the database.
     """
     for other, kind in ENGINES.items():
         if other != name and kind.is_durable and _exists(directory / kind.place, opening.disk):
@@ -77,7 +83,10 @@ def open_engine(name: str, directory: Path, opening: EngineOptions) -> Engine:
 
 
 def quarantine(name: str, directory: Path, why: str, disk: Disk) -> Path:
-    """Rename what an engine keeps, so that the node treats its disk as empty; returns the new name."""
+    """Rename the files of the engine `name` so that the node treats the disk as empty, and return the new path.
+
+    `why` becomes a suffix of the new name, as in `registers.db.damaged`.
+    """
     kind = ENGINES[name]
     names = (directory / f"{kind.place}.{why}{f'-{number}' if number > 1 else ''}" for number in count(1))
     kept = next(each for each in names if not disk.names_below(each))  # a file is replaced; a directory cannot be
@@ -88,12 +97,12 @@ def quarantine(name: str, directory: Path, why: str, disk: Disk) -> Path:
 
 
 def exists(name: str, directory: Path, disk: Disk) -> bool:
-    """Does this engine keep anything in a directory? Raises ConfigError."""
+    """Return whether a directory has files of the engine `name`. Raises ConfigError if it cannot be read."""
     return _exists(directory / ENGINES[name].place, disk)
 
 
 def remove(name: str, directory: Path, disk: Disk) -> None:
-    """Durably delete what an engine keeps. Raises OSError."""
+    """Durably delete the files of the engine `name` from a directory. Raises OSError."""
     kind = ENGINES[name]
     for suffix in ("", *kind.suffixes):
         disk.remove_all(directory / f"{kind.place}{suffix}")
@@ -101,7 +110,10 @@ def remove(name: str, directory: Path, disk: Disk) -> None:
 
 
 def size_bytes(name: str, directory: Path, disk: Disk) -> int:
-    """How much of the disk an engine takes, without the parts of bodies. Blocks; raises OSError."""
+    """Return the size of the main file or directory of the engine `name`, which excludes the parts of bodies.
+
+    The call blocks, and may raise OSError.
+    """
     place = directory / ENGINES[name].place
     files = [place / each for each in disk.names_below(place)] or [place]
     return sum(disk.size_bytes(file) or 0 for file in files)

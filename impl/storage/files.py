@@ -1,14 +1,14 @@
-"""The engine `files`: each record is a plain file, named by its key (docs/internals/engines.md).
+"""The engine `files`, which stores each record as a plain file named by its key (docs/internals/engines.md).
 
     files/records/<key>.rec    a record, as of the last checkpoint (keyvalue/records.py)
-    files/journal/<number>     the changes of one commit since
+    files/journal/<number>     the changes of one commit since the last checkpoint
     files/checkpoint           the number of the last commit that is in `records`
 
-A commit changes several records at once, which files cannot do. So it is first one new file in the journal. A
-checkpoint then writes the records, then its number, and only then removes the journal's files. A start does the same
-with what it finds in the journal, as a crash may have left any mixture of old and new records.
+A file system cannot change several files atomically, so each commit is first written as one new file in the journal. A
+checkpoint writes the records, then the commit number, and only then removes the journal's files. Startup replays the
+journal with a checkpoint, because a crash may have left any mixture of old and new records.
 
-Every file is written as a whole by `Disk.write_durably`, so none is ever torn.
+Every file is written as a whole by `Disk.write_durably`, so no file is ever torn.
 """
 
 import errno
@@ -28,23 +28,33 @@ from impl.storage.keyvalue.records import BadRecord, pack, unpack
 from impl.storage.layout import replacement
 
 CHECKPOINT_S: Final = 1.0
-"""How long records may lag behind the journal."""
+"""The maximum delay between a commit to the journal and the checkpoint that updates the record files."""
 SUFFIX: Final = ".rec"
 CHECKPOINT: Final = "checkpoint"
 NAME_BYTES_MAX: Final = 200
-"""File systems allow 255; the rest is for the suffix, and that of a temporary file."""
+"""The maximum length of one component of a file name, excluding suffixes.
+
+File systems allow 255 bytes. The remainder is left for the suffixes of records and temporary files.
+"""
 DEPTH_MAX: Final = 16
-"""Further slashes of a key are escaped: tools that walk directories have their limits."""
+"""The maximum number of slashes in a key that become directory levels.
+
+Further slashes are escaped, because tools that walk directories cannot handle unlimited depth.
+"""
 EMPTY: Final = "%"
 CONTINUED: Final = "%+"
-"""Ends the name of a directory that is only the beginning of a long name."""
+"""The suffix of a directory name that is a fragment of a long name, which continues at the next level."""
 
 _UNSAFE: Final = re.compile(r"[%/\x00-\x1f\x7f]|^\.(?=\.?\Z)|\.(?=(?:rec|tmp)\Z)")
 _Sizes = list[tuple[str, int | None]]
 
 
 def name_of(key: str) -> str:
-    """The file of a key, below `records`. It is the key itself, where that is a harmless name."""
+    """Return the name of the file that stores a key, relative to the directory `records`.
+
+    Unsafe characters are percent-encoded, and long names are split into directories. For example, the key `a/50%` is
+    stored in `a/50%25.rec`.
+    """
     names: list[str] = []
     for segment in key.split("/", DEPTH_MAX):
         name = _UNSAFE.sub(lambda found: f"%{ord(found[0]):02X}", segment) or EMPTY
@@ -57,7 +67,7 @@ def name_of(key: str) -> str:
 
 
 def key_of(name: str) -> str | None:
-    """The key of a file below `records`; None if no key has this name."""
+    """Return the key stored in a file below `records`, or None if no key has that name. Inverts `name_of`."""
     segments = name.removesuffix(SUFFIX).replace(f"{CONTINUED}/", "").split("/")
     key = "/".join("" if segment == EMPTY else unquote(segment) for segment in segments)
     try:
@@ -67,7 +77,15 @@ def key_of(name: str) -> str | None:
 
 
 class FilesBackend:
-    """Implements `keyvalue.backend.Backend`, which documents it. Raises Damaged, ConfigError, DiskFull."""
+    """A `KeyValueBackend` that stores each value in a file, and uses a journal to make commits atomic.
+
+    The constructor replays the journal.
+
+    Raises:
+        Damaged: The journal or the checkpoint file is corrupt or incomplete.
+        ConfigError: The directory is unusable, or its file system ignores case.
+        DiskFull: There is no space to initialise a new directory.
+    """
 
     def __init__(self, directory: Path, disk: Disk, advanced: AdvancedSettings = ADVANCED_DEFAULTS) -> None:
         self._advanced = advanced
@@ -162,7 +180,7 @@ class FilesBackend:
             directory = directory.parent
 
     def _recover(self) -> None:
-        """Read the journal, and make a checkpoint: what a killed process has left may not be durable yet."""
+        """Replay the journal and make a checkpoint, because the files of a killed process may not be durable yet."""
         disk = self._disk
         with suppress(FileNotFoundError):
             self._last, _ = unpack(CHECKPOINT, disk.read(self.place / CHECKPOINT), int)

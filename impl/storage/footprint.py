@@ -1,7 +1,8 @@
-"""Running totals of what cached objects take in a node's registers, so that checking the size limit reads nothing.
+"""Running totals of the space that cached objects occupy in a node's registers.
 
-A count reads the registers in the order of their paths while they change. A change in the page that is being read may
-be missed, so the totals are estimates, and the next count corrects them.
+The totals allow the cache's size limit to be checked without reading the disk. A recount reads all registers in path
+order while they continue to change, and may miss a change in the page that it is reading. The totals are therefore
+estimates, which the next recount corrects.
 """
 
 import asyncio
@@ -21,10 +22,11 @@ PART_REF_BYTES: Final = 75
 
 
 class Dirty(NamedTuple):
-    """A kind of object that cannot be evicted yet: the id of its origin, and the reason.
+    """A category of cached objects that cannot be evicted yet, given by the id of their origin and the reason.
 
-    If `unless_checked` is set, the object can be evicted after all, provided that the origin checks the conditions of
-    these S3 operations. A register does not show that, and the totals must depend only on registers.
+    If `unless_checked` is not None, the objects can be evicted after all, provided that the origin enforces
+    preconditions on those S3 operations. The user of the totals must decide that, because the totals may depend only on
+    the contents of registers.
     """
 
     origin: str
@@ -33,9 +35,13 @@ class Dirty(NamedTuple):
 
 
 class Totals(msgspec.Struct):
-    """`dirty_bytes` are the objects that cannot be evicted yet. Those that are not shipped count with their rows.
+    """The estimated space that a node's objects occupy, by category.
 
-    `other_part_bytes` are the parts of objects that are not cached, but stored for good.
+    Attributes:
+        inline_bytes: The bodies of cached objects that are stored inside their rows.
+        metadata_bytes: The rows and index entries of cached objects, without bodies.
+        dirty_bytes: The cached objects that cannot be evicted yet. Unshipped objects count with their rows.
+        other_part_bytes: The replicated parts of objects that are stored permanently rather than cached.
     """
 
     inline_bytes: int = 0
@@ -45,27 +51,35 @@ class Totals(msgspec.Struct):
 
 
 def inline_bytes(head: Head) -> int:
-    """The size of the body in a head's row. Only an imported head must have been read with its body."""
+    """Return the size of the body that is stored inside a head's row, or 0 if the body is stored elsewhere.
+
+    A head that was imported from an origin must have been read with its body. Other heads need not be.
+    """
     if head.is_imported:
         return len(head.body or b"")
     return 0 if head.parts or head.is_indexed else head.stored_bytes
 
 
 def is_clean(register: Register) -> bool:
-    """Does the origin hold this register's head?"""
+    """Return whether the origin is known to hold a register's head, because the head was imported or shipped."""
     is_imported = register.head is not None and register.head.is_imported
     return is_imported or register.archived >= register.generation
 
 
 class Footprint:
-    """`is_cache` says whether the objects of an origin may be evicted. `on_change` gets each change of such a path."""
+    """A tracker that keeps the space used by cached objects up to date in `totals`.
+
+    Args:
+        is_cache: Returns whether the objects of the origin with the given id may be evicted.
+        on_change: Called for each change of a cached object, with its path and its register before and after.
+    """
 
     def __init__(self, is_cache: Callable[[str], bool], on_change: Callable[[str, Register, Register], None]) -> None:
         self._is_cache = is_cache
         self._on_change = on_change
         self.totals = Totals()
         self.is_needed = asyncio.Event()
-        """Set once a cached object has been used. Until then nothing is counted."""
+        """An event that is set when a cached object is first used. Nothing is counted until then."""
         self._counted = Totals()
         self._counted_to = ""
 
@@ -80,7 +94,12 @@ class Footprint:
                 self._add(totals, path, after, 1)
 
     def count(self, after: str, rows: Iterable[tuple[str, Register]], next_after: str | None) -> None:
-        """Add the page that follows `after`. A count begins at "", and takes effect when there is no `next_after`."""
+        """Add one page of paths and registers to a full recount of the totals.
+
+        Args:
+            after: The path after which the page starts. "" begins a new recount.
+            next_after: The path after which the next page starts. None completes the recount and replaces `totals`.
+        """
         if not after:
             self._counted = Totals()
         for path, register in rows:

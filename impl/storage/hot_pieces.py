@@ -1,32 +1,32 @@
-"""Keeps verified pieces of parts in memory, so that popular objects are sent without a read, a hash or a copy.
+"""An in-memory cache of verified byte ranges of parts, which serves popular objects without a read, hash or copy.
 
-A part's name fixes its content, so nothing here is ever stale. A piece is kept only when it is read for the second
-time within `bytes_max` of other reads: a scan, or a working set that does not fit, displaces nothing.
+A part is named by the digest of its content, so an entry is never stale. A piece is cached only when it is read for the
+second time within `bytes_max` of other reads. A scan, or a working set that does not fit, therefore evicts nothing.
 """
 
 from collections import OrderedDict
 from typing import Final
 
 COUNTED_BYTES_MIN: Final = 16 * 1024
-"""A smaller piece counts as this much, which bounds the number of entries."""
+"""The minimum size that is charged for a cached piece, which bounds the number of entries."""
 
 PieceName = tuple[str, range]
-"""The digest of a part, and some of its bytes."""
+"""The key of a cached piece: the digest of a part, and a range of byte offsets within the part."""
 
 
 class HotPieces:
-    """Holds up to `bytes_max`, and drops the least recently used. For the event loop only."""
+    """An LRU cache of up to `bytes_max` of verified byte ranges of parts. Use it only on the event loop."""
 
     def __init__(self, bytes_max: int) -> None:
         self._kept = _Recent(bytes_max)
         self._read_once = _Recent(bytes_max)
 
     def get(self, name: PieceName) -> bytes | None:
-        """The piece, if it is here."""
+        """Return the bytes of a piece, or None if it is not cached."""
         return self._kept.get(name)
 
     def offer(self, name: PieceName, piece: bytes) -> None:
-        """Record that this piece was just read and verified."""
+        """Record that a piece was just read and verified, and cache it if it was also read recently before."""
         if self._read_once.get(name) is None:
             self._read_once.put(name, b"")
         else:
@@ -39,7 +39,7 @@ class HotPieces:
 
 
 class _Recent:
-    """The values of the most recently used names whose ranges add up to `bytes_max`."""
+    """An LRU map of pieces, which limits the total length of the ranges in its keys to `bytes_max`."""
 
     def __init__(self, bytes_max: int) -> None:
         self._free_bytes = bytes_max

@@ -45,7 +45,7 @@ NEEDS_ORIGIN: Final = "needs-archive"
 JOINED: Final = "joined.json"
 MEMBERSHIP: Final = "membership"
 OF_THE_NODE: Final = ("cluster.json", AGREED_SETTINGS, STRIPING, NEEDS_ORIGIN, JOINED, MEMBERSHIP)
-"""The files of which each disk has a copy."""
+"""The names of the files that describe the whole node, and are therefore copied to each of its disks."""
 DISK_TABLE: Final = "disk-table"
 AUDIT: Final = "audit"
 HOT: Final = "hot"
@@ -55,7 +55,7 @@ CORRUPT: Final = "corrupt"
 
 
 def replacement(*directories: Path) -> str:
-    """The advice to an operator whose data directories are damaged."""
+    """Return the text for an error message that tells an operator how to replace damaged data directories."""
     named = " and ".join(str(directory) for directory in directories)
     return (
         f"move {named} aside and start the node again: it then recovers its data from the copies on other nodes or "
@@ -64,14 +64,17 @@ def replacement(*directories: Path) -> str:
 
 
 class PartLayout(Protocol):
-    """Where the parts of each slot are stored; a part that is quarantined stays on its disk."""
+    """The interface that maps a slot to the locations of its part files."""
 
-    def parts(self, slot: int) -> Path: ...
-    def corrupt(self, slot: int, digest: str) -> Path: ...
+    def parts(self, slot: int) -> Path:
+        """Return the directory that holds the part files of a slot."""
+
+    def corrupt(self, slot: int, digest: str) -> Path:
+        """Return the path to which a corrupt part is moved, which must be on the same disk as the part."""
 
 
 class DiskLayout:
-    """Paths within one data directory."""
+    """The file paths within one data directory. `folder` is the subdirectory of each slot, "parts" or "shards"."""
 
     def __init__(self, directory: Path, folder: str = "parts") -> None:
         self.directory = directory
@@ -93,7 +96,7 @@ class DiskLayout:
 
 
 class MultiDiskLayout:
-    """Where parts are on a node with several disks; `directories[slot]` is the data directory of the slot's disk."""
+    """The locations of part files on a node with several disks. `directories[slot]` is the slot's data directory."""
 
     def __init__(self, directories: Sequence[Path], folder: str = "parts") -> None:
         self._layout = cache(partial(DiskLayout, folder=folder))
@@ -111,10 +114,15 @@ class DirectoryInUse(ConfigError):
 
 
 class DirectoryLock:
-    """Keeps other processes out of the directory until it is released or the process ends."""
+    """An exclusive lock on a data directory, held until `release` is called or the process ends."""
 
     def __init__(self, directory: Path) -> None:
-        """Raises DirectoryInUse; ConfigError if the directory cannot be used."""
+        """Create the directory if necessary, and lock it without waiting.
+
+        Raises:
+            DirectoryInUse: Another process holds the lock.
+            ConfigError: The directory cannot be created or written to.
+        """
         file = directory / LOCK
         forget_directories()  # another disk may have been mounted here
         try:

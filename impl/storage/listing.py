@@ -1,7 +1,7 @@
-"""What the scans of all engines share: their limits, how pages are merged, and what a list leaves out of a register.
+"""Functions that the scans of all engines share, which merge pages, decode them and trim their registers.
 
-A page that an engine has read in bulk (`model.Packed`) is decoded last, once, and only as far as needed: making
-Python objects for each key is most of what a list costs.
+A page that an engine has read in bulk (`model.Packed`) is decoded as late and as little as possible, because creating
+Python objects for each key is most of the cost of a listing.
 """
 
 from bisect import bisect_right
@@ -17,21 +17,22 @@ from impl.base.summary import Summary, abridged_head
 
 TOMBSTONE: Final = 1
 MARKER: Final = 2
-"""How a path is deleted, as far as this replica has accepted."""
+"""The result of `deletion_of` for a register whose current version is a delete marker."""
 _PATH: Final = itemgetter(0)
 
 
 def deletion_of(register: Register) -> int:
-    """TOMBSTONE, MARKER, or 0 if there is an object, or nothing is accepted."""
+    """Return the kind of deletion that a register has accepted: TOMBSTONE, MARKER (a delete marker), or 0 for none."""
     if register.is_tombstone:
         return TOMBSTONE
     return MARKER if register.accepted and register.head is not None and register.head.marker else 0
 
 
 def merged(pages: Sequence[Rows], limit: int) -> Rows:
-    """Merge pages of one range: the first `limit` registers, and the deletions up to there.
+    """Merge unpacked pages of the same path range into one sorted page of at most `limit` registers.
 
-    The result ends where the first incomplete page ends, as nothing is known beyond.
+    The result, including its deletions, stops at the earliest end of any page that has more rows, because later paths
+    might be missing.
     """
     ends = [page.end for page in pages if page.has_more]
     as_of = tuple(commit for page in pages for commit in page.as_of)
@@ -52,19 +53,19 @@ def merged(pages: Sequence[Rows], limit: int) -> Rows:
 
 
 def accepted_nothing(ballot: Ballot) -> Register:
-    """A deletion reduced to its ballot, for callers that need no more."""
+    """Return a register that has accepted `ballot` and has no head, as a compact stand-in for a deletion."""
     return Register(ballot, ballot)
 
 
 def without_older(register: Register) -> Register:
-    """The register without its older versions."""
+    """Return the register with the older versions removed from its head."""
     if register.head is None or not register.head.older:
         return register
     return msgspec.structs.replace(register, head=msgspec.structs.replace(register.head, older=()))
 
 
 def without_body(head: Head) -> Head:
-    """The head without its inline body."""
+    """Return a copy of a head without the inline body of its current version."""
     return Head(
         head.generation,
         head.deleted,
@@ -96,7 +97,10 @@ _decode_with_ballots = msgspec.json.Decoder(tuple[str, int, int, str, int, int, 
 
 
 def unpacked(rows: Rows) -> Rows:
-    """The same page, with `registers`. Of a packed one, they have only ballots, and abridged heads if it has any."""
+    """Return a page with its packed form decoded into `registers`. An unpacked page is returned unchanged.
+
+    The decoded registers have their accepted ballots, and abridged heads if the page has summaries.
+    """
     if rows.packed is None:
         return rows
     if rows.packed.summaries:
@@ -107,30 +111,33 @@ def unpacked(rows: Rows) -> Rows:
 
 
 def ballots_of(packed: Packed) -> list[tuple[str, Ballot]]:
-    """The paths of a packed page, each with its accepted ballot."""
+    """Return the paths of a packed page, each with its accepted ballot."""
     if packed.ballots:
         return decode_ballots(packed.ballots)
     return [(row[0], Ballot(*row[-2:])) for row in _decode_with_ballots(packed.summaries)]
 
 
 def summary_lines(rows: Rows) -> list[bytes]:
-    """A line for each object, if the page is packed and has heads. Equal lines have the same path and ballot."""
+    """Return the undecoded JSON summary of each object in a page, or [] if the page has no packed summaries.
+
+    Equal lines have the same path and accepted ballot.
+    """
     return rows.packed.summaries.split(b"\n") if rows.packed is not None and rows.packed.summaries else []
 
 
 def decode_lines(lines: Collection[bytes]) -> dict[bytes, Summary]:
-    """The object of each of these `summary_lines`."""
+    """Decode lines from `summary_lines`, and return a mapping from each line to its object summary."""
     return dict(zip(lines, _decode_summaries(b"\n".join(lines)), strict=True))
 
 
 def registers_of(lines: Iterable[bytes]) -> list[tuple[str, Register]]:
-    """The registers of these `summary_lines`, with abridged heads, in the order of their paths."""
+    """Decode lines from `summary_lines` into paths and registers with abridged heads, sorted by path."""
     found = ((Summary(*row[:-2]), Ballot(*row[-2:])) for row in sorted(_decode_with_ballots(b"\n".join(lines))))
     return [(each.path, Register(at, at, abridged_head(each))) for each, at in found]
 
 
 def summaries(packed: Packed) -> list[Summary]:
-    """The objects of a page that was read with heads, in the order of their paths."""
+    """Return the object summaries of a packed page, sorted by path. The page must have been read with heads."""
     found = _decode_summaries(packed.summaries)
     found.sort(key=attrgetter("path"))  # SQLite keeps the order, but does not promise to
     return found

@@ -1,7 +1,8 @@
-"""The engine `memory`: registers and bodies live as long as the process, within a budget (docs/internals/engines.md).
+"""The engine `memory`, which keeps registers and bodies only in memory, within a budget (docs/internals/engines.md).
 
-Each start finds an empty disk, so the node is one that has lost its disk (impl/node/startup/bootstrap.py): it does not
-vote until it has caught up. Only the number of its last start is kept in the data directory, so that no two share one.
+Each start finds an empty store, so the node behaves as if it had lost its disk (impl/node/startup/bootstrap.py), and
+does not vote until it has caught up. The data directory holds only the number of the last start, so that no two starts
+share a number.
 """
 
 import errno
@@ -22,7 +23,10 @@ ENTRY_BYTES: Final = 500
 
 
 class MemoryQuota:
-    """The bytes that a node may keep in memory. Thread-safe. Implements `reserve.Space`, so deletes always fit."""
+    """A thread-safe budget for the bytes that a node stores in memory.
+
+    The class implements `reserve.Space`, so part of the budget can be reserved to make sure that deletes fit.
+    """
 
     def __init__(self, total_bytes: int) -> None:
         self._total_bytes = total_bytes
@@ -31,7 +35,10 @@ class MemoryQuota:
         self._lock = threading.RLock()
 
     def take(self, size_bytes: int) -> bool:
-        """Use this many bytes more, or fewer if negative; False if there is no space."""
+        """Charge `size_bytes` to the budget, and return whether they fit. Nothing is charged if they do not.
+
+        A negative size releases bytes.
+        """
         with self._lock:
             fits = size_bytes <= self.free_bytes()
             self._used_bytes += size_bytes if fits else 0
@@ -57,7 +64,7 @@ class MemoryQuota:
 
 
 class Dictionary:
-    """Implements `keyvalue.backend.Backend`, except for durability."""
+    """A non-durable `KeyValueBackend` that keeps its values in a dict, and charges them to a memory budget."""
 
     def __init__(self, place: Path, budget: MemoryQuota) -> None:
         self.place = place
@@ -93,7 +100,13 @@ class Dictionary:
 
 
 class MemoryEngine(KeyValueEngine):
-    """An empty engine, whose count of starts is in `file` on `disk`. Raises ConfigError."""
+    """A storage engine that starts empty and keeps all registers in memory.
+
+    Only the incarnation, the number of the node's last start, is stored durably, in `file` on `disk`.
+
+    Raises:
+        ConfigError: The file exists, but cannot be read or does not contain a number.
+    """
 
     def __init__(self, file: Path, disk: Disk, budget: MemoryQuota) -> None:
         super().__init__(Dictionary(file, budget))
@@ -115,7 +128,7 @@ class MemoryEngine(KeyValueEngine):
 
 
 class MemoryDisk:
-    """Implements `environment.Disk`, which documents it, for the parts of bodies; nothing is durable."""
+    """A non-durable `environment.Disk` that keeps part files in memory, and fails with ENOSPC beyond its budget."""
 
     vfs: str | None = None
     log_pages_max: int | None = None

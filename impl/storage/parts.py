@@ -1,14 +1,15 @@
-"""Parts: content-addressed pieces of bodies, one file each. Durable before they are acknowledged, verified when read.
+"""The local storage of parts, the content-addressed pieces of large bodies, with one file for each part.
 
-Storing, reading or holding a part keeps it from being collected (`uses.py`), however old it is. Blocking work runs on
-dedicated threads, a few more than there are cores, so that the event loop never waits for the disk.
+A part is durable before it is acknowledged, and is verified when it is read. Storing, reading or holding a part
+protects it from garbage collection (`uses.py`), however old it is. Blocking work runs in a dedicated thread pool,
+slightly larger than the number of cores, so that the event loop never waits for the disk.
 
-Verifying a few bytes of a part against its SHA-256 means reading all 8 MiB. That is done once: when it is stored, or at
-its first read after a start. From then on, a read fetches only the blocks that it needs, and compares their XXH3
-(`BlockChecksums`), which is at least twenty times as fast. Only `check` always uses SHA-256. Pieces that are read often
-stay in memory (`hot_pieces.py`).
+Verifying even a few bytes against a part's SHA-256 requires reading all 8 MiB. That is done only once, when the part is
+stored or first read after a start. Later reads fetch only the blocks that they need and compare their XXH3 checksums
+(`BlockChecksums`), which is at least twenty times as fast. Only `check` always uses SHA-256. Byte ranges that are read
+often stay in memory (`hot_pieces.py`).
 
-The shards of stripes are stored in the same way (`ShardStore`). Which disks have a file is up to `slot_files.py`.
+The shards of stripes are stored in the same way (`ShardStore`). `slot_files.py` determines which disks hold a file.
 """
 
 import asyncio
@@ -44,10 +45,10 @@ log = structlog.get_logger(__name__)
 
 
 class PartStore(Collector):
-    """The parts of one node."""
+    """A node's store of parts (pieces of large bodies), each addressed by its slot and its hexadecimal SHA-256."""
 
     is_name = re.compile(r"[0-9a-f]{64}").fullmatch
-    """Is this the name of a part, and not of a file that an interrupted write has left?"""
+    """A function that matches the file name of a part, but not a temporary file left by an interrupted write."""
 
     def __init__(self, files: SlotFiles, advanced: AdvancedSettings = ADVANCED_DEFAULTS) -> None:
         self._files = files
@@ -56,7 +57,7 @@ class PartStore(Collector):
         self._stored_bytes = 0
         self._slot_bytes: Counter[int] = Counter()
         self.used_bytes = 0
-        """The size of all parts, once `sizes` has listed each slot. Each listing corrects it."""
+        """The total size of all parts. It is complete once `sizes` has listed every slot, and each call corrects it."""
         self._read = 0
         self._hot_read_bytes = 0
         self._corrupt = 0
@@ -72,26 +73,40 @@ class PartStore(Collector):
         self._synced_slots: set[int] = set()
 
     async def put(self, slot: int, digest: str, chunks: Sequence[bytes], *, verified: bool = False) -> bool:
-        """Store a part, fsynced on return; True if it was here already.
+        """Durably store the part that consists of `chunks`, and return whether an intact copy was already stored.
 
-        `verified` means that the caller has just computed the digest from these bytes. Raises DigestMismatch, DiskFull.
+        Args:
+            digest: The hexadecimal SHA-256 of the part.
+            verified: True to skip hashing, because the caller has just computed the digest from these bytes.
+
+        Raises:
+            DigestMismatch: The bytes do not have the given digest.
+            DiskFull: There is no space for the part.
+            InternalError: The disk failed.
         """
         return await asyncio.get_running_loop().run_in_executor(
             self._threads, self._put, slot, digest, chunks, verified
         )
 
     def mark_uploaded(self, digest: str) -> None:
-        """Call this before storing a part that an unfinished upload relies on."""
+        """Record that an unfinished multipart upload needs a part. Call this method before storing the part."""
         self.uploaded.mark(digest)
 
     async def get(self, slot: int, digest: str) -> bytes:
-        """Read a part from the disk and verify it. Raises NeverWritten, or ChecksumMismatch if it is corrupt."""
+        """Read a whole part from the disk, verify it and return it.
+
+        Raises:
+            NeverWritten: The part is not on this node.
+            ChecksumMismatch: The part is corrupt, and has been quarantined.
+            InternalError: The disk failed.
+        """
         return await asyncio.get_running_loop().run_in_executor(self._threads, self._get, slot, digest)
 
     async def get_pieces(self, slot: int, digest: str, spans: Sequence[range]) -> dict[range, bytes] | None:
-        """These bytes of a part that is in `verified`, checked by blocks. None if the check fails: then `get` it.
+        """Read byte ranges of a part, verified by its cached block checksums, and return the bytes of each range.
 
-        Each piece is read into a buffer of its own, and is not copied if it consists of whole blocks.
+        The result is None if the part has no checksums in `verified`, cannot be read, or fails the check. The caller
+        should then use `get`. Each range is read into its own buffer, and is not copied if it consists of whole blocks.
         """
         pieces = await asyncio.get_running_loop().run_in_executor(self._threads, self._get_pieces, slot, digest, spans)
         for span, piece in (pieces or {}).items():
@@ -99,7 +114,10 @@ class PartStore(Collector):
         return pieces
 
     def hot_piece(self, slot: int, digest: str, span: range) -> bytes | None:
-        """A piece that `get_pieces` has returned, if it is in memory. This counts as a use of the part."""
+        """Return a byte range of a part from memory, or None unless `get_pieces` has cached exactly that range.
+
+        A hit counts as a use of the part, which postpones its collection and eviction.
+        """
         # once a part is deleted or found corrupt, a read must notice that, and store it again
         piece = self._hot.get((digest, span)) if (slot, digest) in self.verified else None
         if piece is not None:
@@ -108,65 +126,87 @@ class PartStore(Collector):
         return piece
 
     def locate(self, slot: int, digest: str) -> tuple[Path, bytes] | None:
-        """For another process that is about to read a part in `verified`: its directory, and its blocks' checksums."""
+        """Return a part's directory and block checksums, so that another process can read and verify the part.
+
+        The result is None if the checksums are not cached in `verified`. Otherwise the call counts as a use of the
+        part.
+        """
         if (checksums := self.verified.of((slot, digest))) is None:
             return None
         self.uses.used((slot, digest))
         return self._files.directory(slot), checksums
 
     async def check(self, slot: int, digest: str) -> int | None:
-        """Verify a part; returns its size in bytes, or None if it is not here. Raises ChecksumMismatch.
+        """Verify a part against its SHA-256, and return its size in bytes, or None if it is not on this node.
 
-        This does not count as a use of the part.
+        Missing or corrupt copies on the node's other disks are rewritten. The call does not count as a use of the part.
+
+        Raises:
+            ChecksumMismatch: The part is corrupt, and has been quarantined.
+            InternalError: The disk failed.
         """
         return await asyncio.get_running_loop().run_in_executor(self._threads, self._check, slot, digest)
 
     def hold(self, slot: int, digests: Collection[str]) -> None:
-        """Keep these parts, here or yet to come, from being collected until a matching `release`."""
+        """Protect parts from collection and eviction until a matching `release`, even if they are not stored yet."""
         self.uses.hold((slot, digest) for digest in digests)
 
     async def missing(self, slot: int, digests: Collection[str]) -> list[str]:
-        """Which of these parts are not here. Raises InternalError if the disk fails."""
+        """Return the digests of those parts that are not durably stored on this node. Contents are not verified.
+
+        Raises:
+            InternalError: The disk failed.
+        """
         return await asyncio.get_running_loop().run_in_executor(self._threads, self._missing, slot, digests)
 
     def release(self, slot: int, digests: Collection[str]) -> None:
-        """Release parts held with `hold`, once a durable head names them, or none ever will."""
+        """Undo one `hold` of each part. Call this method once a durable head refers to them, or none ever will."""
         self.uses.release((slot, digest) for digest in digests)
 
     async def names(self, slots: Sequence[int]) -> list[tuple[int, str]]:
-        """The slot and name of each file among the parts of these slots: a digest, unless a put was interrupted.
+        """Return the slot and name of every file in the part directories of the given slots.
 
-        What the disk cannot list is left out, and logged: one bad directory must not end the maintenance of all others.
+        A name is a digest, except for the temporary file of an unfinished write. A slot that cannot be listed is logged
+        and skipped, so that one bad directory does not stop the maintenance of the others.
         """
         return await asyncio.get_running_loop().run_in_executor(self._threads, self._names, slots)
 
     async def sizes(self, slots: Sequence[int]) -> dict[Part, int]:
-        """The parts of these slots, with their sizes in bytes; without those that the disk cannot list."""
+        """Return the size in bytes of each part in the given slots, by (slot, digest), and correct `used_bytes`.
+
+        Parts that cannot be listed or measured are omitted.
+        """
         return await asyncio.get_running_loop().run_in_executor(self._threads, self._sizes, slots)
 
     @property
     def stored_bytes(self) -> int:
-        """Bytes of parts written since the start."""
+        """The total size of the parts written since the process started."""
         return self._stored_bytes
 
     async def discard(self, slot: int, digest: str) -> bool:
-        """Delete a part, unless it was used since it was seen unused; True if it was deleted."""
+        """Delete a part that garbage collection found unused, and return whether it was deleted.
+
+        The part is kept if it was stored, read or held after `Uses.seen` recorded it.
+        """
         return await self._delete(slot, digest, self.uses.remove_unused)
 
     async def evict(self, slot: int, digest: str) -> bool:
-        """Delete a part, unless it was used since it became a candidate for eviction; True if it was deleted."""
+        """Delete a part that is a candidate for eviction, and return whether it was deleted.
+
+        The part is kept if it was stored, read or held after `Uses.consider_evicting` selected it.
+        """
         return await self._delete(slot, digest, self.uses.remove_candidate)
 
     def fits(self, digest: str) -> Fits:
-        """A check of a file's content against this name."""
+        """Return a function that tests whether some bytes are the correct content for the file named `digest`."""
         return lambda content: self._fits(digest, (content,))
 
     async def close(self) -> None:
-        """Finish what is in progress."""
+        """Wait for pending disk operations, and shut down the thread pool."""
         await asyncio.to_thread(self._threads.shutdown)
 
     def collect(self) -> Iterator[Metric]:
-        """The metric families, as Prometheus expects them."""
+        """Yield the Prometheus metrics for parts that were stored, read, found corrupt and collected."""
         yield metrics.PARTS_STORED.of(self._stored)
         yield metrics.PARTS_STORED_BYTES.of(self._stored_bytes)
         yield metrics.PARTS_READ.of(self._read)
@@ -279,10 +319,10 @@ class PartStore(Collector):
             raise InternalError(f"the disk failed on the parts of slot {slot}: {error.strerror}") from error
 
     def _is_durable(self, slot: int, digest: str) -> bool:
-        """Would this part, which is here now, survive a power cut?
+        """Return whether an existing part file would survive a power cut.
 
-        Not while another thread is still writing it, or if the sync of its directory failed. Files of an earlier
-        process are made durable when they are first relied on.
+        The result is false while another thread is writing the part, or if the sync of its directory failed. The first
+        call for a slot syncs its directory, which makes the files of an earlier process durable.
         """
         if slot not in self._synced_slots:
             self._files.keep_names(slot)
@@ -336,7 +376,7 @@ class PartStore(Collector):
         return True
 
     def _read_file(self, slot: int, digest: str) -> bytes:
-        """What the disk has under a part's name, not yet verified."""
+        """Return the unverified content of a part's file, or raise NeverWritten if there is no file."""
         try:
             return self._files.read(slot, digest)
         except FileNotFoundError:
@@ -345,7 +385,11 @@ class PartStore(Collector):
             raise _as_error(error, digest) from error
 
     def _right(self, slot: int, digest: str, part: bytes) -> bytes:
-        """Verify a part that was just read against its digest; a corrupt one is quarantined."""
+        """Return the bytes just read if they match the digest, or else an intact copy from the node's disks.
+
+        Raises:
+            ChecksumMismatch: No copy is intact. The part has been quarantined.
+        """
         if self._fits(digest, (part,)):
             return part
         self.verified.forget((slot, digest))
@@ -362,7 +406,7 @@ class PartStore(Collector):
 
 
 def sha256(chunks: Sequence[bytes]) -> str:
-    """The digest that names a part made of these chunks."""
+    """Return the hexadecimal SHA-256 of the concatenated chunks, which is the name of a part with that content."""
     digest = hashlib.sha256()
     for chunk in chunks:
         digest.update(chunk)
@@ -376,7 +420,10 @@ def _as_error(error: OSError, digest: str) -> AmberioError:
 
 
 class ShardStore(PartStore):
-    """The shards of one node. Where a part has a digest, a shard has a name (impl/bodies/shard.py)."""
+    """A node's store of erasure-coded shards.
+
+    Where an inherited method takes a digest, pass the name of a shard (impl/bodies/shard.py).
+    """
 
     is_name = shard.NAME.fullmatch
 
@@ -385,10 +432,13 @@ class ShardStore(PartStore):
         self._directories = directories
         self._disk = disk
         self.is_used = any(disk.size_bytes(each.path / STRIPING) is not None for each in directories.serving.values())
-        """Has this node ever used stripes?"""
+        """Whether this node has ever used stripes (erasure-coded parts)."""
 
     async def record_use(self) -> None:
-        """Make `is_used` true permanently, unless the disks are full or fail."""
+        """Write a marker file to each disk saying that this node has used stripes, and set `is_used`.
+
+        Disk errors are ignored, and `is_used` stays false if no disk could store the marker.
+        """
         for directory in () if self.is_used else self._directories.serving.values():
             with suppress(OSError):
                 marker = directory.path / STRIPING
@@ -396,7 +446,10 @@ class ShardStore(PartStore):
                 self.is_used = True
 
     async def delete(self, slot: int, name: str) -> bool:
-        """Delete a file; False if it is not there. The caller knows that nobody uses it (impl/node/erasure)."""
+        """Delete a shard unconditionally, and return whether it existed.
+
+        The caller must have established that the shard is not needed (impl/node/erasure).
+        """
 
         def unconditionally(_: object, remove: Callable[[], None]) -> bool:
             remove()
@@ -412,7 +465,7 @@ class ShardStore(PartStore):
         return True
 
     def _learn(self, part: Part, chunks: Sequence[bytes]) -> None:
-        """Nothing: a shard's name does not fix its content, so each read checks the digests inside it."""
+        """Cache no checksums, because a shard's name does not fix its content. Reads check its embedded digests."""
 
     def _get(self, slot: int, name: str) -> bytes:
         return self._right(slot, name, self._read_file(slot, name))
@@ -422,7 +475,11 @@ _CHECKSUM_BYTES: Final = 8
 
 
 class BlockChecksums:
-    """By slot and digest, as another slot may lack the same part. The least recently used are dropped. Thread-safe."""
+    """A thread-safe LRU cache of the XXH3 checksums of each block of verified parts.
+
+    The checksums let a read verify a byte range without hashing the whole part. Entries are keyed by both slot and
+    digest, because a part that exists in one slot may be missing in another.
+    """
 
     def __init__(self, advanced: AdvancedSettings) -> None:
         self._advanced = advanced
@@ -434,17 +491,20 @@ class BlockChecksums:
         return part in self._of_parts
 
     def learn(self, part: Part, chunks: Sequence[bytes]) -> None:
-        """Keep the checksums of a part that matches its digest."""
+        """Compute and cache the block checksums of a part whose content is known to match its digest."""
         self.keep(part, self._checksums(chunks))
 
     def of(self, part: Part) -> bytes | None:
-        """The checksums of a part, for `keep` in another process. This counts as a use of them."""
+        """Return a part's concatenated block checksums and mark them as recently used, or None if they are not cached.
+
+        Another process can pass the result to `keep`.
+        """
         if (checksums := self._of_parts.get(part)) is not None:
             self.keep(part, checksums)
         return checksums
 
     def keep(self, part: Part, checksums: bytes) -> None:
-        """Keep checksums that were computed from a part that matches its digest."""
+        """Cache block checksums that were already computed from a verified part, such as a result of `of`."""
         with self._lock:
             self._of_parts[part] = checksums
             self._of_parts.move_to_end(part)
@@ -457,12 +517,15 @@ class BlockChecksums:
             self._of_parts.pop(part, None)
 
     def confirm_whole(self, part: Part, content: bytes) -> bool:
-        """Are the checksums of this part known, and is this all of it?"""
+        """Return whether checksums are cached for a part and `content` is the whole part according to them."""
         known = self._of_parts.get(part)
         return known is not None and known == self._checksums((content,))
 
     def confirm(self, part: Part, blocks: range, content: bytes) -> bool:
-        """Is this the content of these whole blocks? If not, the part must be verified again."""
+        """Return whether `content` matches a part's cached checksums for `blocks`, a byte range from `covering`.
+
+        On a mismatch the checksums are dropped, so the whole part must be verified again.
+        """
         found = self._checksums((content,))
         first, end = (place // self._block_bytes * _CHECKSUM_BYTES for place in (blocks.start, blocks.stop))
         with self._lock:
@@ -473,7 +536,7 @@ class BlockChecksums:
             return True
 
     def covering(self, span: range) -> range:
-        """The bytes of the blocks that contain these bytes."""
+        """Return a byte range extended at both ends to the nearest block boundaries."""
         return range(span.start - span.start % self._block_bytes, span.stop + -span.stop % self._block_bytes)
 
     def _checksums(self, chunks: Sequence[bytes]) -> bytes:

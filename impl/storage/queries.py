@@ -1,8 +1,8 @@
-"""Queries over many registers, merged from the disks of a node; and the index that callers maintain.
+"""Queries over many registers, merged from all disks of a node, and the marking of agreed deletions.
 
-A query runs in each disk's reader thread. It sees the last commit; those for lists return once reads see it, too. Paths
-are in byte order. Where omitting a path would be wrong, as in a list, a query fails with any one disk; those for
-background tasks skip disks that are out of service.
+A query runs in each disk's reader thread and sees the last commit. Queries for listings return only once single-path
+reads see that commit too. Paths are in byte order. A query that must not omit a path, such as a listing, fails if any
+disk that it needs is out of service. Queries for background tasks skip such disks.
 """
 
 import asyncio
@@ -30,7 +30,7 @@ _PATH: Final = itemgetter(0)
 
 
 class RowPage(msgspec.Struct, frozen=True):
-    """A page of verified rows. `next_after` is the path to continue after, None at the end."""
+    """A page of rows, split into intact and corrupt rows. `next_after` is the path to resume after, None at the end."""
 
     intact: list[Loaded]
     corrupt: list[CorruptRow]
@@ -46,7 +46,13 @@ class RowPage(msgspec.Struct, frozen=True):
 
 
 class PartsPage(msgspec.Struct, frozen=True):
-    """A page of registers that name parts, each with path and slot, without body. Corrupt rows may name parts, too."""
+    """A page of the registers whose heads refer to parts.
+
+    Attributes:
+        registers: Tuples of a path, its slot and its register without the inline body.
+        corrupt: The corrupt rows that were found, which may also refer to parts.
+        next_after: The path after which the next page starts, or None on the last page.
+    """
 
     registers: list[tuple[str, int, Register]]
     corrupt: list[CorruptRow]
@@ -56,7 +62,10 @@ class PartsPage(msgspec.Struct, frozen=True):
 def _of_one_table(
     query: Callable[Concatenate["Queries", P], Awaitable[T]],
 ) -> Callable[Concatenate["Queries", P], Coroutine[Any, Any, T]]:
-    """Repeat a query during which slots have moved: two disks may both have shown them, or neither."""
+    """Decorate a query so that it is repeated if slots moved between disks while it ran.
+
+    Otherwise the rows of a moved slot could be returned by both disks, or by neither.
+    """
 
     async def repeated(queries: "Queries", /, *arguments: P.args, **named: P.kwargs) -> T:
         while True:
@@ -74,7 +83,11 @@ def _of_one_table(
 
 
 class Queries:
-    """The queries of one node. Corrupt rows that they find are rewritten or recovered."""
+    """The queries over many registers of one node, with the results of its disks merged.
+
+    An `after` argument is the exclusive start of a page. Corrupt rows that a query finds are rewritten from memory or
+    recovered from other replicas.
+    """
 
     def __init__(self, disks: DiskSet, registers: Registers, options: StoreOptions) -> None:
         self._advanced = options.advanced
@@ -98,10 +111,19 @@ class Queries:
         with_tombstones: bool = True,
         with_heads: bool = True,
     ) -> Rows:
-        """Registers without bodies, of paths that start with `prefix` and follow `after`.
+        """Return up to `limit` registers whose paths start with `prefix`, in path order and without bodies.
 
-        Without `with_tombstones`, only the ballots of those deletions are included that may not be on a write quorum.
-        Registers may then lack all but the accepted ballot and head; without `with_heads`, the head, too.
+        Args:
+            after: The path after which the page starts, or None for the first page.
+            with_older: Whether heads include their older versions.
+            with_tombstones: If false, deletions appear only as ballots in `Rows.deletions`, and only while they are not
+                known to be on a write quorum. Registers may then lack all but the accepted ballot and the head. Delete
+                markers still count as objects if `with_older` is true.
+            with_heads: If this and `with_tombstones` are false, registers may also lack their heads.
+
+        Raises:
+            DiskFailed: A disk is out of service.
+            NotReady: A row in the range is corrupt, and is being recovered.
         """
         return await self._scan(
             DiskScan(
@@ -112,7 +134,11 @@ class Queries:
     async def scan_objects(
         self, prefix: str, after: str | None, limit: int, *, with_heads: bool, with_ballots: bool = True
     ) -> Rows:
-        """A `scan` without older versions and tombstones, whose rows may be packed, and whose heads abridged."""
+        """Return a page of current objects for a listing, as `scan` does without older versions and tombstones.
+
+        The page may be undecoded (`Rows.packed`), and its heads may be abridged. If `with_ballots` is false, a packed
+        page with heads may leave `Packed.ballots` empty.
+        """
         return await self._scan(
             DiskScan(
                 prefix,
@@ -130,7 +156,10 @@ class Queries:
 
     @_of_one_table
     async def at(self, paths: Sequence[str]) -> Rows:
-        """The registers of those paths that have one, without bodies; for tombstones only the ballots."""
+        """Return the registers of those paths that have a row, without bodies. A tombstone has only its ballot.
+
+        The result has `has_more` set if the size limit of a response cut it short.
+        """
         pages = await self._by_path(paths, str, lambda own, view: view.at(own, self._advanced.scan_bytes_max))
         rows = Rows([row for page in pages for row in page.registers], any(page.has_more for page in pages))
         await self._await_published(rows)
@@ -138,19 +167,25 @@ class Queries:
 
     @_of_one_table
     async def fresh_deletions(self, after: str, limit: int) -> list[tuple[str, Ballot]]:
-        """The next tombstones and delete markers that are not known to be on a write quorum, with their ballots."""
+        """Return the paths and ballots of the next `limit` deletions that are not known to be on a write quorum.
+
+        Both tombstones and delete markers count as deletions.
+        """
         return sorted(await self._rows(lambda view: view.fresh_deletions(after, limit)), key=_PATH)[:limit]
 
     @_of_one_table
     async def lacking(self, deletions: Sequence[tuple[str, Ballot]]) -> list[str]:
-        """The paths of those deletions that are not accepted here at these ballots."""
+        """Return the paths in `deletions` for which this node has no deletion accepted at the given ballot."""
         lacking = list(chain(*await self._by_path(deletions, _PATH, lambda own, view: view.lacking(own))))
         paths = set(lacking)
         await self._await_published(Rows([], False, deletions=[each for each in deletions if each[0] not in paths]))
         return lacking
 
     async def agree_on_deletions(self, agreed: Sequence[tuple[str, Ballot]]) -> None:
-        """Record that these are on a write quorum, so that `scan` skips them until the path accepts something new."""
+        """Durably record that deletions, each given as a path and its accepted ballot, are on a write quorum.
+
+        Scans without tombstones then skip each path until it accepts another ballot.
+        """
         by_disk = self._disks.split(agreed, _PATH)
 
         async def record(disk: DataDisk) -> None:
@@ -162,7 +197,10 @@ class Queries:
 
     @_of_one_table
     async def accepted_page(self, slots: Collection[int], after: str | None, limit: int) -> AcceptedPage:
-        """The ballots accepted in these slots, among the next `limit` registers of each disk."""
+        """Return a page of the paths in `slots` with their accepted ballots, examining `limit` rows of each disk.
+
+        A page may be empty without being the last. Continue until `next_after` is None.
+        """
         wanted = {self._disks.by_slot[slot] for slot in slots}
         disks = [disk for disk in self._disks.all if disk in wanted]
         pages = await self._each(disks, lambda view: view.accepted_page(slots, after, limit))
@@ -170,7 +208,14 @@ class Queries:
 
     @_of_one_table
     async def known_page(self, slots: Collection[int], after: str | None, limit: int) -> tuple[list[str], str | None]:
-        """The paths in these slots that have a row, among the next `limit` of each disk; and where to continue."""
+        """Return a page of the paths in `slots` that have a row, examining `limit` rows of each disk.
+
+        Returns:
+            The sorted paths, and the `after` argument for the next page, which is None on the last page.
+
+        Raises:
+            NotReady: A row is corrupt, and is being recovered.
+        """
         wanted = frozenset(slots)
 
         def read(view: View) -> tuple[list[str], str | None]:
@@ -183,12 +228,12 @@ class Queries:
 
     @_of_one_table
     async def slotlets(self, slot: int, prefix_len: int) -> list[Slotlet]:
-        """Digests of a slot's heads, grouped by the first `prefix_len` hex digits of xxh3_64 of the path; in order."""
+        """Return digests of a slot's heads, grouped and sorted by the first `prefix_len` hex digits of `path_hash`."""
         return await self._disks.by_slot[slot].query(lambda view: slotlets_of(view.of_slot(slot), prefix_len))
 
     @_of_one_table
     async def heads(self, slot: int, prefixes: Sequence[str]) -> list[tuple[str, Head]]:
-        """The heads of a slot whose path's hash begins with one of `prefixes`."""
+        """Return the paths in a slot whose `path_hash` begins with one of `prefixes`, each with its head."""
         wanted = tuple(prefixes)
         return await self._disks.by_slot[slot].query(
             lambda view: [
@@ -202,30 +247,39 @@ class Queries:
 
     @_of_one_table
     async def unshipped(self, after: tuple[int, str], limit: int) -> list[Unshipped]:
-        """The next registers that wait to be shipped, oldest write first; `after` is a time and a path."""
+        """Return up to `limit` registers that wait to be shipped to an origin, oldest write first.
+
+        `after` is the write time in milliseconds and the path of the previous page's last entry, or NOTHING_AFTER.
+        """
         rows = await self._rows(lambda view: view.unshipped(after, limit))
         return sorted(rows, key=attrgetter("since_ms", "path"))[:limit]
 
     @_of_one_table
     async def unfinalized(self, after: str, limit: int) -> list[tuple[str, int]]:
-        """The next paths whose shipped generation is not finalized, each with that generation."""
+        """Return the next `limit` paths whose shipped generation is not finalized, each with that generation.
+
+        A generation is finalized once no older request can still reach the origin.
+        """
         return sorted(await self._rows(lambda view: view.unfinalized(after, limit)))[:limit]
 
     @_of_one_table
     async def quarantined(self, after: str, limit: int) -> list[tuple[str, Quarantine]]:
-        """The next paths whose heads the origin refuses, each with the reason."""
+        """Return the next `limit` paths whose heads the origin refuses, each with the reason."""
         return sorted(await self._rows(lambda view: view.quarantined(after, limit)), key=_PATH)[:limit]
 
     # -- for garbage collection and scrubbing
 
     async def registers_with_parts(self, after: str, limit: int) -> PartsPage:
-        """The registers whose head names parts, among the next `limit` of each disk."""
+        """Examine the next `limit` rows of each disk, and return the registers whose heads refer to parts."""
         page = await self._walk(lambda view: _row_page(view.page(after, limit, with_bodies=False), limit))
         found = [(row.path, row.slot, row.register) for row in page.intact if _names_parts(row.register.head)]
         return PartsPage(found, page.corrupt, page.next_after)
 
     async def footprint_page(self, after: str, limit: int) -> RowPage:
-        """The next rows, at most `limit` of each disk. Only imported heads have their bodies (footprint.py)."""
+        """Return the next rows, at most `limit` from each disk, for a recount of the cache's size (footprint.py).
+
+        Inline bodies are loaded only for heads that were imported from an origin.
+        """
 
         def read(view: View) -> RowPage:
             page = _row_page(view.page(after, limit, with_bodies=False), limit)
@@ -238,19 +292,26 @@ class Queries:
         return await self._walk(read)
 
     async def tombstones(self, after: str, limit: int) -> RowPage:
-        """The next tombstones, at most `limit` of each disk."""
+        """Return the tombstones that follow the path `after`, at most `limit` from each disk."""
         return await self._walk(lambda view: _row_page(view.tombstones(after, limit), limit))
 
     async def check_page(self, after: str, limit: int) -> RowPage:
-        """Verify the next rows with their bodies, at most `limit` of each disk."""
+        """Verify and return the rows that follow the path `after`, with bodies, at most `limit` from each disk.
+
+        Corrupt rows are listed in the result, and their repair is requested.
+        """
         return await self._walk(lambda view: check_page(view, after, limit))
 
     async def check_file(self, first: int, count: int) -> int:
-        """Verify `count` pages of each database, and repair it if necessary; returns the most pages read from one."""
+        """Verify `count` pages of each database file, starting at page `first`, and repair any corrupt database.
+
+        Returns:
+            The largest number of pages read from one database, which is 0 once `first` is beyond the end of all files.
+        """
         return max(await self._disks.gather(_check_file(disk, first, count) for disk in self._disks.serving))
 
     def _bounds(self) -> tuple[int, bool]:
-        """`DiskScan.bytes_max` and `DiskScan.may_skip` for each disk; together their pages are one response."""
+        """Return `DiskScan.bytes_max` and `DiskScan.may_skip`. The disks share the size limit of one response."""
         return self._advanced.scan_bytes_max // len(self._disks.all), self._options.is_only_copy()
 
     @_of_one_table
@@ -264,7 +325,7 @@ class Queries:
         return pages[0] if len(pages) == 1 else merged([unpacked(page) for page in pages], scan.limit)
 
     async def _await_published(self, rows: Rows) -> None:
-        """A list counts these rows towards a quorum, so a later read must see them."""
+        """Wait until single-path reads see these rows, because a listing counts the rows towards a quorum."""
         for disk in self._disks.all:
             await self._registers.await_published(disk, "", rows)
 
@@ -293,7 +354,7 @@ class Queries:
 
 
 def check_page(view: View, after: str, limit: int) -> RowPage:
-    """Verify the checksums of the next `limit` rows of one disk. Blocks."""
+    """Verify and return up to `limit` rows of one disk that follow the path `after`, with bodies. The call blocks."""
     return _row_page(view.page(after, limit, with_bodies=True), limit)
 
 
@@ -306,7 +367,10 @@ def _row_page(rows: Sequence[Loaded | CorruptRow], limit: int) -> RowPage:
 def _merge_pages(
     pages: Sequence[tuple[Sequence[T], str | None]], path_of: Callable[[T], str]
 ) -> tuple[list[T], str | None]:
-    """Merge pages, each with the path to continue after. The result ends where the first incomplete page ends."""
+    """Merge pages, each a pair of its rows and the path to resume after (None if complete), into one such pair.
+
+    The result stops at the earliest end of any incomplete page.
+    """
     end = min((after for _, after in pages if after is not None), default=None)
     return sorted((row for rows, _ in pages for row in rows if end is None or path_of(row) <= end), key=path_of), end
 

@@ -1,15 +1,15 @@
-"""What belongs to a node rather than to a slot. It is written to all disks, as any one of them may be lost.
+"""The durable records that belong to a whole node. They are written to all disks, because any disk may be lost.
 
-- The *disk generation* is 1 at first, and rises each time an empty disk replaces a lost one
-  (impl/node/startup/bootstrap.py determines it); 0 means uninitialised. On an empty disk an acceptor has forgotten what
-  it promised and accepted. So the lost slots are recorded as *behind*, and cast no votes until they have caught up.
-- The *incarnation* is one more than the highest that any disk has recorded, or that has a trace. Each disk's events are
-  those of the last start that it recorded. So after a crash before all disks had recorded a start, the events on the
-  others belong to a trace that is already complete.
-- The *cluster version* (impl/protocol/upgrade.py) is the highest on any disk, and a start gives it to all.
-- *Ballot rounds* are reserved in blocks, above those on any disk. One durable record suffices, as a start reads all
-  disks, and `disk_labels.py` detects an empty one, which may have had the only record. A start without one of the disks
-  begins a disk generation for the same reason (impl/node/startup/opening.py).
+- The *disk generation* starts at 1, and increases each time that an empty disk replaces a lost one
+  (impl/node/startup/bootstrap.py determines it). 0 means uninitialised. An acceptor on an empty disk has forgotten what
+  it promised and accepted, so the lost slots are recorded as *behind*, and do not vote until they have caught up.
+- The *incarnation* numbers the node's starts. It is one more than the highest that any disk has recorded or that has a
+  trace. The events on a disk belong to the last start that the disk recorded. If the node crashes while recording a
+  start, the events on the remaining disks therefore belong to a trace that is already complete.
+- The *cluster version* (impl/protocol/upgrade.py) is the highest on any disk, and startup writes it to all disks.
+- *Ballot rounds* are reserved in blocks, above the rounds recorded on any disk. One durable record suffices, because
+  startup reads all disks, and `disk_labels.py` detects an empty disk, whose predecessor may have had the only record.
+  For the same reason, a start with a missing disk begins a new disk generation (impl/node/startup/opening.py).
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -41,13 +41,16 @@ from impl.storage.watermarks import first_watermark, highest, reset_watermarks
 
 FIRST: Final = 1
 INCARNATIONS: Final = 2**20
-"""How many starts within one disk generation have distinct numbers."""
+"""The number of incarnation numbers that are set aside for the starts within one disk generation."""
 
 log = structlog.get_logger(__name__)
 
 
 class NodeRecords:
-    """The node's own records. The methods that write and are not coroutines block, and precede `Store.start`."""
+    """A node's durable disk generation, incarnation, cluster version, reserved ballot rounds and counters.
+
+    The synchronous methods that write block the caller, and may be called only before `Store.start`.
+    """
 
     def __init__(self, disks: DiskSet) -> None:
         self._disks = disks
@@ -73,18 +76,18 @@ class NodeRecords:
 
     @property
     def is_initialised(self) -> bool:
-        """Has every disk recorded a disk generation?"""
+        """Whether every disk in service has recorded a disk generation, so that none is empty."""
         return all(disk.disk_generation for disk in self._disks.all if not disk.is_failed)
 
     def is_lost(self, slot: int) -> bool:
-        """Is the disk of this slot empty? For an uninitialised node."""
+        """Return whether a slot's disk is in service but empty. The result is meaningful only before `initialise`."""
         return self._disks.is_serving(slot) and not self._disks.by_slot[slot].disk_generation
 
     def initialise(self, disk_generation: int, behind: Collection[int]) -> None:
-        """Begin this disk generation, with the slots in `behind` recorded as lost.
+        """Record a new disk generation on all disks, and mark the slots in `behind` as having to catch up.
 
-        After a crash between two disks, either one is still empty, and the node begins yet another generation, or the
-        next start completes this one.
+        A crash may leave only some disks written. If a disk is then still empty, the next start begins another disk
+        generation. Otherwise the next start completes this one.
         """
         for disk in self._disks.serving:
             label = disk.labelling(renewed(self._disks.numbers), is_finalized=True)
@@ -99,21 +102,25 @@ class NodeRecords:
 
     @property
     def has_served(self) -> bool:
-        """Does a disk with data record a start? Only then do the disks show the cluster version."""
+        """Whether an initialised disk has recorded a start. Only then do the disks show the cluster version."""
         return any(disk.disk_generation and disk.state.number(INCARNATION) for disk in self._disks.serving)
 
     @property
     def is_restored(self) -> bool:
-        """Did this disk generation begin with a restore of the whole cluster?"""
+        """Whether the current disk generation began with a restore of the whole cluster from backups."""
         return all(disk.state.is_restored for disk in self._disks.serving)
 
     @property
     def is_backfilled(self) -> bool:
-        """Is BACKFILLED set on all disks that serve?"""
+        """Whether all disks in service record that the versions of all shipped heads are also shipped or queued."""
         return all(disk.state.number(BACKFILLED) for disk in self._disks.serving)
 
     def record_restore(self, disk_generation: int) -> None:
-        """Begin this disk generation with the data on the disks. After a crash between two disks, call it again."""
+        """Begin a new disk generation that keeps the disks' data, after the cluster was restored from backups.
+
+        The disks' watermarks restart, and the stored watermarks and disk generations of other nodes are erased. If a
+        crash interrupts the call, it must be repeated.
+        """
         for disk in self._disks.serving:
             numbers = reset_watermarks(disk.state, disk_generation)
             numbers |= {DISK_GENERATION: disk_generation, RESTORED: disk_generation}
@@ -121,26 +128,38 @@ class NodeRecords:
         self.disk_generation = disk_generation
 
     def events_left(self) -> Iterator[tuple[int, list[tuple[int, bytes]]]]:
-        """The numbered events that the last incarnation committed and may not have traced, by disk number.
+        """Yield the trace events that the previous incarnation committed, but may not have written to its trace.
 
-        Raises ConfigError if a database is damaged.
+        Yields:
+            A disk's number, and its events as pairs of an event number and a line of JSON.
+
+        Raises:
+            ConfigError: A database is damaged.
         """
         for disk in self._disks.serving:
             if disk.state.number(INCARNATION) == self.last_incarnation:
                 yield disk.number, disk.engine.events()
 
     def earlier_events(self) -> Iterator[tuple[int, int, list[tuple[int, bytes]]]]:
-        """The same for the disks that have missed a start: each one's number, its last incarnation, and its events."""
+        """Yield the stored trace events of each disk that missed the node's previous start.
+
+        Yields:
+            A disk's number, the last incarnation that it recorded, and its events as pairs of a number and JSON.
+        """
         for disk in self._disks.serving:
             if 0 < (incarnation := disk.state.number(INCARNATION)) < self.last_incarnation:
                 yield disk.number, incarnation, disk.engine.events()
 
     def begin(self, version: int = OLDEST, traced: Collection[int] = ()) -> None:
-        """Record this start and, in the same transaction, delete the events of the last, whose trace is complete.
+        """Record a new incarnation on each disk, and delete the stored trace events in the same transaction.
 
-        `version` is the cluster version, as far as the start has found it out. `traced` are the incarnations of which
-        the node has traces, and this start follows those of its disk generation. They may be the only record of earlier
-        starts: a spare that loses its disk repeats the first disk generation, because no other node has known it.
+        The trace of the previous incarnation must have been completed first, from `events_left`.
+
+        Args:
+            version: The cluster version, as far as startup has determined it.
+            traced: The incarnations for which the node has trace files. The new incarnation is above those in its disk
+                generation. The files may be the only record of earlier starts: a spare that loses its disk repeats the
+                first disk generation, because no other node has known it.
         """
         taken = (each for each in traced if each // INCARNATIONS == self.incarnation // INCARNATIONS)
         incarnation = max(self.incarnation, 1 + max(taken, default=0))
@@ -152,7 +171,10 @@ class NodeRecords:
         self._begun = incarnation
 
     def first_batch(self, disk_generation: int, behind: frozenset[int]) -> Batch:
-        """The first transaction of a disk that joins while the node serves, with the slots in `behind` as lost."""
+        """Return the batch that initialises an empty disk which joins a running node.
+
+        `behind` contains the slots that were lost and must catch up before they vote.
+        """
         state = self._disks.serving[0].state
         numbers = {key: value for key, value in state.numbers.items() if not key.startswith(OF_MIRROR)}
         numbers |= {DISK_GENERATION: disk_generation, WATERMARK: first_watermark(disk_generation)}
@@ -161,9 +183,10 @@ class NodeRecords:
         return Batch(numbers=numbers, disk_generations=self.disk_generations, behind=behind, version=version)
 
     async def share(self, listed: Sequence[DiskEntry], disk_generation: int = 0) -> None:
-        """Give each disk this list of disks, and what another may be the only one to record; before that one leaves.
+        """Write the list of disks, the reserved ballot rounds and other nodes' disk generations to each disk.
 
-        With a `disk_generation`, the next start is in that one, at least.
+        Call this method before a disk leaves, because that disk may hold the only copy of these records. If
+        `disk_generation` is given, the node's next start is in that disk generation or a later one.
         """
 
         def change(disk: DataDisk, state: DiskState) -> Batch:
@@ -176,7 +199,7 @@ class NodeRecords:
         await self._disks.gather(disk.commit(partial(change, disk)) for disk in self._disks.serving)
 
     def version_batch(self) -> Batch:
-        """The transaction that gives a disk the node's cluster version, and its format."""
+        """Return a batch that brings a disk up to the node's cluster version and storage format."""
         return _versioned(self.prepared_version, self.version)
 
     @property
@@ -185,7 +208,12 @@ class NodeRecords:
         return max((disk.state.version for disk in self._disks.serving), default=self.prepared_version)
 
     async def raise_version(self, *, prepared: int, entered: int) -> None:
-        """Give all disks the format of one cluster version, and record that the node has entered it, or an earlier."""
+        """Durably advance the storage format and the recorded cluster version on all disks in service.
+
+        Args:
+            prepared: The cluster version whose format the disks are to have.
+            entered: The cluster version that the node has entered, which is at most `prepared`.
+        """
 
         def change(state: DiskState) -> Batch:
             return _versioned(prepared, max(entered, state.number(CLUSTER_VERSION)))
@@ -204,7 +232,7 @@ class NodeRecords:
         self.disk_generations = highest((self.disk_generations, learned))
 
     async def counter(self, key: str) -> int:
-        """The value stored with `set_counter`; 0 if there is none."""
+        """Return the highest value that any disk in service has for a counter, or 0 if the counter was never set."""
 
         async def read(disk: DataDisk) -> int:
             return await disk.query(lambda _: disk.state.number(key))
@@ -212,11 +240,14 @@ class NodeRecords:
         return max(await self._disks.gather(map(read, self._disks.serving)))
 
     async def set_counter(self, key: str, value: int) -> None:
-        """Store a number durably."""
+        """Durably store the value of a counter on all disks in service."""
         await self._disks.gather(disk.commit(lambda _: Batch(numbers={key: value})) for disk in self._disks.serving)
 
     async def reserve_rounds(self, count: int) -> int:
-        """The first of `count` ballot rounds that were never reserved before; durable on at least one disk."""
+        """Reserve `count` consecutive ballot rounds that the node has never reserved before, and return the first.
+
+        The reservation is durable on at least one disk. If all disks fail to record it, the first error is raised.
+        """
         first = self._rounds + 1
         self._rounds += count  # before the commit: what a failure leaves unused is skipped
         errors = await self._disks.gather(_record_rounds(disk, first + count - 1) for disk in self._disks.all)
@@ -226,11 +257,11 @@ class NodeRecords:
 
 
 def next_incarnation(last: int, disk_generation: int) -> int:
-    """The incarnation after the last one recorded, in this disk generation.
+    """Return the number for a node's next start, given the last recorded number and the disk generation.
 
-    Those of generation n begin at (n - 1) * 2**20. An empty disk has no record of earlier starts, so without this its
-    first start would be incarnation 1 again. Traces and reads are named by incarnation, and other nodes use it to
-    distinguish old reports about this node from new ones.
+    The incarnations of disk generation n are above (n - 1) * 2**20. Without this offset, the first start on an empty
+    disk would be incarnation 1 again. Incarnations must be unique, because they name traces and reads, and other nodes
+    use them to distinguish old reports about this node from new ones.
     """
     return 1 + max(last, (max(disk_generation, FIRST) - FIRST) * INCARNATIONS)
 

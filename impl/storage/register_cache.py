@@ -1,7 +1,8 @@
-"""What a node keeps in memory about its registers: those used last, and the totals of the origin backlog.
+"""The in-memory cache of a node's recently used registers, and the totals of its origin backlog.
 
-Both are updated with every commit. The queue for the origin is the registers themselves (`Queries.unshipped`);
-back-pressure and metrics read the totals, and `Backlog.grew` wakes the shipper.
+Both are updated with every commit. There is no separate queue for the origin, because the registers themselves record
+what must be shipped (`Queries.unshipped`). Back-pressure and metrics read the totals, and `Backlog.grew` wakes the
+shipper.
 """
 
 import asyncio
@@ -20,7 +21,7 @@ PART_REF_BYTES: Final = 160
 
 
 class RegisterCache:
-    """Evicts the least recently used entries first."""
+    """An LRU cache of registers by path, limited by their estimated size in memory."""
 
     def __init__(self, size_bytes_max: int) -> None:
         self._size_bytes_max = size_bytes_max
@@ -68,7 +69,7 @@ def _size_bytes(path: str, register: Register) -> int:
 
 
 def content_bytes(version: Head | Version) -> int:
-    """The memory of a version's body, references to parts, and attributes."""
+    """Return the estimated memory used by a version's inline body, part references and attributes."""
     size_bytes = len(version.body or b"") + PART_REF_BYTES * len(version.parts)
     for name, value in version.attributes:
         size_bytes += len(name) + len(value)
@@ -76,9 +77,10 @@ def content_bytes(version: Head | Version) -> int:
 
 
 class Backlog:
-    """The backlog of one node: registers whose head the origin is not known to hold, and their size in bytes.
+    """The number and total size of a node's heads that wait to be shipped to an origin.
 
-    `quarantined` counts the registers whose head the origin refuses; the other totals leave them out.
+    `quarantined` counts the heads that the origin refuses, which the other totals exclude. The event `grew` is set
+    whenever a waiting head is added.
     """
 
     def __init__(self) -> None:
@@ -96,17 +98,17 @@ class Backlog:
             self.grew.set()
 
     def reset(self, totals: Iterable[tuple[int, int, int]]) -> None:
-        """Begin again with the totals of these disks."""
+        """Replace the totals with the sum of one (registers, bytes, quarantined) tuple for each disk."""
         self.registers = self.size_bytes = self.quarantined = 0
         for of_disk in totals:
             self.load(*of_disk)
 
     def lose(self, registers: int, size_bytes: int, quarantined: int) -> None:
-        """Subtract what this node has lost."""
+        """Subtract the registers that were lost in a database rebuild from the totals."""
         self.load(-registers, -size_bytes, -quarantined)
 
     def forget(self, unshipped_bytes: int | None, is_quarantined: bool) -> None:
-        """Remove a lost register; `unshipped_bytes` is None if it was not waiting to be shipped."""
+        """Subtract one lost register from the totals. `unshipped_bytes` is None if it was not waiting to be shipped."""
         self.quarantined -= is_quarantined
         if unshipped_bytes is not None:
             self.registers -= 1

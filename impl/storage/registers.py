@@ -1,14 +1,15 @@
-"""Every register of this node: steps are decided on the event loop, and made durable by group commit.
+"""Reads and updates of a node's registers. Steps are decided on the event loop, and made durable by group commit.
 
-The loop has the newest state of each path in flight, and a bounded cache of those used last, so most steps are decided
-without the disk. The writer of each disk takes everything queued while it was busy, and commits it with one fsync.
-The loop then publishes the whole group in order: events go to the trace, answers to the callers. No state is visible
-before it is on disk. If a commit fails, so does every step decided on top of it.
+The loop holds the newest state of each path that has uncommitted steps, and a bounded cache of recently used registers,
+so most steps are decided without a disk read. The writer of each disk commits the steps that were queued while it was
+busy with one fsync. The loop then *publishes* the group in order: it writes the events to the trace and responds to the
+callers. No state is visible before it is on disk. If a commit fails, every step decided on top of it fails too.
 
-While slots are handed from one disk to another, the steps of both are held back, undecided (`paused`).
+While slots are handed over from one disk to another, the steps of both disks wait undecided (`paused`).
 
-A path is cold (a reader thread fetches it), in flight, or neither; never both, so a read cannot be overtaken. Rows are
-the engine's (`engine.py`); the rules are in `impl/protocol/acceptor.py`.
+A path is never both *cold* (being fetched by a reader thread) and *in flight* (having uncommitted steps), so a step
+cannot overtake a read. The engine stores the rows (`engine.py`), and the protocol's rules are in
+`impl/protocol/acceptor.py`.
 """
 
 import asyncio
@@ -63,7 +64,11 @@ class _Flight:
 
 
 class Registers(Collector):
-    """Reads and changes the register of one path at a time."""
+    """The interface for reading and durably updating a node's local register of a single path.
+
+    Reads return only *published* state, which is state whose commit has completed. Use the class on the event loop
+    only.
+    """
 
     def __init__(self, disks: DiskSet, watermarks: StoredWatermarks, options: StoreOptions) -> None:
         self._advanced = options.advanced
@@ -96,12 +101,12 @@ class Registers(Collector):
         self._resumed, self._unused = asyncio.Event(), asyncio.Event()
 
     def start(self, loop: asyncio.AbstractEventLoop, tracer: Tracer) -> None:
-        """Prepare to serve; `attach` each disk next."""
+        """Set the event loop and the tracer. Call `attach` for each disk afterwards."""
         self._loop = loop
         self._tracer = tracer
 
     def attach(self, disk: DataDisk) -> None:
-        """Load the totals of a started disk, and serve its slots."""
+        """Begin serving the slots of a started disk, and load its backlog totals and slot digests."""
         if not disk.is_failed:
             self.backlog.load(*unless_corrupt(disk.owned(disk.engine).waiting, disk.repair))
             unless_corrupt(partial(self.digests.compute, self._loop, disk), disk.repair)
@@ -117,7 +122,10 @@ class Registers(Collector):
         )
 
     def follow(self, follower: Callable[[str, Register, Register], None]) -> None:
-        """Call this with the path of each durable step, and its register before and after. It must not raise."""
+        """Register a callback that receives the path, the old register and the new register of each durable step.
+
+        The callback must not raise an exception.
+        """
         self._followers.append(follower)
 
     async def drain(self, disk: DataDisk) -> None:
@@ -133,7 +141,7 @@ class Registers(Collector):
 
     @property
     def queued(self) -> tuple[int, int]:
-        """Jobs and bytes between decision and publication."""
+        """The number of steps in the commit queues of all disks, and the total bytes of their inline bodies."""
         queues = self._commits.values()
         return sum(queue.jobs for queue in queues), sum(queue.size_bytes for queue in queues)
 
@@ -151,28 +159,40 @@ class Registers(Collector):
     # -- reads
 
     def cached(self, path: str) -> Register | None:
-        """The published register, if it is in memory."""
+        """Return the committed register of a path from memory, or None if it is not cached or its disk has failed."""
         return None if self._disks.of_path(path).is_failed else self._cache.get(path)
 
     def is_changing(self, path: str) -> bool:
-        """Is a step of this path decided or held back, and not yet published?"""
+        """Return whether a step of a path is waiting to be committed, or is held back by `paused`."""
         return path in self._in_flight or path in self._held
 
     async def await_published(self, disk: DataDisk, prefix: str, rows: Rows) -> None:
-        """Wait until reads see all that a scan found. A reader thread can see a commit before the loop does."""
+        """Wait until single-path reads see every change in `rows`, the result of scanning a disk for `prefix`.
+
+        The wait is needed because a reader thread can see a commit before the event loop does.
+        """
         await self._commits[disk].await_published(prefix, rows)
 
     async def read(self, path: str) -> Register:
-        """The published register (UNPROMISED if nothing was ever promised), noted in the trace.
+        """Return this node's committed register for a path, and tell the tracer that the path is in use.
 
-        Raises RegisterLost if its row is corrupt, until it is recovered.
+        A path without a row has the floor of its slot, or UNPROMISED if nothing was ever promised.
+
+        Raises:
+            RegisterLost: The row is corrupt, and has not been recovered yet.
+            DiskFailed: The path's disk is out of service.
+            Overloaded: Too many reads are queued for the disk.
         """
         return await self.inspect(path, lambda register: register)
 
     async def read_or_bypass(self, path: str) -> Register:
-        """As `read`; but UNPROMISED if the disk has failed, as on a node that is no replica.
+        """Return the committed register of a path as `read` does, or UNPROMISED if the path's disk has failed.
 
-        Raises DiskFailed while that disk is being replaced. Trace events that follow from it belong within `used`.
+        The node then acts as if it were not a replica of the path. Trace events that depend on the result must be
+        emitted inside the context `used`.
+
+        Raises:
+            DiskFailed: The failed disk is being replaced.
         """
         disk = self._disks.of_path(path)
         try:
@@ -194,13 +214,17 @@ class Registers(Collector):
             raise DiskFailed(f"a disk of this node failed while {path!r} was written to it; ask another node")
 
     def used(self, path: str) -> AbstractAsyncContextManager[None]:
-        """See `DataDisk.used`."""
+        """Return a context for an operation that may continue if the disk of `path` fails.
+
+        If that disk is replaced meanwhile, the operation ends with DiskFailed after a grace period (`DataDisk.used`).
+        """
         return self._disks.of_path(path).used()
 
     async def inspect(self, path: str, see: Callable[[Register], T]) -> T:
-        """Apply `see` to the published register while it is the newest; a caller that awaits `read` resumes later.
+        """Call `see` with the committed register of a path, and return the result of the call.
 
-        Raises whatever `see` raises.
+        The register is guaranteed to be current while `see` runs, whereas another step may be published before a caller
+        of `read` resumes. The errors are those of `read` and `see`.
         """
         register = self.cached(path)
         if register is not None:
@@ -224,7 +248,10 @@ class Registers(Collector):
         return await seen
 
     def read_then(self, path: str, found: OnRead) -> None:
-        """Call `found` with the published register or an error, now or later; the trace does not note it."""
+        """Call `found` with the committed register of a path or with an error, either immediately or later.
+
+        Unlike `read`, this method does not tell the tracer that the path is in use.
+        """
         disk = self._disks.of_path(path)
         if disk.refusal is not None:
             found(disk.refusal)
@@ -253,7 +280,7 @@ class Registers(Collector):
         self._to_fetch.setdefault(disk, []).append(path)
 
     def _fetch_together(self, disk: DataDisk) -> None:
-        """Fetch the paths of one iteration of the loop at once: the trip to the thread costs more than a query."""
+        """Fetch all paths requested in one loop iteration together, because a thread switch costs more than a query."""
         paths = self._to_fetch.pop(disk)
 
         def arrived(read: asyncio.Future[dict[str, Register]]) -> None:
@@ -287,9 +314,19 @@ class Registers(Collector):
     # -- steps
 
     async def apply(self, path: str, slot: int, decide: Decide, recover: Recover | None = None) -> Committed:
-        """Take a step, decided on the newest state, and wait until it is durable together with its event.
+        """Apply one acceptor step to a register, and return once the step and its trace event are durable.
 
-        Raises RegisterLost if the register is lost, and `recover` is missing or does not recover it.
+        Args:
+            decide: Returns the step, given the newest register including uncommitted steps. It may be called again if
+                the disk is full.
+            recover: Used instead of `decide` if the row is corrupt. It receives an upper bound on the promised rounds.
+
+        Raises:
+            RegisterLost: The row is corrupt, and `recover` is None or does not take a step.
+            Overloaded: Too many steps or reads are queued for the disk.
+            DiskFull: There is no space, and nothing was written.
+            DiskFailed: The disk is out of service.
+            InternalError: The commit failed, and the step may or may not be on disk.
         """
         waiting: asyncio.Future[Committed | AmberioError] = self._loop.create_future()
         self.apply_then(path, slot, decide, into(waiting), recover)
@@ -301,7 +338,10 @@ class Registers(Collector):
     def apply_then(
         self, path: str, slot: int, decide: Decide, done: OnCommitted, recover: Recover | None = None
     ) -> None:
-        """Take a step; `done` is called once, when it is durable or has failed. See `apply`."""
+        """Start one acceptor step as `apply` does, but report the outcome to a callback.
+
+        `done` is called exactly once, possibly before this method returns, with the durable result or with an error.
+        """
         disk = self._disks.by_slot[slot]
         if disk.refusal is not None:
             done(disk.refusal)
@@ -390,7 +430,7 @@ class Registers(Collector):
         self._commits[self._disks.by_slot[job.slot]].add(job)
 
     def _publish(self, disk: DataDisk, group: list[PendingStep], commit_s: float) -> None:
-        """The group is on disk: in order, write its events to the trace and answer its callers."""
+        """Make a durable group of steps visible in order: trace the events, update memory and notify the callers."""
         self._steps += len(group)
         self._commit_times.add(commit_s)
         for job in group:
@@ -415,9 +455,10 @@ class Registers(Collector):
             notify(job.done, Committed(job.found, step.register, step.taken, event_id))
 
     def _refuse(self, disk: DataDisk, lost: list[PendingStep], error: AmberioError, tries_again: bool) -> None:
-        """Fail these jobs, which are not on disk: the failed group and all that was decided on top of it.
+        """Report an error to the jobs of a failed commit, and to all jobs that were queued behind them.
 
-        With `tries_again`, those that may use the reserve of the full disk are decided again, ahead of later steps.
+        If `tries_again` is true, the jobs that may use a full disk's reserve are instead decided again, ahead of later
+        steps.
         """
         for flight in self._flights(disk).values():
             flight.newest = None
@@ -457,11 +498,18 @@ class Registers(Collector):
     # -- floors (spec: Floor)
 
     def floors(self, slots: Collection[int]) -> list[tuple[int, Register]]:
-        """The floor of each of these slots that has one: what is known of a path that has no row there."""
+        """Return a pair of the slot and its floor for each of the given slots that has a floor.
+
+        A floor is the register that stands for every path without a row. It preserves the highest promise and
+        generation of the slot's collected paths.
+        """
         return [(slot, self._floors[slot]) for slot in slots if slot in self._floors]
 
     async def raise_floors(self, floors: Mapping[int, Register]) -> None:
-        """Raise the floors of slots that move here, durably; steps that were decided without them are done by then."""
+        """Durably raise the floors of slots that move to this node to at least the given floors, keyed by slot.
+
+        On return, all steps that were decided with the old floors have finished.
+        """
         await self._until_resumed()
         with self._unpaused():
             for disk, own in self._by_disk(floors).items():
@@ -470,10 +518,14 @@ class Registers(Collector):
                 await self._await_steps(disk)
 
     async def caught_up(self, floors: Mapping[int, Register], back: events.Back) -> None:
-        """Record that these slots have caught up. Each floor covers what the slot may have promised for any path.
+        """Durably record that slots have caught up after a disk loss, so that the node votes on them again.
 
-        The floors and the trace event `back` are in the same transaction, so that a crash never leaves a slot that
-        seems complete with a floor that is too low.
+        The floors and the event are part of the same transaction, so a crash never leaves a slot that seems complete
+        but has too low a floor.
+
+        Args:
+            floors: The floor of each such slot. It must cover all that the node may have promised for any path there.
+            back: The trace event to record.
         """
         for disk, own in self._by_disk(floors).items():
             await self._caught_up(disk, own, back if own == floors else replace(back, slots=tuple(sorted(own))))
@@ -504,7 +556,10 @@ class Registers(Collector):
         self._cache.drop(lambda path: self._slot_of(path) in floors)  # what has no row is found again, with the floor
 
     def _without_row(self, path: str) -> Register:
-        """What is known of a path without a row; traced, as it results from steps on other paths."""
+        """Return the register of a path that has no row: the floor of its slot, or UNPROMISED.
+
+        The use of a floor is traced, because the floor results from steps on other paths.
+        """
         floor = self._floors.get(self._slot_of(path), UNPROMISED) if self._floors else UNPROMISED
         if floor.promised:
             generation = floor.head.generation if floor.head else 0
@@ -515,7 +570,10 @@ class Registers(Collector):
 
     @asynccontextmanager
     async def paused(self, disks: Collection[DataDisk]) -> AsyncIterator[None]:
-        """A context in which no register or floor of these disks changes. Reads go on, and steps follow afterwards."""
+        """Return a context in which no register or floor on the given disks changes.
+
+        Entering waits for queued commits. Reads continue, and new steps are held back until the context ends.
+        """
         while self._users or self._paused:
             await (self._resumed if self._paused else self._unused).wait()
         self._paused = disks
@@ -532,7 +590,10 @@ class Registers(Collector):
                     retry()
 
     async def hand_over(self, source: DataDisk, target: DataDisk, slots: Collection[int]) -> None:
-        """Serve these slots from `target`, which has their rows and floors. Both disks must be `paused`."""
+        """Route slots from the disk `source` to the disk `target`, which must already have their rows and floors.
+
+        Call this method inside `paused` for both disks.
+        """
         disks, cold = self._disks, self._cold[source]
         disks.assign(disks.all, [target.number if at in slots else its.number for at, its in enumerate(disks.by_slot)])
         self.digests.move(self._loop, source, target, slots)
@@ -542,14 +603,14 @@ class Registers(Collector):
                 await self._cold_read(cold[path])
 
     def forget(self, disk: DataDisk) -> None:
-        """Drop all that is known of the slots of a closed disk, which an empty one replaces."""
+        """Discard the in-memory registers and floors of a closed disk that an empty disk is replacing."""
         slots = self._disks.slots_of(disk)
         self._cache.drop(lambda path: self._slot_of(path) in slots)
         self._floors = {slot: floor for slot, floor in self._floors.items() if slot not in slots}
         self._lost = {path: lost for path, lost in self._lost.items() if self._slot_of(path) not in slots}
 
     async def count_backlog(self) -> None:
-        """Read the totals of the backlog again, from the disks in service."""
+        """Recompute the totals of the origin backlog from the disks in service, pausing their steps meanwhile."""
         disks = self._disks.serving
         async with self.paused(disks):
             self.backlog.reset(await self._disks.gather(disk.query(lambda view: view.waiting()) for disk in disks))
@@ -567,7 +628,7 @@ class Registers(Collector):
 
     @contextmanager
     def _unpaused(self) -> Iterator[None]:
-        """A context in which no pause begins."""
+        """Return a context during which `paused` cannot be entered."""
         self._users += 1
         self._unused.clear()
         try:
@@ -585,19 +646,27 @@ class Registers(Collector):
     # -- corrupt rows
 
     def report_lost(self, on_lost: Callable[[str], None]) -> None:
-        """Call `on_lost` with each path whose register is lost: those found so far, and later ones."""
+        """Subscribe `on_lost` to the paths whose registers are lost to corruption, including those already found."""
         self._register_lost.subscribe(on_lost)
         for path in self._lost:  # found while the node started
             on_lost(path)
 
     def rewrite(self, path: str) -> asyncio.Future[Committed | AmberioError]:
-        """Replace a corrupt row by the register in memory. If there is none, the read finds that it is lost."""
+        """Start overwriting a corrupt row with the register in memory, and return a future of the result or error.
+
+        If the register is not in memory, reading the corrupt row marks the register as lost and starts its recovery.
+        """
         done: asyncio.Future[Committed | AmberioError] = self._loop.create_future()
         self.apply_then(path, self._slot_of(path), lambda register: Step(register, True, None), into(done))
         return done
 
     def after_repair(self, disk: DataDisk, lost: Sequence[str], no_longer_waiting: Waiting) -> None:
-        """Rewrite what a rebuild has lost, and correct the totals."""
+        """Start restoring the registers that a database rebuild has lost, and correct the backlog and the digests.
+
+        Args:
+            lost: The paths of the lost registers.
+            no_longer_waiting: The amount by which the rebuild reduced the disk's origin backlog.
+        """
         earlier = self._rewriting.get(disk)
 
         async def rewrite_all() -> None:

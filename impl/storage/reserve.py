@@ -1,8 +1,8 @@
-"""Disk space reserved for deletes and for the node's next start, and which disks are full.
+"""The disk space that is reserved for deletes and for the node's next start, and the detection of full disks.
 
-Before a node can read anything it must write a little: SQLite's log, and a record of the start. A full disk has no
-space for that, nor for the tombstones of deletes. So a placeholder file reserves some space: it is removed for a start,
-cut to half for a delete, and restored afterwards as soon as there is space.
+Before a node can read anything, it must write SQLite's log and a record of the start. A full disk has no space for
+those, nor for the tombstones of deletes. A placeholder file therefore reserves some space. The file is removed for a
+start, is cut in half for a delete, and is restored as soon as there is space again.
 """
 
 import asyncio
@@ -23,31 +23,31 @@ from impl.base import metrics
 RESERVE: Final = "reserve"
 RESERVE_BYTES_MAX: Final = 4 * 1024 * 1024
 RESERVE_SHARE: Final = 1 / 8
-"""On a very small disk, the reserve is at most this share of it."""
+"""The largest fraction of a disk that the reserve may occupy, which matters only on very small disks."""
 LEAST_BYTES: Final = 64 * 1024
 FULL_SHARE: Final = 1 / 4
-"""A disk with less free space than this share of its reserve counts as full: hardly any write fits."""
+"""The free space, as a fraction of the reserve's size, below which a disk counts as full."""
 PLENTY_BYTES: Final = 128 * 1024 * 1024
-"""With more free space than this, no disk fills up before the next check."""
+"""The free space above which a disk is assumed not to fill up before the next check."""
 
 log = structlog.get_logger(__name__)
 
 
 class Space(Protocol):
-    """The file system of a data directory, and the placeholder on it. All methods block."""
+    """The interface for measuring a file system, and reserving space on it with a placeholder. All methods block."""
 
     def total_bytes(self) -> int: ...
     def free_bytes(self) -> int: ...
 
     def grow(self, size_bytes: int) -> bool:
-        """Make the placeholder at least this large; False if there is no space for that."""
+        """Enlarge the placeholder to at least `size_bytes`, and return whether there was enough space."""
 
     def shrink(self, size_bytes: int) -> None:
-        """Make the placeholder at most this large."""
+        """Reduce the placeholder to at most `size_bytes`, releasing the rest of its space."""
 
 
 class RealSpace:
-    """See `Space`."""
+    """The `Space` of a real directory, whose placeholder is a preallocated file named `reserve`."""
 
     def __init__(self, directory: Path) -> None:
         self._file = directory / RESERVE
@@ -77,15 +77,21 @@ class RealSpace:
 
 
 class Lender(Protocol):
-    """The space that is kept for the deletes of one database; see `Reserve`."""
+    """The interface through which a database borrows reserved space for deletes on a full disk. See `Reserve`."""
 
     @property
-    def log_bytes_max(self) -> int | None: ...
-    def lent(self) -> AbstractContextManager[None]: ...
+    def log_bytes_max(self) -> int | None:
+        """The size limit of the database's log while space is short, otherwise None."""
+
+    def lent(self) -> AbstractContextManager[None]:
+        """Return a context in which part of the reserved space is available for writes."""
 
 
 class Reserve:
-    """The reserve of one data directory. All methods block."""
+    """The space that a data directory holds back so that deletes and startup work on a full disk.
+
+    All methods block.
+    """
 
     def __init__(self, directory: Path, space_at: Callable[[Path], Space] = RealSpace) -> None:
         self.directory = directory
@@ -93,11 +99,11 @@ class Reserve:
         self._is_whole = False
         self._was_lent = False
         self.total_bytes = self.free_bytes = 0
-        """As `is_full` last measured them, so that a scrape never waits for a disk."""
+        """The disk's size and free space as last measured by `is_full`, so that a scrape never waits for the disk."""
         self.log_bytes_max: int | None = None
-        """The most that SQLite's log may grow to while space is short; None while there is plenty.
+        """The size limit of SQLite's log while space is short, otherwise None.
 
-        Copying it back may need as much space again, and a delete has only what is lent.
+        A checkpoint may need as much space again as the log, and a delete has only the lent part of the reserve.
         """
         self._lock = threading.RLock()
 
@@ -106,15 +112,15 @@ class Reserve:
         return min(RESERVE_BYTES_MAX, int(self._space.total_bytes() * RESERVE_SHARE))
 
     def use(self) -> None:
-        """Free the reserve for a start, if there is too little space."""
+        """Release the whole reserve for the node's startup, if the disk has less free space than the reserve's size."""
         if self._space.free_bytes() < self._wanted_bytes:
             self._space.shrink(0)
 
     @contextmanager
     def lent(self, share: float = 1 / 2) -> Iterator[None]:
-        """Free a share of the reserve for the duration; the rest is for the next start.
+        """Return a context that releases the fraction `share` of the reserve, and tries to restore it on exit.
 
-        No parts are stored meanwhile.
+        The remainder is kept for the next start. No parts are stored until the reserve is complete again.
         """
         with self._lock:
             self._is_whole, self._was_lent = False, True
@@ -125,13 +131,16 @@ class Reserve:
                 self.keep()
 
     def has_space_for_parts(self) -> bool:
-        """Is the reserve complete again after it was lent? Otherwise parts would use up the space that deletes need."""
+        """Return whether parts may be stored, which is false while lent space cannot be restored to the reserve.
+
+        Parts would otherwise use up the space that deletes need.
+        """
         if self._was_lent:
             self.keep()
         return not self._was_lent
 
     def keep(self) -> None:
-        """Reserve as much space as there is, up to what a start may need."""
+        """Grow the reserve towards its full size, as far as the free space allows."""
         with self._lock:
             self._keep()
             self._was_lent = self._was_lent and not self._is_whole
@@ -147,7 +156,10 @@ class Reserve:
                 more_bytes //= 2
 
     def is_full(self) -> bool:
-        """Is there no space left for writes? First restores the reserve, if there is space again."""
+        """Return whether the disk is too full for ordinary writes, after trying to restore the reserve.
+
+        The call also updates `total_bytes`, `free_bytes` and `log_bytes_max`.
+        """
         self.keep()
         free_bytes, wanted_bytes = self._space.free_bytes(), self._wanted_bytes
         self.total_bytes, self.free_bytes = self._space.total_bytes(), free_bytes
@@ -156,18 +168,18 @@ class Reserve:
 
 
 class FreeSpace(Collector):
-    """Which disks of a node are full, by their numbers."""
+    """A monitor of the free space on a node's disks. `full` holds the numbers of the disks last measured as full."""
 
     def __init__(self, reserves: Mapping[int, Reserve]) -> None:
         self.full: frozenset[int] = frozenset()
         self.follow(reserves)
 
     def follow(self, reserves: Mapping[int, Reserve]) -> None:
-        """Measure these disks from now on."""
+        """Replace the set of monitored disks. `reserves` maps each disk's number to its reserve."""
         self._reserves = dict(sorted(reserves.items()))
 
     def has_space_for_parts(self, directory: Path) -> bool:
-        """May parts be stored on the disk with this data directory? See `Reserve`."""
+        """Return whether parts may be stored in a data directory without taking the space reserved for deletes."""
         return all(
             reserve.has_space_for_parts() for reserve in self._reserves.values() if reserve.directory == directory
         )
@@ -189,7 +201,7 @@ class FreeSpace(Collector):
         return frozenset(full)
 
     def collect(self) -> Iterator[Metric]:
-        """The metric families, for Prometheus."""
+        """Yield the Prometheus metrics for each disk: whether it is full, its size and its free space."""
         yield metrics.DISK_FULL.by({(str(disk),): float(disk in self.full) for disk in self._reserves})
         measured = {(str(disk),): reserve for disk, reserve in self._reserves.items() if reserve.total_bytes}
         yield metrics.DISK_SIZE_BYTES.by({disk: reserve.total_bytes for disk, reserve in measured.items()})

@@ -1,6 +1,7 @@
-"""The files of parts or of shards, by slot and name, for `parts.py`. All methods block, and raise OSError.
+"""File access for `parts.py`, which addresses parts and shards by slot and name.
 
-Here each slot has one directory. `multidisk/files.py` has the same for files that move between disks, or have copies.
+In this module each slot has one directory. `multidisk/files.py` provides the same interface for files that move between
+disks or have several copies.
 """
 
 from collections.abc import Callable, Sequence
@@ -10,11 +11,14 @@ from impl.base.environment import Disk
 from impl.storage.layout import PartLayout
 
 Fits = Callable[[bytes], bool]
-"""Is this the right content for the file?"""
+"""A function that returns whether the given bytes are the correct content of a file."""
 
 
 class SlotFiles:
-    """The files in the directories of `layout`. Methods without a docstring do as those of `Disk`."""
+    """The part or shard files of a node, addressed by slot and name, with one directory for each slot.
+
+    Methods block and may raise OSError. A method without a docstring behaves like the `Disk` method of the same name.
+    """
 
     def __init__(self, layout: PartLayout, disk: Disk, has_free_space: Callable[[int], bool] = lambda _: True) -> None:
         self._layout = layout
@@ -22,11 +26,11 @@ class SlotFiles:
         self._has_free_space = has_free_space
 
     def directory(self, slot: int) -> Path:
-        """Where the files of a slot most likely are. It does not block."""
+        """Return the directory that most likely holds a slot's files, without accessing the disk."""
         return self._layout.parts(slot)
 
     def has_free_space(self, slot: int) -> bool:
-        """May files of this slot be stored?"""
+        """Return whether the disk of a slot currently accepts new files."""
         return self._has_free_space(slot)
 
     def size_bytes(self, slot: int, name: str) -> int | None:
@@ -51,10 +55,16 @@ class SlotFiles:
         self._disk.remove(self._layout.parts(slot) / name)
 
     def complete(self, slot: int, name: str, fits: Fits) -> None:
-        """If a file should have several copies, verify them, and write those that are missing or corrupt."""
+        """Verify the copies of a file with `fits`, and rewrite those that are missing or corrupt.
+
+        This base class keeps only one copy of each file, so it does nothing.
+        """
 
     def quarantine(self, slot: int, name: str, fits: Fits) -> bytes | None:
-        """Move a file aside that was read corrupt. If it turns out to be intact by now, returns its content instead."""
+        """Move a file that was found to be corrupt into the directory `corrupt`, and return None.
+
+        If the file now passes `fits`, because it was stored again meanwhile, it is kept and its content is returned.
+        """
         return self._quarantine(self._layout.parts(slot) / name, self._layout.corrupt(slot, name), fits)
 
     def _quarantine(self, file: Path, quarantined: Path, fits: Fits) -> bytes | None:

@@ -1,4 +1,4 @@
-"""A step of a register on its way from the decision, through the disk, to the response."""
+"""The types that carry a register's step from its decision, through the commit queue, to the caller's response."""
 
 import asyncio
 from collections.abc import Callable
@@ -19,7 +19,14 @@ log = structlog.get_logger(__name__)
 
 
 class Committed(msgspec.Struct, frozen=True):
-    """A step that is durable (or that was not taken, and changed nothing), with the id of its trace event."""
+    """The result of an acceptor step that is durable, or that was refused and changed nothing.
+
+    Attributes:
+        found: The register before the step.
+        register: The register after the step.
+        taken: False if the step was refused.
+        event_id: The id of the step's trace event, or "" if there is none.
+    """
 
     found: Register
     register: Register
@@ -29,14 +36,13 @@ class Committed(msgspec.Struct, frozen=True):
 
 Decide = Callable[[Register], Step]
 Recover = Callable[[int], Step]
-"""Decides the step of an acceptor that has lost its register. The argument is a round above which it promised nothing.
-"""
+"""A function that decides the step for a lost register, given an upper bound on the rounds that it had promised."""
 OnRead = Callable[[Register | AmberioError], None]
 OnCommitted = Callable[[Committed | AmberioError], None]
 
 
 def notify(callback: Callable[[T], None], reply: T) -> None:
-    """Call one caller's callback. Its errors are only logged, as other callers and the next commit wait behind it."""
+    """Call `callback(reply)` and only log any exception, so that other callers and the next commit can proceed."""
     try:
         callback(reply)
     except Exception:
@@ -44,7 +50,7 @@ def notify(callback: Callable[[T], None], reply: T) -> None:
 
 
 def into(future: asyncio.Future[T]) -> Callable[[T], None]:
-    """A callback that resolves a future, unless the future is already done or cancelled."""
+    """Return a callback that sets the result of a future, unless the future is already done or cancelled."""
 
     def resolve(found: T) -> None:
         if not future.done():
@@ -54,10 +60,15 @@ def into(future: asyncio.Future[T]) -> Callable[[T], None]:
 
 
 class PendingStep:
-    """A step on its way to the disk. `encoded` is its durable event, if any, and the writer gives that its `number`.
+    """A decided step that waits in a disk's commit queue.
 
-    A step that was not taken also waits here, behind the steps that it saw: its response must not reveal a state before
-    that state is durable.
+    A refused step is also queued behind the uncommitted steps that it saw, because its response must not reveal a state
+    that is not durable yet.
+
+    Attributes:
+        found: The register before the step.
+        encoded: The trace event to commit with the step, as JSON, or b"" if there is none.
+        number: The number of that event, which is 0 until the writer assigns it.
     """
 
     __slots__ = ("decide", "done", "encoded", "found", "number", "path", "size_bytes", "slot", "step")
@@ -78,10 +89,10 @@ class PendingStep:
 
     @property
     def may_use_reserve(self) -> bool:
-        """Does the step free space, or need almost none? Then even a full disk takes it.
+        """Whether the step frees space or needs almost none, and may therefore use the reserve of a full disk.
 
-        These are tombstones and delete markers, and steps that leave the register about as large as it was: promises,
-        the deletion of one version, the mark of a bucket that is to be deleted.
+        Tombstones and delete markers qualify. So do steps that leave an existing head about as large as it was, such as
+        a promise, the deletion of one version, or marking a bucket for deletion.
         """
         head, found = self.step.register.head, self.found.head
         if not self.step.taken or self.step.forgets or (head is not None and head.deleted):

@@ -25,14 +25,24 @@ from impl.tracing.tracer import Tracer
 
 
 class Store:
-    """Owns the parts. Use them on the event loop's thread.
+    """A node's metadata store, consisting of `disks`, `registers`, `queries`, `records` and `watermarks`.
 
-    The order of calls: `records.initialise` if a disk is empty; `records.events_left`, to complete the last trace;
-    `records.begin`; `start`; everything else; `close` or `abandon`.
+    Use the store only on the event loop's thread, and in this order:
+
+    1. Call `records.initialise` if a disk is empty.
+    2. Complete the previous incarnation's trace from `records.events_left`.
+    3. Call `records.begin`, and then `start`.
+    4. Serve requests.
+    5. Call `close` or `abandon`.
     """
 
     def __init__(self, disks: Sequence[DataDisk], options: StoreOptions, table: DiskTable | None = None) -> None:
-        """`disks` are in the order of the `table`, or else of the configuration. Raises ConfigError, DiskFull."""
+        """Build a store on open disks, given in the order of `table`, or of the configuration if there is no table.
+
+        Raises:
+            ConfigError: The disks' labels do not match the configuration.
+            DiskFull: There is no space for a label.
+        """
         self.options = options
         self.disks = DiskSet(disks, options, table)
         self.records = NodeRecords(self.disks)
@@ -41,13 +51,17 @@ class Store:
         self.queries = Queries(self.disks, self.registers, options)
 
     def start(self, loop: asyncio.AbstractEventLoop, tracer: Tracer) -> None:
-        """Start serving."""
+        """Start all disks, so that registers can be read and changed. Call `records.begin` first."""
         self.registers.start(loop, tracer)
         for disk in self.disks.all:
             self._start(disk)
 
     def attach(self, disk: DataDisk) -> None:
-        """Serve with one more disk, or with an empty one in place of a closed one with its number."""
+        """Add a disk to the running store.
+
+        A disk with a new number has no slots yet. If the number is in use, the old disk must be closed, and the new,
+        empty disk takes over its slots.
+        """
         disks, slots = self.disks, [each.number for each in self.disks.by_slot]
         if (closed := disks.by_number.get(disk.number)) is not None:
             disk.last_event = closed.last_event
@@ -56,21 +70,21 @@ class Store:
         self._start(disk)
 
     def detach(self, disk: DataDisk) -> None:
-        """Stop using a disk that has no slots. Calls that are under way may still reach it, so close it later."""
+        """Remove a disk that has no slots from the store. Close it later, as calls in progress may still use it."""
         disks = self.disks
         disks.assign([each for each in disks.all if each is not disk], [each.number for each in disks.by_slot])
 
     async def close(self) -> None:
-        """Finish what is queued, then close the engines."""
+        """Finish the queued reads and commits of all disks, and then close their engines."""
         await self.disks.gather(self.close_disk(disk) for disk in self.disks.all)
 
     def abandon(self) -> None:
-        """Close the engines without writing anything, as a kill would."""
+        """Close the engines without writing anything, as if the process had been killed."""
         for disk in self.disks.all:
             disk.abandon()
 
     async def close_disk(self, disk: DataDisk) -> None:
-        """Finish what is queued for one disk, then close its engine."""
+        """Finish the queued reads and commits of one disk, and then close its engine."""
         await self.registers.drain(disk)
         await disk.close()
 

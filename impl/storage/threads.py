@@ -1,7 +1,7 @@
-"""The thread in which an event loop runs its calls to one disk.
+"""A lightweight executor that runs an event loop's blocking calls to one disk in a single thread.
 
-A small write waits for two hand-offs, to the writer thread and back. With `ThreadPoolExecutor`, their locks and the
-second future take a tenth of its CPU time. Calls still go through `run_in_executor`, which the simulator replaces.
+A small write needs two hand-offs, to the writer thread and back. With `ThreadPoolExecutor`, the locks and the second
+future take a tenth of the write's CPU time. Calls still go through `run_in_executor`, which the simulator replaces.
 """
 
 import asyncio
@@ -23,9 +23,10 @@ class _Call(NamedTuple):
 
 
 class DiskThread(Executor):
-    """An executor for `run_in_executor` only. It runs calls in order, except those that were cancelled in its queue.
+    """A single-threaded executor that runs calls in order, for use only with `loop.run_in_executor`.
 
-    The thread starts with the first call, and ends at `shutdown`, or once nothing refers to this object.
+    Calls that are cancelled while queued are skipped. The thread starts with the first call, and ends at `shutdown` or
+    when the executor is garbage-collected.
     """
 
     def __init__(self, name: str) -> None:
@@ -34,7 +35,11 @@ class DiskThread(Executor):
         self._stop = weakref.finalize(self, self._calls.put, None)
 
     def submit(self, function: Callable[..., T], /, *arguments: object) -> asyncio.Future[T]:  # type: ignore[override]
-        """Queue a call. Its future is the running loop's own, which `run_in_executor` returns as it is."""
+        """Queue a call, and return a future of the running event loop, which `run_in_executor` need not wrap.
+
+        Raises:
+            RuntimeError: The executor has been shut down.
+        """
         if not self._stop.alive:
             raise RuntimeError(f"the thread {self._thread.name} was shut down")
         if self._thread.ident is None:
@@ -59,7 +64,11 @@ def _serve(calls: SimpleQueue[_Call | None]) -> None:
 
 
 def _outcome(function: Callable[[], object]) -> tuple[object, BaseException | None]:
-    """A traceback has this frame. If that had the future, the cycle would keep the failed call's cursors open."""
+    """Call a function, and return (result, None), or (None, exception) if it raises.
+
+    This frame appears in the traceback, so it must not refer to the future. The resulting reference cycle would keep
+    the failed call's database cursors open.
+    """
     try:
         return function(), None
     except BaseException as error:

@@ -1,15 +1,20 @@
-"""A superset of the parts here that unfinished uploads rely on, for when the cluster cannot list its uploads.
+"""A conservative record of the local parts that unfinished uploads need, used when uploads cannot be listed.
 
-A part of an upload is acknowledged only after its record was written, and then the part stored again and marked
-(`OriginStore.confirm_upload_part`). So either a complete list of the records has it, or it was marked after that list
-began. In memory only: a new process knows nothing until it has made a list.
+A part of a multipart upload is acknowledged only after its record has been written, and the part has then been marked
+and stored again (`OriginStore.confirm_upload_part`). Every acknowledged part therefore either appears in a complete
+listing of the records, or was marked after that listing began. The state is kept only in memory, so a new process must
+assume that every part is needed until it has completed a listing.
 """
 
 from collections.abc import AsyncIterator
 
 
 class UploadedParts:
-    """Holds the digests of one list and those marked since; if either are more than `digests_max`, it knows nothing."""
+    """A superset of the digests of the parts that unfinished multipart uploads need.
+
+    The set consists of the last listing of all uploads' parts, and the digests marked since that listing began. If
+    either exceeds `digests_max`, or there has been no listing, every part is assumed to be needed.
+    """
 
     def __init__(self, digests_max: int) -> None:
         self._digests_max = digests_max
@@ -18,7 +23,7 @@ class UploadedParts:
         self._marks = 0
         self._lost_up_to = 0
         self.needs_list = True
-        """Whether a list should be made while that is possible."""
+        """Whether `listed_among` should be called soon, because there is no listing yet or many digests are marked."""
 
     def mark(self, digest: str) -> None:
         """Note that an upload relies on this part. Call it before the part is stored."""
@@ -29,7 +34,10 @@ class UploadedParts:
             self._listed, self._marked, self._lost_up_to = None, {}, self._marks
 
     async def listed_among(self, digests: set[str], pages: AsyncIterator[set[str]]) -> set[str]:
-        """Those of the digests that a new list has. One call at a time. Raises what `pages` does."""
+        """Read and remember a new listing of all unfinished uploads' parts, and return the `digests` that it contains.
+
+        `pages` yields the listing as sets of digests, and its errors propagate. Calls must not overlap.
+        """
         began_at, found, listed = self._marks, set[str](), set[str]()
         async for page in pages:
             found |= page & digests
@@ -40,5 +48,8 @@ class UploadedParts:
         return found
 
     def possibly_among(self, digests: set[str]) -> set[str]:
-        """Those of the digests that an upload may rely on, without a new list."""
+        """Return the subset of `digests` that an unfinished upload may need, judging only from memory.
+
+        All digests are returned if no listing is remembered.
+        """
         return digests if self._listed is None else digests & (self._listed | self._marked.keys())

@@ -1,11 +1,12 @@
-"""Tracks which parts are in use, and since when the others have been seen unused, named by no head.
+"""Tracking of which parts are in use, so that garbage collection and eviction never delete a part that is needed.
 
-A part is collected only if it was seen unused, and was not stored, read or held from then until its file is gone; one
-lock covers all of that. A hold lasts until the head that names the part is durable, or has failed. In memory only:
-after a restart, nothing has been seen unused yet.
+A part is collected only if a scan found no head that refers to it, and the part was not stored, read or held between
+that scan and its deletion. One lock covers both the uses and the deletion. A hold lasts until the write of the head
+that refers to the part is durable or has failed. The state is kept only in memory, so no part counts as unused after a
+restart.
 
-Eviction follows the same rule with a list of its own. With one list for both, either task could put a part back that
-a use has taken off, and the other would delete it on a decision made before that use.
+Eviction follows the same rule with a separate list of candidates. With a shared list, one task could put back a part
+that a use had removed, and the other task would delete the part on a decision made before that use.
 """
 
 import threading
@@ -19,7 +20,7 @@ Part = tuple[int, str]
 
 
 class Uses:
-    """The uses of one node's parts. Thread-safe."""
+    """A thread-safe record of the recent uses and holds of a node's parts, which guards their deletion."""
 
     def __init__(self, advanced: AdvancedSettings) -> None:
         self._advanced = advanced
@@ -30,15 +31,15 @@ class Uses:
         self._replaced_at_s: dict[Part, float] = {}
         self._recent: OrderedDict[Part, None] = OrderedDict()
         self.is_short_of_space = False
-        """Set while the parts exceed the cache's limit, and none can be evicted: unused ones should go sooner."""
+        """Whether the parts exceed the cache's limit and none can be evicted, so unused parts should go sooner."""
 
     @property
     def held(self) -> int:
-        """The number of parts that are held."""
+        """The number of distinct parts that `hold` currently protects from deletion."""
         return len(self._holds)
 
     def used(self, part: Part) -> None:
-        """Record that the part was stored or read just now."""
+        """Record that a part was just stored or read, which cancels its pending collection or eviction."""
         with self._lock:
             self._unused_since_s.pop(part, None)
             self._to_evict.discard(part)
@@ -48,29 +49,29 @@ class Uses:
                 self._recent.popitem(last=False)
 
     def replaced(self, parts: Iterable[Part], now_s: float) -> None:
-        """Record that a cached object has stopped naming these parts. Storing one again undoes that."""
+        """Record that a cached object stopped referring to these parts at `now_s`. `stored` erases the record."""
         with self._lock:
             self._replaced_at_s |= dict.fromkeys(parts, now_s)
             while len(self._replaced_at_s) > self._advanced.recent_parts_max:
                 del self._replaced_at_s[next(iter(self._replaced_at_s))]
 
     def stored(self, part: Part) -> None:
-        """Record that a write needs the part. Call `used` afterwards."""
+        """Record that a write needs a part, so that it no longer counts as replaced. Call `used` afterwards."""
         with self._lock:
             self._replaced_at_s.pop(part, None)
 
     def was_replaced(self, part: Part, before_s: float) -> bool:
-        """Was the part `replaced` before this time, and not stored since?"""
+        """Return whether a cached object dropped this part before `before_s`, and no write has stored it since."""
         return self._replaced_at_s.get(part, before_s) < before_s
 
     def oldest_first(self, parts: Iterable[Part]) -> list[Part]:
-        """Sort these parts by their last use, oldest first; those not used since the start come before all others."""
+        """Return the parts sorted by their last use, oldest first. Parts with no remembered use precede all others."""
         with self._lock:
             order = {part: number for number, part in enumerate(self._recent)}
         return sorted(parts, key=lambda part: (order.get(part, -1), part))
 
     def hold(self, parts: Iterable[Part]) -> None:
-        """Hold parts that a head is about to name, until a matching `release`."""
+        """Protect parts that a head is about to refer to from collection and eviction, until a matching `release`."""
         with self._lock:
             for part in parts:
                 self._holds[part] += 1
@@ -78,7 +79,7 @@ class Uses:
                 self._to_evict.discard(part)
 
     def release(self, parts: Iterable[Part]) -> None:
-        """Release held parts: their head is durable, or has failed."""
+        """Undo one `hold` of each part, once the write of the head is durable or has failed."""
         with self._lock:
             for part in parts:
                 self._holds[part] -= 1
@@ -86,18 +87,25 @@ class Uses:
                     del self._holds[part]
 
     def forget_gone(self, slots: Collection[int], present: Collection[Part]) -> None:
-        """Forget the unused parts of these slots that are not present, or they would fill the list permanently.
+        """Stop tracking the unused parts in `slots` whose files are gone, that is, the parts not in `present`.
 
-        A file may go without being collected: a corrupt one is quarantined, and a temporary one is renamed.
+        Such entries would otherwise fill the bounded list permanently. A file can disappear without being collected,
+        because corrupt files are quarantined and temporary files are renamed.
         """
         with self._lock:
             for part in [each for each in self._unused_since_s if each[0] in slots and each not in present]:
                 del self._unused_since_s[part]
 
     def seen(self, named: Iterable[Part], unused: Collection[Part], now_s: float) -> Mapping[Part, float]:
-        """Record that no known head names the parts in `unused`; returns since when each has been unused.
+        """Record the result of a garbage collection scan, and return the time since which each part has been unused.
 
-        That is `now_s` for a part that is seen unused for the first time since its last use. Held parts are not unused.
+        Args:
+            named: The parts that a head refers to. They stop counting as unused.
+            unused: The parts that no known head refers to.
+
+        Returns:
+            For each unused part, the `now_s` of the first scan that found it unused since its last use. Held parts are
+            omitted, as are parts beyond the limit `grace_timers_max`.
         """
         with self._lock:
             for part in named:
@@ -108,7 +116,7 @@ class Uses:
             return {part: self._unused_since_s[part] for part in unused if part in self._unused_since_s}
 
     def remove_unused(self, part: Part, remove: Callable[[], None]) -> bool:
-        """Call `remove` unless the part was used since it was seen unused; True if it was called."""
+        """Call `remove` if `seen` found the part unused and it was not used or held since. Return whether it ran."""
         with self._lock:
             if part not in self._unused_since_s or part in self._holds:
                 return False
@@ -117,12 +125,15 @@ class Uses:
             return True
 
     def consider_evicting(self, parts: Iterable[Part]) -> None:
-        """Make these the candidates for eviction, unless they are held. Any use from now on takes one off the list."""
+        """Replace the candidates for eviction with those of `parts` that are not held.
+
+        A part stops being a candidate as soon as it is used or held.
+        """
         with self._lock:
             self._to_evict = set(parts) - self._holds.keys()
 
     def remove_candidate(self, part: Part, remove: Callable[[], None]) -> bool:
-        """Call `remove` if the part is still a candidate for eviction; True if it was called."""
+        """Call `remove` if the part is still a candidate for eviction, and return whether it was called."""
         with self._lock:
             if part not in self._to_evict:
                 return False

@@ -22,17 +22,23 @@ OF_OTHERS: Final = f"{WATERMARK}/"
 
 
 class WatermarkSchedule(Protocol):
-    """Decides when the watermarks of a node's disks rise."""
+    """The policy that decides when to increment a disk's watermark, the counter that reveals a rollback."""
 
     def is_due(self, disk: int) -> bool:
-        """Should the next commit on this disk raise its watermark?"""
+        """Return whether the next commit on the disk with this number should increment its watermark."""
 
     def has_risen(self, disk: int) -> None:
-        """Called when a watermark has risen durably, before any step of the same commit is acknowledged."""
+        """Handle a durable increase of a disk's watermark.
+
+        The store calls this method before it acknowledges any step of the same commit.
+        """
 
 
 class StoredWatermarks:
-    """The watermarks on a node's disks: their own, and those last seen of other nodes. None rises before `follow`."""
+    """The stored watermarks (rollback counters) of a node's own disks, and the last seen of other nodes' disks.
+
+    Commits do not raise any watermark until `follow` has set a schedule.
+    """
 
     def __init__(self, disks: DiskSet) -> None:
         self._disks = disks
@@ -42,13 +48,13 @@ class StoredWatermarks:
 
     @property
     def own(self) -> Mapping[int, int]:
-        """The watermark of each disk, by disk number; not of one that is missing since the start."""
+        """The watermark of each of this node's disks, by number, except for disks that were missing at startup."""
         opened = (disk for disk in self._disks.all if disk.disk_generation or not disk.is_failed)
         return {disk.number: disk.state.number(WATERMARK) for disk in opened}
 
     @property
     def known(self) -> Mapping[str, int]:
-        """The recorded watermarks of other nodes' disks."""
+        """The highest recorded watermark of each disk of the other nodes, keyed by node and disk, as in `n2/1`."""
         return highest(known_watermarks(disk.state) for disk in self._disks.all)
 
     @property
@@ -57,28 +63,35 @@ class StoredWatermarks:
         return min(first_watermark(at.disk_generation) if at.state.is_restored else 0 for at in self._disks.serving)
 
     def follow(self, schedule: WatermarkSchedule) -> None:
-        """From now on, raise the watermark of a disk with its next commit whenever that is due."""
+        """Set the schedule that decides which commits raise the watermark of a disk."""
         self._schedule = schedule
 
     def next_of(self, disk: DataDisk) -> int:
-        """The watermark that a commit on this disk should write now; 0 if none is due."""
+        """Return the new watermark that the next commit on a disk should write, or 0 if no increase is due."""
         is_due = self._schedule is not None and self._schedule.is_due(disk.number)
         return disk.state.number(WATERMARK) + 1 if is_due else 0
 
     def committed(self, disk: DataDisk, watermark: int) -> None:
-        """Steps were committed, together with this result of `next_of`."""
+        """Record that steps were committed on a disk, and notify the schedule if the commit raised the watermark.
+
+        `watermark` is the value that `next_of` returned for the commit.
+        """
         self._is_dirty[disk] = not watermark
         if watermark and self._schedule is not None:
             self._schedule.has_risen(disk.number)
 
     async def raise_now(self, disk: DataDisk) -> None:
-        """Raise the watermark of a disk on which no step is being committed, and report that."""
+        """Durably increment a disk's watermark, and notify the schedule. No step may be committing on the disk."""
         await disk.commit(lambda state: Batch(numbers={WATERMARK: state.number(WATERMARK) + 1}))
         if self._schedule is not None:
             self._schedule.has_risen(disk.number)
 
     async def persist(self, known: Mapping[str, int]) -> None:
-        """Record the watermarks of other nodes, and raise those of own disks with commits since they last rose."""
+        """Durably store the watermarks of other nodes' disks, keyed as in `n2/1`, on each disk in service.
+
+        A disk's own watermark is also raised, if an increase is due and the disk has committed steps since the last
+        one.
+        """
         await self._disks.gather(self._persist(disk, known) for disk in self._disks.serving)
 
     async def _persist(self, disk: DataDisk, known: Mapping[str, int]) -> None:
@@ -101,21 +114,21 @@ class StoredWatermarks:
 
 
 def first_watermark(disk_generation: int) -> int:
-    """The watermark with which an empty disk begins this generation; it is above all those of earlier ones."""
+    """Return the initial watermark of a disk generation, which exceeds all watermarks of earlier generations."""
     return (disk_generation - 1) * WATERMARKS_PER_DISK
 
 
 def known_watermarks(state: DiskState) -> dict[str, int]:
-    """The watermarks of other nodes' disks that one disk has recorded."""
+    """Return the watermarks of other nodes' disks that one disk has recorded, keyed as in `n2/1`."""
     return {key.removeprefix(OF_OTHERS): value for key, value in state.numbers.items() if key.startswith(OF_OTHERS)}
 
 
 def reset_watermarks(state: DiskState, disk_generation: int) -> dict[str, int | None]:
-    """The counters that restart a disk's watermark in this generation, and forget those of other nodes."""
+    """Return the `Batch.numbers` that restart a disk's watermark in a disk generation, and erase other nodes' ones."""
     others = {f"{OF_OTHERS}{name}": None for name in known_watermarks(state)}
     return {WATERMARK: first_watermark(disk_generation), **others}
 
 
 def highest(mappings: Iterable[Mapping[str, int]]) -> dict[str, int]:
-    """The highest value of each key."""
+    """Merge mappings into one that has the highest value for each key."""
     return dict(sorted(item for mapping in mappings for item in mapping.items()))

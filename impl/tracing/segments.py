@@ -15,7 +15,10 @@ _SEGMENT: Final = re.compile(r"(.+\.([0-9]+)\.ndjson)(?:\.([0-9]+))?")
 
 
 class Segment(msgspec.Struct, frozen=True, order=True):
-    """The bytes from `begin` to `end` of the trace `name`: whole lines, unless a kill has torn the last."""
+    """A file that holds the bytes [begin, end) of the trace `name`.
+
+    A segment consists of whole lines, unless a kill has torn its last line.
+    """
 
     incarnation: int
     begin: int
@@ -27,7 +30,11 @@ class Segment(msgspec.Struct, frozen=True, order=True):
 
 
 class Rotated(msgspec.Struct, frozen=True):
-    """What precedes a trace's last segment: the last line's `seq` and time, and each disk's last durable event."""
+    """A record of the state of a trace at its last rotation, so that older segments need not be read.
+
+    `seq` is the number of the last line before the newest segment, and `time_ms` is the time of the rotation. `commits`
+    has the number of each disk's last durable event, by disk number.
+    """
 
     seq: int = 0
     time_ms: int = 0
@@ -35,31 +42,34 @@ class Rotated(msgspec.Struct, frozen=True):
 
     @classmethod
     def read(cls, trace: Path) -> "Rotated":
-        """Zeros if the trace has not rotated; also after a power cut, when the checker then finds a gap."""
+        """Return the rotation record of a trace, or a record of zeros if the trace has never rotated.
+
+        The result is also zeros if a power cut has destroyed the record. The checker then finds a gap.
+        """
         try:
             return msgspec.json.decode(_record_of(trace).read_bytes(), type=cls)
         except (FileNotFoundError, msgspec.DecodeError):
             return cls()
 
     def write(self, trace: Path) -> None:
-        """Replace the record, atomically. Raises OSError."""
+        """Atomically replace the rotation record beside the file `trace`. Raises OSError if that fails."""
         new = _record_of(trace).with_suffix(".new")
         new.write_bytes(msgspec.json.encode(self))
         new.replace(_record_of(trace))
 
 
 def trace_file(directory: Path, node_id: str, incarnation: int) -> Path:
-    """The trace of a node's incarnation."""
+    """Return the path of the trace of one run of a node: `<directory>/<node>.<incarnation>.ndjson`."""
     return directory / f"{node_id}.{incarnation}.ndjson"
 
 
 def segment_file(trace: Path, begin: int) -> Path:
-    """The segment of a trace that begins at this offset."""
+    """Return the path of the segment that begins at a byte offset: `trace` itself for 0, else `<trace>.<begin>`."""
     return trace.with_name(f"{trace.name}.{begin}") if begin else trace
 
 
 def segments_of(directory: Path, node_id: str) -> list[Segment]:
-    """All segments of a node, oldest first."""
+    """Return the trace segments of all incarnations of a node in a directory, oldest first."""
     found = []
     for file in directory.glob(f"{node_id}.*.ndjson*"):
         if named := _SEGMENT.fullmatch(file.name):
@@ -69,21 +79,27 @@ def segments_of(directory: Path, node_id: str) -> list[Segment]:
 
 
 def delete_before(directory: Path, node_id: str, incarnation: int, offset: int) -> None:
-    """Delete the segments before the one that has this offset of a trace, or ends there. Raises OSError."""
+    """Delete a node's trace segments that are older than the one at a byte offset of an incarnation's trace.
+
+    The last segment that begins at or before the offset is kept. Raises OSError if a file cannot be deleted.
+    """
     segments = segments_of(directory, node_id)
     begun = sum((segment.incarnation, segment.begin) <= (incarnation, offset) for segment in segments)
     _delete_first(directory, segments, begun - 1)
 
 
 def delete_all(directory: Path, node_id: str) -> None:
-    """Delete all segments of a node that writes no trace yet. Raises OSError."""
+    """Delete all trace files of a node, which must not have a trace open. Raises OSError if that fails."""
     for segment in segments_of(directory, node_id):
         _record_of(directory / segment.name).unlink(missing_ok=True)
         segment.file(directory).unlink()
 
 
 def trim(directory: Path, node_id: str, bytes_max: int) -> int:
-    """Delete the oldest segments until the others fit, but not the last. Returns how many. Raises OSError."""
+    """Delete a node's oldest trace segments until the rest fit in `bytes_max`, and return how many were deleted.
+
+    The newest segment is always kept. Raises OSError if a file cannot be deleted.
+    """
     segments = segments_of(directory, node_id)
     excess_bytes, count = sum(segment.end - segment.begin for segment in segments) - bytes_max, 0
     while excess_bytes > 0 and count < len(segments) - 1:

@@ -1,18 +1,18 @@
 """Writes trace events: one NDJSON file for each incarnation of a node, consistent with the state that they describe.
 
-There are two kinds. A *durable* event (an acceptor's step) is inserted in the same transaction as the register
+There are two kinds of event. A *durable* event (an acceptor's step) is inserted in the same transaction as the register
 that it changed (`impl/storage/registers.py`), and gets its line once the transaction is on disk. A *volatile* event
 gets its line when it happens. The event loop writes all lines, so one counter numbers them without gaps, and `flush`
-writes them out before any message or answer that depends on them.
+writes them out before any message or response that depends on them.
 
 A kill can lose only lines that were not flushed. The durable events among them are still in the database, and the next
-incarnation completes the file with them (`complete`). So a trace matches the disk exactly.
+incarnation completes the file with them (`complete`). A trace therefore matches the disk exactly.
 
-With a `share` below 1, only the paths that a hash selects are traced, on all nodes the same, and the events of
-all paths. Other events, such as those of lists, stripes and fences, are not written.
-A trace with `bytes_max` rotates (`impl/tracing/segments.py`).
+If `share` is below 1, a hash selects the paths to trace, and all nodes select the same ones. Events that concern all
+paths are still written, but others, such as those of lists, stripes and fences, are not. A trace with `bytes_max`
+rotates (`impl/tracing/segments.py`).
 
-With tracing off there is no file, ids are "", and everything here returns immediately.
+If tracing is off, there is no file, ids are "", and everything here returns immediately.
 """
 
 import os
@@ -37,29 +37,35 @@ from impl.protocol.acceptor import known
 from impl.tracing.segments import Rotated, segment_file, segments_of, trace_file, trim
 
 ON_EVENT: Final[ContextVar[Callable[[events.TraceEvent, str], None] | None]] = ContextVar("on_event", default=None)
-"""Called with each volatile event of the current request, and its id: this links the request's span to the trace."""
+"""A callback that gets each volatile event of the current request and its id, to link a span to the trace."""
 ON_LINE: Final[ContextVar[Callable[[bytes], None] | None]] = ContextVar("on_line", default=None)
-"""Called with each line of any trace, before it is flushed. The simulator uses it to inject faults at events."""
+"""A callback that gets each trace line as it is added. The simulator uses it to inject faults at events."""
 
 SEGMENTS: Final = 16
-"""Into how many segments a trace's `bytes_max` is divided."""
+"""The number of segments into which a rotating trace's `bytes_max` is divided."""
 TOUCHED_MAX: Final = 2**16
-"""For so many paths, an incarnation whose trace rotates records how it found them. Every step says what it found, so
-the checker of such a trace does not insist on it."""
+"""The maximum number of paths whose state at startup is recorded in a rotating trace.
+
+The checker does not require these records in such a trace, because every step says what state it found.
+"""
 
 log = structlog.get_logger(__name__)
 _encode = msgspec.json.Encoder().encode
 
 
 class Tracer(Protocol):
-    """The interface of tracing for the rest of the node."""
+    """The interface through which a node records the events that are checked against the specifications.
+
+    Call the methods only on the event loop. Events are buffered, so `flush` must be called before any message or
+    response that depends on them is sent. `enabled` is false if tracing is off.
+    """
 
     enabled: bool
     is_complete: bool
-    """Is everything traced: all paths, lists, stripes, lookups and pages?"""
+    """True if everything is traced: all paths, lists, stripes, lookups and pages."""
 
     def traces(self, path: str) -> bool:
-        """Are this path's events written? If not, they need not be built."""
+        """Return whether the events of this path are written. If they are not, the caller need not build them."""
         ...
 
     def new_id(self) -> str:
@@ -67,26 +73,43 @@ class Tracer(Protocol):
         ...
 
     def emit(self, event: events.TraceEvent) -> str:
-        """Write a volatile event; returns its id."""
+        """Add a volatile event, which is one that no database transaction records, and return its id.
+
+        The id is `<node>.<incarnation>.<seq>`, or "" if the event is not traced.
+        """
         ...
 
     def emit_durable(self, encoded: bytes, commit: int, disk: int = 1) -> str:
-        """Write an event whose transaction is on disk; `commit` is its number there, `disk` the number of the disk."""
+        """Add an event whose database transaction is already on disk, and return its id, or "" without tracing.
+
+        Args:
+            encoded: The event as a JSON object.
+            commit: The number of the event in its disk's database.
+            disk: The number of that disk.
+        """
         ...
 
     def touch(self, path: str, found: Register | None) -> None:
-        """Record how this incarnation found the register, before its first event on it; None if its row was corrupt."""
+        """Record the state in which a restarted node found a register. Only the first call for a path counts.
+
+        Call this before any other event of the path. `found` is None if the register's row was corrupt.
+        """
         ...
 
     def touch_without_disk(self, path: str) -> None:
-        """The same if the register's disk is out of service."""
+        """Record that a restarted node first used a path while the disk of its register was out of service.
+
+        Call this instead of `touch`, before any other event of the path.
+        """
         ...
 
     def rotate(self) -> None:
-        """Begin a new segment, unless the current one is empty."""
+        """Continue a size-limited trace in a new segment file, unless the current segment is empty."""
         ...
 
-    def flush(self) -> None: ...
+    def flush(self) -> None:
+        """Write the buffered events to the file, so that they survive a kill of the process."""
+
     def close(self) -> None: ...
 
     def abandon(self) -> None:
@@ -95,7 +118,7 @@ class Tracer(Protocol):
 
 
 class NoTrace:
-    """Tracing is off."""
+    """The `Tracer` of a node whose tracing is off. It writes nothing, and returns "" for every id."""
 
     enabled = False
     is_complete = False
@@ -132,10 +155,15 @@ class NoTrace:
 
 
 class FileTrace:
-    """Writes `<directory>/<node>.<incarnation>.ndjson`.
+    """A `Tracer` that writes one JSON line for each event to `<directory>/<node>.<incarnation>.ndjson`.
 
-    `flushed` is called with the last durable event written for each disk: its number there, and the disk's number.
-    With `bytes_max`, the node's oldest segments are deleted when all would exceed it.
+    The constructor raises ConfigError if the file cannot be opened. If a later write fails, the process exits.
+
+    Args:
+        flushed: A callback that gets (commit number, disk number) of each disk's last durable event after a flush.
+        share: The fraction of paths to trace, from 0 to 1.
+        bytes_max: The limit for all traces of the node, which is kept by rotating and deleting the oldest segments.
+            None means that the trace never rotates.
     """
 
     enabled = True
@@ -172,7 +200,7 @@ class FileTrace:
         self._touched: set[str] = set()
 
     def start(self, cluster_id: str, nodes: tuple[str, ...]) -> None:
-        """Write the first line of the file."""
+        """Write and flush the Start event, which must be the first line of the trace."""
         self._writer.add(_encode(events.Start(events.SCHEMA, cluster_id, nodes, self._share)), self._now_ms())
         self.flush()
         self.rotate()  # or a node that keeps restarting might never delete anything
@@ -261,7 +289,7 @@ class FileTrace:
         self._last_commits.clear()
 
     def close(self) -> None:
-        """Write the last line, which marks a clean end."""
+        """Write the Stop event, which marks a clean end, and then flush and close the file."""
         self._writer.add(_encode(events.Stop()), self._now_ms())
         if self._writer.flush():  # without rotating: `complete` looks for this line in the last segment
             self._report_flushed()
@@ -315,7 +343,7 @@ class _Lines:
         return f"{self._prefix}{seq}"
 
     def flush(self) -> bool:
-        """Write out what was added; False if there was nothing, or the file is closed."""
+        """Write the buffered lines, and return True. Return False if there are none, or the file is closed."""
         if not self._lines or self._out.closed:
             return False
         view = memoryview(b"".join(self._lines))
@@ -334,7 +362,7 @@ class _Lines:
         return True
 
     def close(self) -> None:
-        """Lines that were not flushed are dropped."""
+        """Close the file, and drop the lines that were not flushed."""
         self._lines.clear()
         self._out.close()
 
@@ -348,14 +376,18 @@ TAIL_BYTES: Final = 4 * 1024 * 1024
 def complete(
     directory: Path, node_id: str, incarnation: int, durable: Iterable[tuple[int, bytes]], disk: int = 1
 ) -> int:
-    """Complete the trace of a killed incarnation with the durable events that are missing from the file.
+    """Append to the trace of a killed incarnation the durable events that it lacks, and return their number.
 
-    `durable` are the events in the database of one of the node's disks, by number. A torn last line is cut off first.
-    Returns how many lines were added. An incarnation that never wrote a line is left without a file.
+    A torn last line is cut off first. An incarnation that never wrote a whole line is left without a file.
 
-    With several disks, call it for one after the other. Each disk's events are in order, and a missing event of one
-    disk cannot have been caused by a missing event of another: no step is visible before its line is added, and all
-    lines added by then are flushed before the commit of anything that is decided later (`impl/storage/registers.py`).
+    If the node has several disks, call this function for each in turn. Each disk's events are in order, and a missing
+    event of one disk cannot have been caused by a missing event of another. The reason is that no step is visible
+    before its line is added, and all lines added by then are flushed before the commit of anything that is decided
+    later (`impl/storage/registers.py`).
+
+    Args:
+        durable: The (commit number, encoded event) pairs in the database of one disk, in order.
+        disk: The number of that disk.
     """
     segments = [segment for segment in segments_of(directory, node_id) if segment.incarnation == incarnation]
     if not segments:
@@ -384,7 +416,10 @@ def complete(
 
 
 def _cut_stop(file: Path) -> bool:
-    """Remove the last line if it is Stop: a node whose sync fails stops cleanly, yet that commit may be there."""
+    """Remove the last line of a trace if it is a Stop event, and return whether it was.
+
+    A node whose sync fails stops cleanly, yet that commit may be on the disk, and its events belong before Stop.
+    """
     with file.open("r+b") as opened:
         size_bytes = opened.seek(0, os.SEEK_END)
         opened.seek(max(0, size_bytes - TAIL_BYTES))
@@ -406,7 +441,10 @@ def _cut_torn_line(file: Path) -> None:
 
 
 def _last_line(file: Path, disk: int) -> tuple[int, int, int]:
-    """seq and time of the last line, and the highest number of a disk's durable event (they are in order)."""
+    """Return the `seq` and the time of a trace's last line, and the number of a disk's last durable event.
+
+    Each value is 0 if there is no such line.
+    """
     with file.open("rb") as opened:
         end = opened.seek(0, os.SEEK_END)
         last: tuple[int, int] | None = None
@@ -438,10 +476,13 @@ def _scan_back(text: bytes, disk: int) -> tuple[tuple[int, int] | None, int]:
 
 
 class SharedTrace:
-    """Events of the log tier, volumes or the cache, each passed as a line to `write`, unless that is None.
+    """A trace of the log tier, volumes or the cache, which all nodes append to one file.
 
-    All nodes append to one file, whose order is real time. So this is for clusters on one machine, and for the
-    simulator. The manifests of LogTiering.tla, Volume.tla and Cache.tla describe the events.
+    The order of the lines is real time, so this works only for clusters on one machine, and in the simulator. The
+    manifests of LogTiering.tla, Volume.tla and Cache.tla describe the events.
+
+    `write` gets each event as a line of JSON. If it is None, tracing is off. `node` and `fields` are added to every
+    event.
     """
 
     def __init__(self, write: Callable[[bytes], object] | None = None, node: str = "", **fields: str) -> None:
@@ -450,11 +491,11 @@ class SharedTrace:
         self._fields = {"node": node, **fields}
 
     def bind(self, **fields: str) -> "SharedTrace":
-        """The same trace, with these fields in every event."""
+        """Return a trace that writes to the same place, and adds these fields to every event."""
         return SharedTrace(self._write, **self._fields, **fields)
 
     def emit(self, event: str, **fields: object) -> None:
-        """Write an event."""
+        """Write a line of JSON with the event's name, the bound fields and these fields, unless tracing is off."""
         if self._write is not None:
             self._write(line := msgspec.json.encode({"event": event, **self._fields, **fields}) + b"\n")
             if (on_line := ON_LINE.get()) is not None:
@@ -462,7 +503,16 @@ class SharedTrace:
 
 
 def open_shared_trace(section: str, file: Path | None, node_id: str, closing: ExitStack) -> SharedTrace:
-    """The trace for a section's `trace_file`, which is on none of the node's disks. Raises ConfigError."""
+    """Open for appending the trace file that all nodes share, or return a disabled trace if `file` is None.
+
+    Args:
+        section: The configuration section whose `trace_file` this is, for the error message.
+        file: The path of the file, which is on none of the node's data disks.
+        closing: The stack that will close the file.
+
+    Raises:
+        ConfigError: The file cannot be opened.
+    """
     if file is None:
         return SharedTrace()
     try:

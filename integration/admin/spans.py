@@ -1,4 +1,4 @@
-"""A collector of OpenTelemetry's spans."""
+"""An OpenTelemetry receiver with which tests collect the spans that nodes export."""
 
 import threading
 from collections.abc import Iterator
@@ -11,7 +11,7 @@ from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTrace
 
 @contextmanager
 def span_collector() -> Iterator[tuple[str, list[Any]]]:
-    """The URL of an OTLP/HTTP receiver, and the spans that it has got."""
+    """Run an OTLP/HTTP receiver, and yield its URL and a list to which it appends each span that arrives."""
     spans: list[Any] = []
 
     class Receiver(BaseHTTPRequestHandler):

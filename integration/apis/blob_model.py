@@ -1,4 +1,4 @@
-"""A model of the native API: a dict of objects, and the API's contract in brief. Knows nothing of `impl`."""
+"""An in-memory model of the native API, which predicts a server's responses without using `impl`."""
 
 import re
 import unicodedata
@@ -11,7 +11,10 @@ REMEMBERED_WRITES = 16
 
 
 def normal(raw: str) -> str | None:
-    """The canonical spelling of a path; None if it cannot name an object."""
+    """Return the canonical spelling of a path, or None if the path cannot name an object.
+
+    The canonical spelling is in Unicode NFC, and has no leading or repeated slashes.
+    """
     text = unicodedata.normalize("NFC", raw)
     path = re.sub("/+", "/", text).removeprefix("/")
     is_bad = any(unicodedata.category(character) == "Cc" for character in path)
@@ -21,7 +24,10 @@ def normal(raw: str) -> str | None:
 
 @dataclass
 class Written:
-    """The answer to a write, and the bytes that it sent; None for a delete."""
+    """The record of an applied write: its response and the body that it sent.
+
+    For a delete, `etag` and `body` are None.
+    """
 
     write_id: str | None
     generation: int
@@ -31,7 +37,7 @@ class Written:
 
 @dataclass
 class Stored:
-    """The object at a path; generation 0 means never written."""
+    """The model's state of one path. Generation 0 means that the path has never been written."""
 
     generation: int = 0
     is_live: bool = False
@@ -42,12 +48,15 @@ class Stored:
     attempts: set[tuple[str | None, bytes | None]] = field(default_factory=set, repr=False)
 
     def earlier(self, write_id: str | None) -> Written | None:
-        """The earlier answer to this write, if it is still remembered."""
+        """Return the earlier write with this idempotency key, or None if no remembered write has the key."""
         found = [written for written in self.recent if write_id is not None and written.write_id == write_id]
         return found[-1] if found else None
 
     def write(self, write_id: str | None, etag: str | None, body: bytes | None, content_type: str) -> Written:
-        """Make the next generation; without an etag, it is a tombstone."""
+        """Apply a write as the object's next generation, and return its record.
+
+        If `etag` is None, the write is a delete and leaves a tombstone.
+        """
         self.generation += 1
         self.is_live, self.etag, self.body, self.content_type = etag is not None, etag, body or b"", content_type
         written = Written(write_id, self.generation, etag, body)
@@ -57,13 +66,13 @@ class Stored:
 
 
 class Stores(dict[str, Stored]):
-    """All objects by path."""
+    """The model's objects, keyed by path. Looking up a missing path adds an entry with generation 0."""
 
     def __missing__(self, path: str) -> Stored:
         return self.setdefault(path, Stored())
 
     def listed(self, prefix: str, after: str, include_deleted: bool) -> list[tuple[str, Stored]]:
-        """In byte order of their paths."""
+        """Return the (path, object) pairs under `prefix` that sort after `after`, in byte order of their paths."""
         return [
             (path, stored)
             for path, stored in sorted(self.items(), key=lambda item: item[0].encode())
@@ -74,7 +83,13 @@ class Stores(dict[str, Stored]):
 
 @dataclass(frozen=True)
 class Guard:
-    """A write's precondition. ETAG, BARE and GENERATION stand for the object's values; None: invalid."""
+    """The precondition headers of a write, with the outcome that the model expects.
+
+    Attributes:
+        headers: The (name, value) pairs. `ETAG`, `BARE` and `GENERATION` are placeholders, which `filled` replaces.
+        holds: A function that returns whether an object meets the precondition, or None if the headers are invalid.
+        refusal: The HTTP status that is expected if the precondition is not met.
+    """
 
     headers: tuple[tuple[str, str], ...]
     holds: Callable[[Stored], bool] | None = field(repr=False)
@@ -105,7 +120,10 @@ Verdict = Literal["serve", "not modified", "failed"]
 
 @dataclass(frozen=True)
 class ReadCondition:
-    """Conditional headers of a read of a live object, and their result; `ranged`: a Range beside them is respected."""
+    """The conditional headers of a read of an existing object, with the outcome that the model expects.
+
+    If `ranged` is false, the server must ignore a Range header in the same request.
+    """
 
     headers: tuple[tuple[str, str], ...]
     verdict: Verdict = "serve"
@@ -133,7 +151,10 @@ READ_CONDITIONS = (
 
 
 def filled(headers: tuple[tuple[str, str], ...], stored: Stored) -> dict[str, str]:
-    """The headers, with the object's own values in place of the placeholders."""
+    """Return the headers with their placeholders replaced by the object's values.
+
+    `ETAG` becomes the quoted ETag, `BARE` the ETag without quotes, and `GENERATION` the generation.
+    """
     etag = stored.etag or '"none"'
     return {
         name: value.replace("ETAG", etag).replace("BARE", etag.strip('"')).replace("GENERATION", str(stored.generation))
@@ -143,14 +164,18 @@ def filled(headers: tuple[tuple[str, str], ...], stored: Stored) -> dict[str, st
 
 @dataclass(frozen=True)
 class Span:
-    """A Range header, and the slice that it requests; None if the header is invalid, and so ignored."""
+    """The value of a Range header, with the bytes that it selects.
+
+    `slice` maps an object's size to the start and the exclusive end of the range. It is None if the header is invalid,
+    in which case the server must ignore the header.
+    """
 
     header: str
     slice: Callable[[int], tuple[int, int]] | None = field(repr=False)
 
 
 def spans(first: int, last: int) -> tuple[Span, ...]:
-    """Ways to request a range with these two numbers."""
+    """Return three forms of Range header built from two numbers, and two more that a server must ignore."""
     return (
         Span(f"bytes={first}-{last}", (lambda size: (first, min(last + 1, size))) if first <= last else None),
         Span(f"bytes={first}-", lambda size: (first, size)),

@@ -1,4 +1,4 @@
-"""The cluster that most tests of volumes share. A test that stops a node starts it again."""
+"""The cluster that most tests of block volumes share. A test that stops a node must start it again."""
 
 from collections.abc import Iterator
 

@@ -13,7 +13,7 @@ from integration.block.nodes import run
 from integration.support.packages import need, unpacked
 
 HOST = "10.0.2.2"
-"""Where the guest finds this machine's 127.0.0.1."""
+"""The address at which the guest reaches the host's 127.0.0.1."""
 MODULES = ("virtio_pci", "virtio_blk", "virtio_net", "crc32c_generic", "ext4", "nvme-tcp")
 LIFETIME_S = 600
 INIT = """#!/bin/busybox sh
@@ -32,13 +32,16 @@ while read -r line; do eval "$line"; echo "ended $?"; done
 
 @cache
 def _kernel() -> Path:
-    """The files of Debian's cloud kernel. Not installed: it must not become this machine's kernel."""
+    """Return the directory into which Debian's cloud kernel package is unpacked.
+
+    The package is not installed, because it must not become the host's kernel.
+    """
     (package,) = re.findall(r"Depends: (\S+)", run("apt-cache", "depends", "linux-image-cloud-amd64"))
     return unpacked(package)
 
 
 def build(directory: Path) -> None:
-    """Make `initramfs`, and `root`, an ext4 image."""
+    """Create the guest's boot files in `directory`: `initramfs`, and an ext4 image named `root`."""
     need(
         "qemu-system-x86_64=qemu-system-x86", "busybox", "sqlite3", "nvme=nvme-cli", "mke2fs=e2fsprogs", "dpkg-deb=dpkg"
     )
@@ -64,7 +67,7 @@ def _tree(root: Path, init: str, *programs: str) -> Path:
 
 
 def _with_dependencies(name: str) -> Iterator[Path]:
-    """The files of a module in the order of loading; none if it is built in."""
+    """Yield the files of a kernel module and its dependencies in load order, or nothing if it is built in."""
     for file in _kernel().rglob(f"{name}.ko"):
         for needed in re.findall(rb"depends=([\w,-]*)\0", file.read_bytes())[0].decode().split(","):
             yield from _with_dependencies(needed)
@@ -78,10 +81,15 @@ class Guest:
         self.process = process
 
     def type(self, line: str) -> None:
+        """Send a line to the guest's shell without waiting for its output."""
         print(line, file=self.process.stdin, flush=True)
 
     def read_until(self, pattern: str) -> str:
-        """All output up to a line that has this pattern."""
+        """Return the console's output up to and including the next line that matches a regular expression.
+
+        Raises:
+            AssertionError: The guest stopped before it printed such a line.
+        """
         output = ""
         for line in self.process.stdout or ():
             output += line
@@ -90,7 +98,7 @@ class Guest:
         raise AssertionError(f"the guest has ended:\n{output}")
 
     def run(self, line: str) -> str:
-        """The output of a shell command, which must succeed."""
+        """Run a shell command in the guest, assert that it succeeds, and return its output."""
         self.type(line)
         output = self.read_until(r"ended \d+$")
         assert output.endswith("ended 0\n"), f"{line}\n{output}\n{self.run('dmesg | tail -n 20')}"
@@ -99,7 +107,12 @@ class Guest:
 
 @contextmanager
 def booted(directory: Path, root_uri: str) -> Iterator[Guest]:
-    """Boot with this root device. The guest loses power at the end."""
+    """Boot a guest and yield its console. On exit, kill QEMU, which the guest experiences as a power loss.
+
+    Args:
+        directory: The directory that `build` has filled.
+        root_uri: The root device in a form that QEMU accepts, such as an NBD URI.
+    """
     command = (
         "qemu-system-x86_64 -accel tcg -m 256 -nodefaults -display none -serial stdio -no-reboot "
         f"-kernel {next(_kernel().glob('boot/vmlinuz*'))} -initrd {directory}/initramfs "

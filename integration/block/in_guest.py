@@ -1,4 +1,7 @@
-"""Linux on volumes, with its own ext4 and NVMe initiator. Emulation is slow, so only `make guest` runs this file."""
+"""Tests in which a Linux guest uses volumes through its own ext4 driver and NVMe initiator.
+
+Emulation is slow, so only `make guest` runs this file.
+"""
 
 import re
 import sqlite3

@@ -1,4 +1,7 @@
-"""What libnbd's Python bindings see of a volume. Runs under Debian's Python: libnbd_job.py URI write|compare."""
+"""A script that checks a volume's NBD behaviour through libnbd's Python bindings.
+
+Run it under Debian's Python, as `libnbd_job.py URI write|compare`.
+"""
 
 import errno
 import sys

@@ -1,4 +1,4 @@
-"""An origin and a cluster of three nodes for each module."""
+"""Fixtures that give each module of cache tests a Moto server as the origin, and a three-node cluster."""
 
 from collections.abc import Iterator
 

@@ -19,14 +19,20 @@ SYSTEM_START, PARTS_START = "/", "/p/"
 
 
 class Wiretap:
-    """Stands in for a node that another one dials: put its `address` into `routes`."""
+    """A TCP proxy in front of a node that counts peer protocol frames by kind, in `frames`.
+
+    To send another node's connections through the proxy, put its `address` into the cluster's `routes`.
+    """
 
     def __init__(self, target_port: int) -> None:
         self.frames: Counter[str] = Counter()
         self.system_requests = 0
-        """Requests about system paths other than parts: leases and background jobs. They are not among `frames`."""
+        """The number of requests about system paths other than parts, which `frames` does not count.
+
+        Leases and background jobs cause these requests.
+        """
         self._pending: dict[socket.socket, set[int]] = {}
-        """For both sockets of each connection, the ids of its requests that have no response yet."""
+        """The ids of each connection's unanswered requests, keyed by both of the connection's sockets."""
         self._counting = threading.Lock()
         self._target_port = target_port
         self._listening = socket.create_server(("127.0.0.1", 0))
@@ -37,7 +43,7 @@ class Wiretap:
         self._listening.close()
 
     def is_quiet(self) -> bool:
-        """Is all that the nodes have sent counted, and every request answered?"""
+        """Return whether all received bytes have been counted, and every counted request has been answered."""
         with self._counting:
             unread = select.poll()
             for source in self._pending:

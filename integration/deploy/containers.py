@@ -1,4 +1,4 @@
-"""Nodes in containers of the image for users."""
+"""Test clusters whose nodes run in containers of the release image."""
 
 import os
 from contextlib import closing
@@ -16,7 +16,7 @@ IMAGE_USER = 10001
 
 @cache
 def need_image() -> str:
-    """The name of the image for users, built from this checkout. Without an engine, it skips the test."""
+    """Build the release image from this checkout and return its name, or skip the test if Docker is unavailable."""
     need_docker()
     with closing(engine.connect()) as client:
         return release_image(client, lambda _: None)
@@ -24,7 +24,10 @@ def need_image() -> str:
 
 @dataclass
 class Containers(Nodes):
-    """Each node is a container on this machine's network. Its disk is inside it, and is removed by `close`."""
+    """A test cluster in which each node is a container on the host's network.
+
+    A node's disk is inside its container, so `close` removes the disks together with the containers.
+    """
 
     label: engine.RunLabel = field(default_factory=engine.RunLabel)
 

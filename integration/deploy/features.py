@@ -1,4 +1,7 @@
-"""Uses of a node that need an extra, a further process or Java: what an image or a sandbox is likely to break."""
+"""Smoke tests of the features that a container image or a sandbox is most likely to break.
+
+Each feature needs an optional Python package, a subprocess or Java.
+"""
 
 import pyarrow as pa
 from pyiceberg.catalog import load_catalog
@@ -42,4 +45,4 @@ def verifies_itself_with_tlc(node: Nodes) -> None:
 
 
 FEATURES = (verifies_itself_with_tlc, serves_iceberg_tables, runs_sql_over_an_object, serves_grpc)
-"""Each needs a node with PRESET, a trace directory, and the bucket `lake`."""
+"""The smoke tests, each of which needs a node with `PRESET`, a trace directory and the bucket `lake`."""

@@ -17,7 +17,7 @@ STOP_S = 20.0
 
 
 class Farm:
-    """A scheduler at `address`, with a client for the test to query it, and its workers by name."""
+    """A local Dask cluster: a scheduler at `address`, a `client` connected to it, and `workers` keyed by name."""
 
     def __init__(self, folder: Path, settings: Mapping[str, str]) -> None:
         self._folder = folder
@@ -36,7 +36,10 @@ class Farm:
             raise
 
     def add(self, *names: str) -> None:
-        """Start workers with one thread each, which are not restarted if they die, and wait for them."""
+        """Start a single-threaded worker for each name, and wait until the scheduler lists them all.
+
+        A worker that dies is not restarted.
+        """
         for name in names:
             self.workers[name] = self._start(
                 *("worker", self.address, "--host", "127.0.0.1", "--name", name, "--nthreads", "1"),
@@ -45,11 +48,11 @@ class Farm:
         wait_until(lambda: set(names) <= self.alive())
 
     def alive(self) -> set[str]:
-        """The workers that the scheduler knows."""
+        """Return the names of the workers that are registered with the scheduler."""
         return {str(about["name"]) for about in self.client.scheduler_info(n_workers=-1)["workers"].values()}
 
     def busy(self) -> dict[str, tuple[str, ...]]:
-        """The tasks that each busy worker is processing."""
+        """Return a mapping from the name of each busy worker to the keys of the tasks that it is processing."""
         names = {at: str(about["name"]) for at, about in self.client.scheduler_info(n_workers=-1)["workers"].items()}
         return {names.get(at, at): tuple(map(str, keys)) for at, keys in self.client.processing().items() if keys}
 
@@ -59,7 +62,11 @@ class Farm:
 
     @contextmanager
     def killed_midway(self, name: str) -> Iterator[None]:
-        """Kill this worker as soon as all workers are busy; fails if that never happens."""
+        """Kill the named worker during the `with` block, as soon as all workers are busy.
+
+        Raises:
+            AssertionError: The workers were never all busy, so no task was interrupted.
+        """
         had: list[tuple[str, ...]] = []
 
         def watch() -> None:
@@ -88,7 +95,10 @@ class Farm:
 
 @contextmanager
 def farm(folder: Path, settings: Mapping[str, str] | None = None) -> Iterator[Farm]:
-    """A scheduler without workers; `settings` are environment variables of Dask."""
+    """Start a Dask scheduler without workers, yield its `Farm`, and stop all of the farm's processes on exit.
+
+    `settings` holds additional environment variables for the scheduler and the workers.
+    """
     started = Farm(folder, settings or {})
     try:
         yield started

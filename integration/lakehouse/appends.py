@@ -1,4 +1,7 @@
-"""Appends to Iceberg tables as engines make them, without rows: a manifest, a manifest list, and a commit. Pure."""
+"""Pure functions that build appends to Iceberg tables as a query engine does, but without data files.
+
+An append consists of a manifest, a manifest list and a commit.
+"""
 
 import io
 import uuid
@@ -13,14 +16,17 @@ REBASING: Final = {"commit.rebase-appends": "true"}
 
 
 class Append(NamedTuple):
-    """The files to put, by their URL's path, and then the body of the commit."""
+    """An append to an Iceberg table: the `files` to upload first, keyed by URL path, and the `commit` body."""
 
     files: dict[str, bytes]
     commit: Json
 
 
 def append(metadata: Json, inherited: list[Json], snapshot_id: int, now_ms: int) -> Append:
-    """An append to the main branch, whose tip has the manifests `inherited`."""
+    """Build an append of one snapshot to the main branch of the table that `metadata` describes.
+
+    `inherited` holds the records of the current snapshot's manifest list, which the new snapshot keeps.
+    """
     start, parent_id = f"{metadata['location']}/metadata/{snapshot_id}", metadata.get("current-snapshot-id")
     number = metadata["last-sequence-number"] + 1
     manifest = {"manifest_path": f"{start}-m0.avro", "content": 0, "added_snapshot_id": snapshot_id}
@@ -44,7 +50,7 @@ def append(metadata: Json, inherited: list[Json], snapshot_id: int, now_ms: int)
 
 
 def chain(metadata: Json) -> list[Json]:
-    """The snapshots of the main branch, oldest first."""
+    """Return the snapshots on the main branch of an Iceberg table, oldest first."""
     known, found = {each["snapshot-id"]: each for each in metadata["snapshots"]}, []
     snapshot_id = metadata.get("current-snapshot-id")
     while snapshot_id in known:
@@ -54,17 +60,17 @@ def chain(metadata: Json) -> list[Json]:
 
 
 def manifests(content: bytes) -> list[Any]:
-    """The records of a manifest list."""
+    """Decode an Iceberg manifest list from Avro, and return its records."""
     return list(fastavro.reader(io.BytesIO(content)))
 
 
 def path_of(location: str) -> str:
-    """The path at which S3 serves an s3:// URL."""
+    """Convert `s3://bucket/key` to the request path `/bucket/key`."""
     return location.removeprefix("s3:/")
 
 
 def idempotency_key(now_ms: int, number: int) -> dict[str, str]:
-    """The header, with a UUID of version 7."""
+    """Return an `Idempotency-Key` header whose value is a version 7 UUID built from a time and a number."""
     return {"Idempotency-Key": str(uuid.UUID(int=now_ms << 80 | 7 << 76 | 2 << 62 | number))}
 
 

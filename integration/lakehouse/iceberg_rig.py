@@ -1,4 +1,7 @@
-"""The catalog over a node double, without sockets. The account `acme` owns the warehouse `lake`."""
+"""A test rig that runs the Iceberg catalog on a fake node, without sockets.
+
+The account `acme` owns the warehouse `lake`.
+"""
 
 import asyncio
 import json
@@ -31,7 +34,10 @@ class Reply(NamedTuple):
 
 
 class Lake(Iam):
-    """A node. With a `peer`, it is another node of that one's cluster."""
+    """An in-memory node that serves the Iceberg REST catalog.
+
+    If `peer` is given, the new node shares that peer's storage, as two nodes of one cluster do.
+    """
 
     def __init__(self, peer: "Lake | None" = None) -> None:
         super().__init__(BOB, node=peer.node if peer else None)
@@ -45,11 +51,19 @@ class Lake(Iam):
             raise self.node.failure
 
     async def bucket(self, name: str, creation_id: str = "1") -> None:
+        """Create a bucket, replacing any existing bucket record of that name."""
         self.node.heads.pop(f"/b/{name}", None)
         await write_bucket(self.node, Bucket(name, 0, OWNER.name, "", creation_id=creation_id), creation_id)
 
     async def ask(self, line: str, body: object = None, who: Identity = OWNER, /, **headers: str) -> Reply:
-        """`line` is a method and a URL, which is below the warehouse unless it starts with a slash."""
+        """Send a request to the catalog as the identity `who`, and return the reply, whatever its status.
+
+        Args:
+            line: A method and a path, such as "GET namespaces". The path is relative to the warehouse, or to
+                `/iceberg/v1` if it starts with a slash.
+            body: Raw bytes, or a value to send as JSON.
+            headers: The request's headers, with underscores for hyphens.
+        """
         method, target = line.split(" ")
         path, _, query = (target if target.startswith("/") else f"/lake/{target}").partition("?")
         if not who.anonymous:
@@ -63,6 +77,7 @@ class Lake(Iam):
         return Reply(response.status, json.loads(response.body or b"{}"), dict(response.headers))
 
     async def ok(self, line: str, body: object = None, who: Identity = OWNER, /, **headers: str) -> Any:
+        """Send a request as `ask` does, assert that it succeeds, and return the decoded JSON body."""
         reply = await self.ask(line, body, who, **headers)
         assert reply.status < 300, (line, reply)
         return reply.json
@@ -80,7 +95,10 @@ class Lake(Iam):
         return (await self.ok(f"GET {table}"))["metadata"]
 
     async def append(self, snapshot_id: int, inherits: bool = True) -> Any:
-        """The commit of an append to T as it is now. Its files are in the bucket."""
+        """Store the files of an append to the table `db.t`, and return the commit's body without sending it.
+
+        If `inherits` is false, the new snapshot omits the manifests of the current snapshot.
+        """
         chain = appends.chain(metadata := await self.metadata())
         inherited = appends.manifests(self.content(chain[-1]["manifest-list"])) if chain and inherits else []
         files, commit = appends.append(metadata, inherited, snapshot_id, self.clock.now_ms())
@@ -102,7 +120,7 @@ def setting(**properties: str) -> dict[str, object]:
 
 
 def with_lake(test: Callable[[Lake], Awaitable[None]]) -> Callable[[], None]:
-    """Runs a test on a warehouse that has the table T."""
+    """Wrap an async test so that it runs synchronously, with a new `Lake` that has the empty table `db.t`."""
 
     async def run() -> None:
         await (lake := Lake()).bucket("lake")

@@ -1,4 +1,7 @@
-"""`make pyiceberg-suite` runs pyiceberg's own catalog tests against a node. They are in its source package."""
+"""The script behind `make pyiceberg-suite`, which runs pyiceberg's own catalog tests against a node.
+
+The tests come from pyiceberg's source distribution.
+"""
 
 import os
 import subprocess
@@ -15,11 +18,14 @@ from integration.support.presets import token
 
 HOME = ROOT / ".venv-clients"
 NEEDED = ("pytest-lazy-fixtures", "sqlalchemy", "thrift")
-"""What these tests import, beyond our own environment."""
+"""The packages that pyiceberg's tests import and that our own environment lacks."""
 
 
 def fetched() -> Path:
-    """The sources of the version that the server uses, with the packages that its tests need."""
+    """Download pyiceberg's sources and test dependencies if they are missing, and return the source directory.
+
+    The version is the one that the server uses.
+    """
     source, pip = HOME / f"pyiceberg-{version('pyiceberg')}", (sys.executable, "-m", "pip", "--quiet")
     if not source.is_dir():
         wanted = ("--no-binary=pyiceberg", f"pyiceberg=={version('pyiceberg')}")
@@ -32,7 +38,7 @@ def fetched() -> Path:
 
 
 def main() -> int:
-    """Returns pytest's exit code."""
+    """Start a node, run pyiceberg's REST catalog tests against it, and return pytest's exit code."""
     source = fetched()
     with tempfile.TemporaryDirectory() as directory, running(nodes := Nodes(Path(directory), 1, preset=presets.CLOSED)):
         nodes.ask_as("alice", "PUT", "/warehouse")

@@ -1,4 +1,4 @@
-"""Every kind of origin, opened in the same way for the tests in this folder."""
+"""Context managers that open each kind of origin (external storage) in the same way, for this folder's tests."""
 
 import asyncio
 import itertools
@@ -44,10 +44,13 @@ _buckets = itertools.count(1)
 
 @dataclass(frozen=True)
 class Opened:
-    """An origin, and how to run its coroutines.
+    """An open origin for a test, with its known limitations.
 
-    `is_troubled`: it may raise OriginUnavailable and OriginThrottled. `can_replace_parts_if_match`: moto ignores
-    If-Match when an upload is completed; S3 does not. `can_have_any_key`: moto fails on keys that XML cannot represent.
+    Attributes:
+        run: A function that runs a coroutine to completion on the origin's event loop.
+        is_troubled: Whether calls may raise `OriginUnavailable` or `OriginThrottled`.
+        can_replace_parts_if_match: Whether completing a multipart upload honours If-Match. S3 does, but Moto does not.
+        can_have_any_key: Whether all keys work. Moto fails on keys that XML cannot represent.
     """
 
     origin_bucket: OriginBucket
@@ -66,7 +69,10 @@ def in_directory() -> Iterator[Opened]:
 
 
 class Forgetful(DirectoryTree):
-    """Every other write is executed, but its answer is lost: the origin repeats it."""
+    """A directory store that simulates lost responses, so that the origin's client has to repeat writes.
+
+    Every other commit or delete is executed, and then raises `OriginUnavailable`.
+    """
 
     def __init__(self, root: Path) -> None:
         super().__init__(root, RealDisk(), RealRandom())
@@ -122,7 +128,7 @@ def in_s3(moto: Moto, limits: OriginLimits = LIMITS) -> Iterator[Opened]:
 
 @contextmanager
 def in_own_server(nodes: Nodes) -> Iterator[Opened]:
-    """A bucket of another Amberio cluster, which takes every key that S3 allows."""
+    """Create a bucket in an Amberio cluster, and yield it as an origin that accepts every key that S3 allows."""
     name = f"bucket-{next(_buckets)}"
     nodes.client().create_bucket(Bucket=name)
     url, key = f"http://127.0.0.1:{nodes.ports['n1']}", AccessKey("AKIAALICE", KEYS["AKIAALICE"])
@@ -133,21 +139,21 @@ def in_own_server(nodes: Nodes) -> Iterator[Opened]:
 
 
 async def open_moto(moto: Moto, limits: OriginLimits = LIMITS) -> RemoteBucket:
-    """Open an origin in a new bucket."""
+    """Create a bucket in Moto, and open it as an origin."""
     name = f"bucket-{next(_buckets)}"
     await asyncio.to_thread(moto.client.create_bucket, Bucket=name)
     return open_s3(moto.url, name, limits)
 
 
 def bucket_of(origin_bucket: RemoteBucket) -> str:
-    """The name of an origin's bucket."""
+    """Return the name of the S3 bucket behind an origin."""
     bucket = origin_bucket._bucket
     assert isinstance(bucket, S3Bucket)
     return bucket._location.bucket
 
 
 def open_s3(endpoint: str, bucket: str, limits: OriginLimits, key: AccessKey | None = None) -> RemoteBucket:
-    """Open a bucket on a real socket. Closing it closes its connections, too."""
+    """Open an existing bucket at an S3 endpoint as an origin. Closing the origin also closes its connections."""
     connector = Connector(replace(origin_environment(), limits=limits), RealClock(), RealRandom())
     origin = Origin("", Location(bucket, endpoint_url=endpoint), "configuration")
     origin_bucket = connector.open(origin, key or AccessKey("key", "secret"))
@@ -160,7 +166,7 @@ KINDS = ("directory", "forgetful directory", "simulated", "troubled", "s3")
 
 @contextmanager
 def opened(kind: str, moto: Moto) -> Iterator[Opened]:
-    """An empty origin of this kind."""
+    """Yield an empty origin of one of the `KINDS`, and close it on exit."""
     with ExitStack() as stack:
         match kind:
             case "directory":

@@ -17,7 +17,7 @@ DOCUMENTS = sorted(
 
 
 class Clone:
-    """Makes a directory look like the top directory of a clone after `make setup`."""
+    """A directory that imitates a fresh clone after `make setup`, through symbolic links into this checkout."""
 
     def __init__(self, place: Path) -> None:
         self.place = place
@@ -27,5 +27,5 @@ class Clone:
         (place / ".venv").symlink_to(sys.prefix)
 
     def run(self, command: str) -> subprocess.CompletedProcess[str]:
-        """Run a command line."""
+        """Run a shell command in the clone, and return its exit code and captured output, even if it fails."""
         return subprocess.run(command, shell=True, cwd=self.place, capture_output=True, text=True, check=False)

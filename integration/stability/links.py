@@ -1,7 +1,7 @@
-"""What a release sends on a link: a handshake, a frame of every kind, and the layout of all payloads.
+"""A recorder of a release's node-to-node protocol: a handshake, a frame of every kind, and all payload layouts.
 
-`python -m integration.stability.links FOLDER` records that.
-`record --source` runs this module against another revision, which must have the modules that are imported here.
+`python -m integration.stability.links FOLDER` writes these fixtures. `record --source` runs this module against another
+revision, which must have the modules that are imported here.
 """
 
 import json
@@ -67,7 +67,7 @@ def greeting(request: str, version: int) -> Greeting:
 
 
 def layouts() -> str:
-    """A list, as in names.py, of the frame kinds and of all structures that a frame may contain."""
+    """Return a listing, in the format of names.py, of the frame kinds and all structures that frames may contain."""
     modules = (wire, messages, cache_calls, shard_calls, move_calls)
     structs = (each for module in modules for each in vars(module).values() if isinstance(each, type))
     found: dict[str, str] = {}
@@ -78,6 +78,7 @@ def layouts() -> str:
 
 
 def record(folder: Path) -> None:
+    """Write a sample session between two nodes to `link.json` in `folder`, and the layouts to `payloads.txt`."""
     dialler = dialling(NEWEST)
     request = dialler.request("n2").decode()
     response = greeting(request, NEWEST).response
@@ -101,7 +102,7 @@ def _is_struct(kind: type) -> bool:
 
 
 def _name(kind: inspect.Type, found: dict[str, str]) -> str:
-    """The name of a type; adds the structures within it to `found`."""
+    """Return the name of a type, and add the layout of each structure within the type to `found`."""
     if isinstance(kind, inspect.Metadata):
         return _name(kind.type, found)
     if isinstance(kind, inspect.StructType | inspect.NamedTupleType):
@@ -123,7 +124,7 @@ def _fields(kind: inspect.StructType | inspect.NamedTupleType, found: dict[str, 
 
 
 def _sample(kind: inspect.Type, text: str, depth: int = 0) -> object:
-    """A value of a type, as plain lists and maps. Its texts are the names of their fields."""
+    """Build a sample value of a type from plain lists and dicts. Each string in it is the name of its field."""
     match kind:
         case inspect.Metadata():
             return _sample(kind.type, text, depth)

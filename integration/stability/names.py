@@ -1,7 +1,8 @@
-"""Lists of what docs/reference/stability.md calls stable, and what counts as a break of them.
+"""Listings of the interfaces that docs/reference/stability.md declares stable, and a check for breaking changes.
 
-A list has a line for each owner, such as a class or a section: its name, and its members. A member contains all that
-must not change about it, and ends with `!` if it is required. So an addition is a new owner, or an optional member.
+A listing has one line for each *owner*, such as a class or a configuration section. The line has the owner's name
+followed by its *members*, such as fields or settings. A member's text contains everything that must not change about
+it, and ends with `!` if the member is required. The only compatible changes are new owners and new optional members.
 """
 
 import dataclasses
@@ -26,11 +27,12 @@ from tracegen.core.errors import HarnessError, NoEffect
 from tracegen.systems.declared import Declaration
 
 Members = Iterator[tuple[str, str]]
-"""Pairs of owner and member."""
+"""An iterator of (owner, member) pairs, such as a configuration section and one of its settings."""
 EMPTY: Final = inspect.Parameter.empty
 
 
 def text_of(members: Members) -> str:
+    """Format (owner, member) pairs as a listing with one line for each owner."""
     owners: dict[str, dict[str, None]] = {}
     for owner, member in members:
         owners.setdefault(owner, {})[member.replace(" ", "")] = None
@@ -38,7 +40,11 @@ def text_of(members: Members) -> str:
 
 
 def breaks(frozen: str, current: str) -> list[str]:
-    """What the `current` list has removed or changed, or now requires."""
+    """Compare two listings of an interface, and return a message for each incompatible change.
+
+    A change is incompatible if `current` removes or alters a member of `frozen`, or adds a required member to an
+    existing owner (a class, function or section).
+    """
     before, now = (
         {owner: set(members) for owner, *members in map(str.split, text.splitlines())} for text in (frozen, current)
     )
@@ -113,7 +119,7 @@ def _schema(schema: Mapping[str, Any]) -> Members:
 
 
 def _kinds(value: Mapping[str, Any]) -> Iterator[str]:
-    """The alternatives of a type."""
+    """Yield a name for each type or enum value that a JSON Schema allows."""
     if "anyOf" in value:
         yield from (kind for each in value["anyOf"] for kind in _kinds(each))
     elif "enum" in value:

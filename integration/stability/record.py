@@ -1,4 +1,7 @@
-"""`make fixtures RELEASE=1.1.0`: record the fixtures of a release (docs/reference/stability.md)."""
+"""The script behind `make fixtures RELEASE=1.1.0`, which records a release's compatibility fixtures.
+
+See docs/reference/stability.md.
+"""
 
 import os
 import shutil
@@ -25,7 +28,7 @@ def record(
         str | None, typer.Option(help="Only disk and wire, of this revision, directory or wheel.")
     ] = None,
 ) -> None:
-    """Record what this checkout writes and offers."""
+    """Record this checkout's disk formats, wire protocol and stable interfaces as the fixtures of a release."""
     if (FIXTURES / release).exists():
         sys.exit(f"{FIXTURES / release} exists, and fixtures are never rewritten; name a new release")
     directory = unpacked(source) if source else None

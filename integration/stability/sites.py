@@ -1,4 +1,7 @@
-"""Two small sites that a release writes, and that later ones must read: a cluster, and a node with two disks."""
+"""Two small deployments whose files one release records and later releases must still read.
+
+The site `cluster` has three nodes, and the site `single` has one node with two disks.
+"""
 
 import hashlib
 import json
@@ -36,7 +39,7 @@ _DISPOSABLE: Final = re.compile(r"/(reserve|lock|cache-[^/]*|locks/.*|audit[^/]*
 
 @dataclass
 class Site(Nodes):
-    """Runs the release in the directory `source`, or else this one."""
+    """A test cluster that runs the release unpacked in `source`, or this checkout if `source` is None."""
 
     source: Path | None = None
 
@@ -51,7 +54,11 @@ def site(name: str, root: Path, source: Path | None = None) -> Site:
 
 
 def record(name: str, root: Path, folder: Path, source: Path | None) -> None:
-    """Write NAME.tar.xz with the site's files, and NAME.json with the responses that they must give."""
+    """Run and fill one of the `SITES` under `root`, and save it as a compatibility fixture in `folder`.
+
+    `NAME.tar.xz` gets the nodes' files, and `NAME.json` the responses that nodes must give from those files. `source`
+    is the directory of the release to run, or None for this checkout.
+    """
     with running(site(name, root, source)) as nodes:
         targets = _fill(nodes, "photos") + _fill(nodes, "coded" if name == "cluster" else "logged")
         nodes.iam("CreateUser", UserName="carol")
@@ -71,7 +78,7 @@ def record(name: str, root: Path, folder: Path, source: Path | None) -> None:
 
 
 def unpack(name: str, folder: Path, root: Path) -> Mapping[str, str]:
-    """Put a site's files below `root`; returns the expected responses."""
+    """Extract a recorded site from `folder` into `root`, and return the expected `digest` for each GET target."""
     with tarfile.open(folder / f"{name}.tar.xz") as archive:
         archive.extractall(root, filter="tar")
     expected: Mapping[str, str] = json.loads((folder / f"{name}.json").read_bytes())
@@ -79,13 +86,13 @@ def unpack(name: str, folder: Path, root: Path) -> Mapping[str, str]:
 
 
 def digest(reply: Reply) -> str:
-    """What a response says about an object."""
+    """Summarize a response in one comparable line: its status, a hash of its body, and the values of `HEADERS`."""
     body = hashlib.sha256(reply.body).hexdigest()[:16] if reply.status == 200 else ""
     return " ".join((str(reply.status), body, *(reply.headers.get(name, "-") for name in HEADERS)))
 
 
 def _fill(nodes: Nodes, bucket: str) -> list[str]:
-    """Write an object of each kind; returns the targets that read them."""
+    """Create a bucket, write an object of each kind into it, and return the request targets that read them."""
 
     def send(line: str, body: bytes = b"", **headers: str) -> Reply:
         method, target = line.split()

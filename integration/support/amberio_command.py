@@ -1,4 +1,4 @@
-"""Runs the `amberio` command in this process, against real nodes."""
+"""A runner that executes the `amberio` command inside the test process, against real nodes."""
 
 import io
 import json
@@ -26,7 +26,10 @@ class CommandResult:
 
 
 def amberio(port: int, *arguments: object, key: str = "AKIAROOT", secret: str | None = None) -> CommandResult:
-    """Run a command with a key; the default secret is that of `presets.account_key`."""
+    """Run an `amberio` command in this process against the node at `port`, and return its exit code and output.
+
+    `key` is the access key id. If `secret` is None, the secret is the one that `presets.account_key` gives that key.
+    """
     environment = {
         "AMBERIO_ENDPOINT": f"http://127.0.0.1:{port}",
         "AWS_ACCESS_KEY_ID": key,

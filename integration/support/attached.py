@@ -1,4 +1,4 @@
-"""Buckets that are attached to a bucket in moto, with clients for both."""
+"""Test buckets whose origin (external storage) is a bucket in Moto, with clients for both buckets."""
 
 import json
 from contextlib import suppress
@@ -27,11 +27,11 @@ class BucketClient:
         return lambda **given: getattr(self.s3, operation)(Bucket=self.bucket, **given)
 
     def put(self, key: str, body: bytes = b"", **given: object) -> str:
-        """Returns the ETag."""
+        """Write an object and return its ETag. Keyword arguments are passed to boto3's `put_object`."""
         return str(self.put_object(Key=key, Body=body, **given)["ETag"])
 
     def get(self, key: str, **given: object) -> bytes | None:
-        """None if there is no such key."""
+        """Return an object's body, or None if the key does not exist. Other failures raise `ClientError`."""
         try:
             return bytes(self.get_object(Key=key, **given)["Body"].read())
         except ClientError as error:
@@ -40,7 +40,10 @@ class BucketClient:
             return None
 
     def listed(self, **given: object) -> list[str]:
-        """All keys; at an origin, without its fence, checkpoint and deletion notes, and the records of labels."""
+        """Return the keys from all pages of a listing, without some of Amberio's bookkeeping objects.
+
+        The omitted objects exist only at an origin: the fence, the checkpoint, deletion notes and records of labels.
+        """
         pages = self.s3.get_paginator("list_objects_v2").paginate(Bucket=self.bucket, **given)
         keys = [item["Key"] for page in pages for item in page.get("Contents", ())]
         folders = SITE_START, ".amberio/deleted/", ".amberio/labels/"
@@ -49,7 +52,10 @@ class BucketClient:
 
 @dataclass
 class Attached:
-    """The bucket `name` of a cluster with the preset ADMINISTERED, and a direct client of its origin."""
+    """A bucket of a test cluster, together with a client that reaches the bucket's origin directly.
+
+    The cluster must have the preset `ADMINISTERED`.
+    """
 
     nodes: Nodes
     name: str
@@ -57,28 +63,37 @@ class Attached:
 
     @cached_property
     def clients(self) -> list[BucketClient]:
-        """One for each node, with the root key."""
+        """The bucket's clients, one for each node, all with the root key."""
         return [BucketClient(self.nodes.client(node, "AKIAROOT"), self.name) for node in self.nodes.names]
 
     def ask(self, line: str, by: str = "root", **fields: object) -> Reply:
-        """A request to the admin API about the bucket, such as `POST cache/evict`."""
+        """Send an admin API request about this bucket as the account `by`, and return the reply.
+
+        `line` is a method and a path relative to the bucket, such as `POST cache/evict`. `fields` form the JSON body.
+        """
         method, path = line.split()
         body = json.dumps(fields).encode() if fields else None
         return self.nodes.request(f"{method} /_admin/v1/buckets/{self.name}/{path}", body, by)
 
     def admin(self, line: str, **fields: Any) -> Any:
-        """The result of such a request, which must succeed."""
+        """Send an admin API request as `ask` does, assert that its status is 200, and return the decoded JSON."""
         reply = self.ask(line, **fields)
         assert reply.status == 200, reply
         return reply.json
 
     def index(self) -> list[Any]:
-        """The records of all nodes about the objects of an exclusive bucket."""
+        """Return this bucket's entries in the archive index of every node, up to 1,000 for each node.
+
+        The entries show which byte ranges of an object are still on the node. The origin must be in an exclusive mode.
+        """
         line = f"GET /_/api/v1/archive/index?prefix={self.name}/&limit=1000"
         return [item for node in self.nodes.names for item in self.nodes.request(line, at=node).json["items"]]
 
     def evict_all(self) -> None:
-        """Returns once only the origin has the bodies that were written here, of which none may be empty."""
+        """Evict repeatedly until the bodies written through the cluster are stored only at the origin.
+
+        The wait times out if any of these bodies is empty.
+        """
 
         def is_evicted() -> bool:
             self.admin("POST cache/evict", prefix="")
@@ -87,11 +102,14 @@ class Attached:
         wait_until(is_evicted)
 
     def evict_versions(self) -> None:
-        """The same for a bucket with versions, of which that index shows only the current ones."""
+        """Evict repeatedly until the bucket has no cached bytes, including those of older versions.
+
+        Use this instead of `evict_all` for a versioned bucket, because that method checks only current versions.
+        """
         wait_until(lambda: self.admin("POST cache/evict", prefix="") and not self.admin("GET cache")["cached_bytes"])
 
     def settings(self, prefix: str = "") -> dict[str, Any]:
-        """What attaches it."""
+        """Return the body of the `PUT origin` request that attaches this bucket to `prefix` at its origin."""
         return {
             "url": f"s3://{self.origin.bucket}/{prefix}",
             "endpoint_url": self.origin.s3.meta.endpoint_url,
@@ -103,7 +121,7 @@ class Attached:
 
 
 def unattached(nodes: Nodes, moto: Moto) -> Attached:
-    """A new bucket in moto, and an unused name in the cluster."""
+    """Create a bucket in Moto and pair it with an unused bucket name, without changing the cluster."""
     name = unique_name("edge-")
     origin = BucketClient(moto.client, name.replace("edge", "cloud"))
     origin.create_bucket()
@@ -111,7 +129,10 @@ def unattached(nodes: Nodes, moto: Moto) -> Attached:
 
 
 def attached(nodes: Nodes, moto: Moto, prefix: str = "", **settings: object) -> Attached:
-    """The same, attached; moto's counters start after that."""
+    """Create a bucket in Moto, attach a new bucket of the cluster to it, and reset Moto's request counters.
+
+    `prefix` is the key prefix at the origin. `settings` override the defaults of `Attached.settings`.
+    """
     bucket = unattached(nodes, moto)
     bucket.admin("PUT origin", **bucket.settings(prefix) | settings)
     moto.reset()
@@ -119,7 +140,7 @@ def attached(nodes: Nodes, moto: Moto, prefix: str = "", **settings: object) -> 
 
 
 def refusal(call: Any, *arguments: object, **given: object) -> tuple[int, str]:
-    """The status and code of a call that must fail."""
+    """Make a boto3 call, assert that the server refuses it, and return the HTTP status and the S3 error code."""
     try:
         result = call(*arguments, **given)
     except ClientError as error:
@@ -128,7 +149,7 @@ def refusal(call: Any, *arguments: object, **given: object) -> tuple[int, str]:
 
 
 def cache_bytes(nodes: Nodes, node: str = "n1") -> int:
-    """The size of the files with a node's pages and entries."""
+    """Return the total size of the files in which a node caches pages and metadata from origins."""
     size_bytes = 0
     for file in (*nodes.disk(node).glob("cache-*"), *nodes.disk(node).glob("cache-*/*/*")):
         with suppress(FileNotFoundError):

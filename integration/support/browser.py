@@ -1,6 +1,6 @@
-"""Debian's Chromium, driven by Playwright, as a user of the console.
+"""A driver that uses the web console as a person would, through Playwright and Debian's Chromium.
 
-If CONSOLE_SCREENSHOTS names a directory, a picture of each inspected page is left there.
+If the environment variable `CONSOLE_SCREENSHOTS` names a directory, screenshots of each inspected page are saved there.
 """
 
 import os
@@ -16,14 +16,14 @@ from integration.support.packages import ROOT, need
 
 WAIT_MS = 60_000
 PLAIN_HOST = "storage.test"
-"""Leads to this machine, but unlike 127.0.0.1 is not a secure context."""
+"""A host name that the test browser resolves to 127.0.0.1, but does not treat as a secure context."""
 OVERFLOWS = "[...document.querySelectorAll('body, .card, dialog')].some(box => box.scrollWidth > box.clientWidth)"
 VIEWPORTS = {"phone": (390, 800, "light"), "dark": (1360, 860, "dark"), "desktop": (1360, 860, "light")}
 
 
 @contextmanager
 def chromium() -> Iterator[Any]:
-    """A running browser."""
+    """Install Playwright if necessary, launch Chromium, and yield Playwright's browser object."""
     need("chromium")
     installed = subprocess.run([ROOT / "ci/clients/install", "browser"], capture_output=True, text=True, check=True)
     site.addsitedir(str(next(Path(installed.stdout.strip()).glob("browser/lib/*/site-packages"))))
@@ -38,7 +38,11 @@ def chromium() -> Iterator[Any]:
 
 
 class Console:
-    """One tab. It finds controls by their role and label, as a screen reader does."""
+    """A browser tab on the web console, which finds controls by role and label as a screen reader does.
+
+    `origin` is the server's base URL. `errors` collects script errors, Content Security Policy violations and the
+    findings of `inspect`.
+    """
 
     def __init__(self, page: Any, origin: str) -> None:
         self.page = page
@@ -50,11 +54,11 @@ class Console:
 
     @property
     def front(self) -> Any:
-        """The topmost dialog, or else the page."""
+        """The locator of the topmost open dialog, or of the page's body if no dialog is open."""
         return self.page.locator("body, dialog[open]").last
 
     def sign_in(self, name: str, key: str = "AKIAROOT", secret: str | None = None) -> None:
-        """Open a page and sign in, by keyboard alone."""
+        """Open the console page `name`, sign in with only the keyboard, and wait for the content or an error."""
         self.page.goto(f"{self.origin}/_console/{name}")
         for text, then in ((key, "Tab"), (secret or f"{key}-secret", "Enter")):
             self.page.keyboard.insert_text(text)
@@ -62,7 +66,7 @@ class Console:
         self.page.locator("#content:not([aria-busy]), #sign-in .error:not(:empty)").wait_for()
 
     def go(self, link: str) -> None:
-        """Follow a link to another page."""
+        """Click the link with this name, and wait until the new page has loaded its content."""
         with self.page.expect_navigation():
             self.front.get_by_role("link", name=link, exact=True).first.click()
         self.page.locator("#content:not([aria-busy])").wait_for()
@@ -72,7 +76,10 @@ class Console:
             self.front.get_by_role("button", name=name, exact=True).first.click()
 
     def submit(self, button: str, **fields: str) -> None:
-        """Press a button, fill in its dialog, and wait until that is done."""
+        """Press a button, fill in and submit the form that it opens, and wait until the form has closed.
+
+        `fields` maps the label of each input to its value.
+        """
         self.press(button)
         form = self.page.locator("dialog form")
         for label, value in fields.items():
@@ -82,10 +89,15 @@ class Console:
         form.wait_for(state="detached")
 
     def sees(self, text: str) -> None:
+        """Wait until `text` is visible in the topmost dialog, or on the page if no dialog is open."""
         self.front.get_by_text(text).locator("visible=true").first.wait_for()
 
     def inspect(self, name: str) -> None:
-        """Check on a phone and a desktop, in light and dark, that the page fits and that axe finds nothing."""
+        """Check the page for horizontal overflow and accessibility violations, and add any to `errors`.
+
+        The checks cover a phone and a desktop, and the light and dark themes. Accessibility is checked with axe. `name`
+        labels the findings and the screenshots.
+        """
         from axe_playwright_python.sync_playwright import Axe
 
         self.page.evaluate(Axe().axe_script)

@@ -13,9 +13,14 @@ ARN = f"arn:aws:s3:::{BUCKET}"
 
 
 class Property(NamedTuple):
-    """`name` follows `put-` and `get-` in the AWS CLI; `value` gives the `option` for 1 and 2.
+    """A configurable property of a bucket, described so that tests can set, read and remove it.
 
-    After the command `delete`, reading it is the error `absent`. If there is no such command, `off` is put instead.
+    Attributes:
+        name: The name that follows `put-` and `get-` in the AWS CLI, such as "bucket-cors".
+        option: The option of the `put-` command that carries the value.
+        value: A function that returns a sample value for each of the arguments 1 and 2.
+        absent: The error code of a read after the property is deleted, or "" if there is no `delete-` command.
+        off: The value, if any, that turns off a property which has no `delete-` command.
     """
 
     name: str
@@ -124,7 +129,10 @@ PROPERTIES = (
 
 
 def node_with_targets(root: Path) -> Nodes:
-    """One node with the targets that the properties name. Nothing is sent to `offsite`."""
+    """Return an unstarted one-node cluster with the notification and replication targets that `PROPERTIES` name.
+
+    The replication target `offsite` is a placeholder to which nothing is sent.
+    """
     offsite = {"kind": "s3", "url": "https://127.0.0.1:9", "access_key_id": "key", "secret_access_key": "secret"}
     targets = [{"name": "journal", "kind": "file", "path": str(root / "events")}, {"name": "offsite", **offsite}]
     rules = {"targets": [target | {"accounts": ["*"]} for target in targets]}

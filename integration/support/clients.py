@@ -1,11 +1,11 @@
-"""The common S3 clients, run as people run them, and what the tests of all of them share.
+"""Shared fixtures and functions for the tests that run common S3 clients as their users do.
 
-`ci/clients/install` installs the clients, and each test file does one client's job. Shared here are the cluster that
-the job runs on (`ClusterUnderTest`: one node, or three of which one is killed midway), the size of the job (`SIZES`),
-trees of files, and a check of a bucket's real contents with another client.
+`ci/clients/install` installs the clients. Each test file gives one client realistic *jobs*, such as uploading a tree of
+files. This module provides the cluster on which a job runs (`ClusterUnderTest`: one node, or three of which one is
+killed midway), the size of the job (`SIZES`), trees of files, and an independent check of a bucket's contents.
 
-CLIENT_JOBS=full makes the jobs as large as real ones (`make clients`); otherwise they are small enough for every run of
-the suite.
+`CLIENT_JOBS=full` makes the jobs as large as real ones (`make clients`). By default, they are small enough for every
+run of the test suite.
 """
 
 import hashlib
@@ -44,15 +44,21 @@ AWKWARD = (
     "[brackets]", "{curly}", "back\\slash", "star*", "~tilde", "=eq", "@at", ",comma", "$dollar", "!bang", ".hidden",
     "colon:", "x" * 200,
 )  # fmt: skip
-"""File names that clients and servers have got wrong."""
+"""File names that S3 clients and servers are known to mishandle."""
 
 
 @dataclass(frozen=True)
 class Sizes:
-    """The size of a job: files in a tree, bytes of the large object, random reads, races, and racers in each.
+    """The scale of the workloads in the client tests.
 
-    On clusters that lose a node, `every_job` kills one in each job; otherwise one is killed in a test's first job, and
-    stays dead for the others.
+    Attributes:
+        files: The number of files in a tree.
+        large_bytes: The size of the large object.
+        reads: The number of random range reads.
+        races: The number of races between writers.
+        racers: The number of writers in each race.
+        every_job: Whether a cluster that loses a node loses one in every job. If false, a node is killed in a test's
+            first job, and stays dead for the remaining jobs.
     """
 
     files: int
@@ -73,15 +79,15 @@ SIZES = {"compact": COMPACT, "full": FULL}[os.environ.get("CLIENT_JOBS", "compac
 
 @dataclass
 class ClusterUnderTest:
-    """A cluster, and whether one of its nodes is killed in the middle of each job."""
+    """The cluster of a client test. If `kills` is true, `midway` kills one of its nodes while the client works."""
 
     nodes: Nodes
     kills: bool
     dead: list[str] = field(default_factory=list)
     spared: list[str] = field(default_factory=list)
-    """URLs of the nodes that this job will not lose, besides the one that `midway` returned."""
+    """The URLs of the nodes that survive the current job, other than the node whose URL `midway` yielded."""
     held: dict[str, frozenset[str]] = field(default_factory=dict)
-    """The keys of each bucket that the dead nodes must list once they are back."""
+    """The keys that the dead nodes must list after they restart, by bucket."""
 
     def __str__(self) -> str:
         return f"{len(self.nodes.names)} nodes, one killed" if self.kills else "one node"
@@ -99,14 +105,23 @@ class ClusterUnderTest:
         return f"http://127.0.0.1:{self.nodes.ports[node]}"
 
     def client(self, node: str | None = None) -> Any:
-        """A boto3 client of a live node."""
+        """Return a boto3 S3 client for `node`, or for the first live node if `node` is None."""
         return boto3_at(self.url(node or self.living[0]))
 
     @contextmanager
     def midway(self, bucket: str, keys: Iterable[str], after_bytes: int, *, tls: bool = False) -> Iterator[str]:
-        """Yield the URL to run a job at. If this place kills nodes, the node that most of the keys prefer gets SIGKILL
-        once `after_bytes` have passed; the URL is that of another node, the only one that the client knows. The victim
-        is dead until `revive`. `tls` is for nodes that have such a listener.
+        """Yield the URL of one node for a client to use, and kill another node while the client is working.
+
+        The victim gets SIGKILL, and stays dead until `revive`. No node is killed if `kills` is false or if a node is
+        already dead. If `SIZES.every_job` is true, dead nodes are revived first.
+
+        Args:
+            keys: The keys that the client will use. The victim is the node that is most often their first replica.
+            after_bytes: The amount of traffic through the URL after which the victim is killed.
+            tls: Whether to yield an HTTPS URL. The nodes must then have a TLS listener.
+
+        Raises:
+            AssertionError: The client finished too early for the kill to affect it.
         """
         scheme = "https" if tls else "http"
         ports = {name: self.nodes.listener_ports[name, "tls"] for name in self.nodes.names} if tls else self.nodes.ports
@@ -134,8 +149,10 @@ class ClusterUnderTest:
         self.dead.append(node)
 
     def holds(self, bucket: str, expected: Mapping[str, str]) -> None:
-        """Check that the bucket holds exactly these keys with these MD5s: by listing it through every live node
-        (through a dead one once it is back), and by reading the bytes from a node that was never killed.
+        """Assert that a bucket contains exactly the objects in `expected`, which maps keys to MD5 digests.
+
+        The listing is checked through every live node, and the bodies are read through the first live node. `revive`
+        later checks the listing of each node that is dead now.
         """
         for node in self.living:
             assert_same(listed(self.client(node), bucket), expected.keys())
@@ -143,7 +160,7 @@ class ClusterUnderTest:
         self.held[bucket] = frozenset(expected)
 
     def revive(self) -> None:
-        """Restart all dead nodes, and check that they list what they have missed."""
+        """Restart all dead nodes, and assert that they list the keys that `holds` has checked on the others."""
         if self.dead:
             self.nodes.start(*self.dead)
             for node, (bucket, keys) in itertools.product(self.dead, self.held.items()):
@@ -153,7 +170,7 @@ class ClusterUnderTest:
 
     @contextmanager
     def figure(self, client: str, what: str, size_bytes: int, objects: int = 1) -> Iterator[None]:
-        """Print how long the body of the `with` statement took."""
+        """Time the `with` block, which transfers `size_bytes` in total, and print its duration and throughput."""
         began_s = time.monotonic()
         yield
         took_s = time.monotonic() - began_s
@@ -177,7 +194,7 @@ def started(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
 
 @pytest.fixture
 def place(started: ClusterUnderTest) -> Iterator[ClusterUnderTest]:
-    """All nodes are alive when a test begins, and after it."""
+    """Provide the module's cluster, and restart any killed nodes both before and after the test."""
     started.revive()
     yield started
     started.revive()
@@ -194,7 +211,7 @@ def bucket(place: ClusterUnderTest, request: pytest.FixtureRequest) -> str:
 
 
 def plant(root: Path, count: int, seed: int = 1) -> dict[str, str]:
-    """Create a tree of files with awkward names and 0 to 64 KiB each; return their relative names and MD5s."""
+    """Create `count` files of 0 to 64 KiB with awkward names under `root`, and return {relative name: MD5}."""
     rng = random.Random(seed)
     root.mkdir(parents=True, exist_ok=True)
     planted = {}
@@ -210,10 +227,12 @@ def plant(root: Path, count: int, seed: int = 1) -> dict[str, str]:
 
 
 def alter(root: Path, planted: dict[str, str]) -> tuple[set[str], set[str], set[str]]:
-    """Change, add and remove a few files of a tree, and update `planted` accordingly.
+    """Change, add and remove a few files under `root`, and update `planted` ({relative name: MD5}) to match.
 
-    Returns the changed, the added and the removed names. The size of a changed file changes too, because clients may
-    compare nothing else.
+    A changed file also changes its size, because some clients compare nothing else.
+
+    Returns:
+        The sets of changed, added and removed names.
     """
     names = sorted(planted)
     changed, removed, added = set(names[1:30:7]), set(names[2:30:7]), {"new", "folder 1/a+b/new & more"}
@@ -229,7 +248,7 @@ def alter(root: Path, planted: dict[str, str]) -> tuple[set[str], set[str], set[
 
 
 def tree(root: Path) -> dict[str, str]:
-    """The files under `root` and their MD5s, in the form that `plant` returns."""
+    """Return a mapping from the relative name of each file under `root` to its MD5."""
     files = (path for path in root.rglob("*") if path.is_file())
     return {path.relative_to(root).as_posix(): hashlib.md5(path.read_bytes()).hexdigest() for path in files}
 
@@ -239,7 +258,7 @@ def size_bytes(root: Path) -> int:
 
 
 def large_file(path: Path, size_bytes: int, seed: int = 1) -> str:
-    """Write an incompressible file; return its MD5."""
+    """Write a file of incompressible bytes, and return its MD5."""
     rng, digest = random.Random(seed), hashlib.md5()
     with path.open("wb") as file:
         for start in range(0, size_bytes, 16 * MIB):
@@ -255,7 +274,7 @@ def md5_of(path: Path) -> str:
 
 
 def md5s_of(path: Path, pieces: Iterable[tuple[int, int]]) -> list[str]:
-    """The MD5s of pieces (start, length) of a file."""
+    """Return the MD5 of each (start, length) byte range of a file."""
     found = []
     with path.open("rb") as file:
         for start, length in pieces:
@@ -265,7 +284,10 @@ def md5s_of(path: Path, pieces: Iterable[tuple[int, int]]) -> list[str]:
 
 
 def spans(size_bytes: int, count: int, seed: int = 1) -> list[tuple[int, int]]:
-    """`count` non-empty pieces of an object as (start, length), some of one byte, some at its ends."""
+    """Return `count` non-empty (start, length) byte ranges within an object of `size_bytes`.
+
+    The first three are always the first byte, the last byte and the first 4 KiB. The others are random.
+    """
     rng = random.Random(seed)
     found = [(0, 1), (size_bytes - 1, 1), (0, min(size_bytes, 4096))]
     while len(found) < count:
@@ -280,7 +302,7 @@ def listed(client: Any, bucket: str) -> set[str]:
 
 
 def digests(client: Any, bucket: str) -> dict[str, str]:
-    """Every key of a bucket, and the MD5 of the bytes that a GET returns."""
+    """Download every object of a bucket, and return a mapping from its key to the MD5 of its body."""
     found = {}
     for key in listed(client, bucket):
         digest = hashlib.md5()
@@ -291,7 +313,7 @@ def digests(client: Any, bucket: str) -> dict[str, str]:
 
 
 def assert_same(found: Any, expected: Any) -> None:
-    """Assert equality; on failure, show a few names that differ instead of thousands that do not."""
+    """Assert that two dicts, or two sets of names, are equal. A failure shows only a few of the differences."""
     found, expected = (side if isinstance(side, dict) else dict.fromkeys(side) for side in (found, expected))
     missing, more = expected.keys() - found.keys(), found.keys() - expected.keys()
     other = [name for name in found.keys() & expected.keys() if found[name] != expected[name]]
@@ -308,7 +330,7 @@ def some(names: Iterable[str]) -> str:
 
 @cache
 def installed(*names: str) -> Path:
-    """The directory of the clients' environments. Those that are named are created if they are missing."""
+    """Install the named client environments if they are missing, and return the directory that contains them."""
     done = subprocess.run(
         [ROOT / "ci/clients/install", *names], stdout=subprocess.PIPE, text=True, timeout=JOB_S, check=True
     )
@@ -316,12 +338,16 @@ def installed(*names: str) -> Path:
 
 
 def tool(name: str) -> str:
-    """The path of a client's command."""
+    """Return the path of a command-line client, installing the `tools` environment first if necessary."""
     return str(installed("tools") / "tools/bin" / name)
 
 
 def run(*command: str | Path, env: Mapping[str, str] | None = None, cwd: Path | None = None) -> str:
-    """Run a command and return its output. Raises AssertionError with all its output if it fails."""
+    """Run a command in a clean environment, as `attempt` does, and return its standard output.
+
+    Raises:
+        AssertionError: The command failed. The message has the end of its stdout and stderr.
+    """
     done = attempt(*command, env=env, cwd=cwd)
     assert done.returncode == 0, (
         f"{command} ended with {done.returncode}:\n{done.stdout[-4000:]}\n{done.stderr[-4000:]}"
@@ -332,7 +358,10 @@ def run(*command: str | Path, env: Mapping[str, str] | None = None, cwd: Path | 
 def attempt(
     *command: str | Path, env: Mapping[str, str] | None = None, cwd: Path | None = None
 ) -> subprocess.CompletedProcess[str]:
-    """Run a command, whatever its exit code. From this process's environment, it gets only PATH."""
+    """Run a command, and return its exit code and captured output even if it fails.
+
+    The command's environment has only this process's `PATH`, a UTF-8 locale and `env`.
+    """
     return subprocess.run(
         [str(word) for word in command], env=_environment(env), cwd=cwd, capture_output=True, text=True, timeout=JOB_S
     )
@@ -342,7 +371,10 @@ def attempt(
 def in_background(
     *command: str | Path, env: Mapping[str, str], port: int | None = None, cwd: Path | None = None
 ) -> Iterator[subprocess.Popen[bytes]]:
-    """Run a command until the block ends; then it gets SIGTERM. The block begins once it listens on `port`."""
+    """Run a command for the duration of a `with` block, yield its process, and then stop it with SIGTERM.
+
+    If `port` is given, the block begins only when the command listens on that port.
+    """
 
     def is_listening() -> bool:
         assert process.poll() is None, f"{command} ended with {process.returncode}"
@@ -364,16 +396,17 @@ def _environment(own: Mapping[str, str] | None) -> dict[str, str]:
 
 
 def recipe(client: str, url: str = "http://127.0.0.1:8080", bucket: str = "photos") -> str:
-    """The example in the manual's section about a client, for this node and bucket."""
+    """Return the first code example for a client in docs/use/clients.md, with `url` and `bucket` substituted."""
     page = (ROOT / "docs/use/clients.md").read_text(encoding="utf-8")
     (code,) = re.findall(rf"## {client}\n.*?```\w+\n(.*?)```", page, re.DOTALL)
     return str(code).replace("http://127.0.0.1:8080", url).replace("photos", bucket)
 
 
 def library(job: str, **arguments: Any) -> Any:
-    """Run a job of integration/clients/jobs, given as `<client>.<function>`, in the environment that has its client.
+    """Run a function of integration/clients/jobs in a process with the client libraries, and return its result.
 
-    Arguments and result are JSON, so a client that needs another version of botocore never shares a process with ours.
+    For example, the job "minio.tree_up" is `tree_up` in `minio_jobs.py`. Arguments and the result travel as JSON. The
+    separate process lets a client use a different version of botocore than the tests do.
     """
     client, function = job.split(".")
     python = installed("libraries") / "libraries/bin/python"
@@ -385,7 +418,10 @@ def library(job: str, **arguments: Any) -> Any:
 
 @cache
 def boto3_at(url: str) -> Any:
-    """A boto3 client with path-style addressing and version 4 signatures. By default, it retries four times."""
+    """Return a cached boto3 S3 client for `url`, with Alice's key, path-style addressing and SigV4.
+
+    The client keeps boto3's default of four retries.
+    """
     return boto3.session.Session().client(
         "s3",
         endpoint_url=url,
@@ -397,7 +433,7 @@ def boto3_at(url: str) -> Any:
 
 
 def keys_of(**more: str) -> dict[str, str]:
-    """The access key in the environment variables that the AWS SDKs and most other clients read."""
+    """Return the `AWS_*` environment variables that give a client Alice's access key, merged with `more`."""
     return {
         "AWS_ACCESS_KEY_ID": KEY_ID,
         "AWS_SECRET_ACCESS_KEY": KEYS[KEY_ID],
@@ -408,7 +444,10 @@ def keys_of(**more: str) -> dict[str, str]:
 
 
 def large_round_trip(client: str, place: ClusterUnderTest, bucket: str, directory: Path) -> None:
-    """Upload a large object in parts, download it, and read it at random, with the client's jobs of these names."""
+    """Check that a client library can upload a large object in parts, download it, and read random ranges of it.
+
+    The steps run the client's jobs `large_up`, `large_down` and `reads`. The local files go into `directory`.
+    """
     large_bytes, key = SIZES.large_bytes, "large one"
     md5, named = large_file(directory / "up", large_bytes), {"bucket": bucket, "key": key}
     with place.midway(bucket, [key], large_bytes // 2) as url, place.figure(client, "large up", large_bytes):
@@ -428,10 +467,11 @@ def large_round_trip(client: str, place: ClusterUnderTest, bucket: str, director
 
 
 def engine(job: str, environment: str = "engines", /, **arguments: Any) -> Any:
-    """Run a job of integration/clients/jobs, given as `<engine>.<function>`, in a process that has the engines.
+    """Run a database engine's function of integration/clients/jobs in a new process, and return its result.
 
-    Arguments and result are JSON. The process has its own empty working directory, so processes share data only through
-    the bucket.
+    For example, the job "lance.read" is `read` in `lance_jobs.py`. `environment` names the installed Python environment
+    to use. Arguments and the result travel as JSON. The process has its own empty working directory, so jobs can share
+    data only through the bucket.
     """
     name, function = job.split(".")
     python = installed(environment) / environment / "bin/python"
@@ -442,7 +482,7 @@ def engine(job: str, environment: str = "engines", /, **arguments: Any) -> Any:
 
 
 def rclone_environment(url: str) -> dict[str, str]:
-    """The settings of a remote `s3:` at that URL; rclone can read them all from the environment."""
+    """Return the environment variables that configure an rclone remote named `s3:` for the server at `url`."""
     return {
         "RCLONE_CONFIG": "/dev/null",
         "RCLONE_CONFIG_S3_TYPE": "s3",

@@ -1,4 +1,4 @@
-"""The one cluster fixture of tests and benchmarks: real nodes as processes, and clients for their APIs."""
+"""The cluster fixture that all tests and benchmarks use: real nodes as processes, and clients for their APIs."""
 
 import hashlib
 import hmac
@@ -31,7 +31,7 @@ from tracegen.backends.spawning import free_ports
 
 _SESSION_LOCK = threading.Lock()
 PEAK_MIB = 200
-"""A node stays below this while it streams a body of any size."""
+"""The peak memory that a node must stay below while it streams a body of any size."""
 SECRET = "integration-secret"
 START_S = 60.0
 STOP_S = 60.0
@@ -55,17 +55,26 @@ class Reply:
 
     @property
     def code(self) -> str:
-        """The code in an error's body."""
+        """The error code in the JSON body of an error response, such as "NoQuorum"."""
         return str(self.json["error"]["code"])
 
 
 @dataclass
 class Nodes:
-    """A cluster of the nodes n1, n2… under `root`. Each start writes the node's configuration from these fields.
+    """A test cluster of real server processes, named n1, n2 and so on, whose files are under `root`.
 
-    `limits`, `replication`, `healing` and `s3` are those sections. `more` has any others, and `per_node` those of
-    single nodes; all are merged into the `preset`. `options` go on the command line. Subclasses add the operations of
-    one feature.
+    Creating the object starts nothing; use `running` or `start`. Each start of a node rewrites its configuration file
+    from the current fields. Subclasses add the operations of one feature.
+
+    Attributes:
+        preset: The base configuration and access keys, into which the following settings are merged.
+        limits, replication, healing, s3: Settings for the configuration sections of these names.
+        more: Any other configuration sections, keyed by section name.
+        per_node: Sections for individual nodes, keyed by node name. These override all other settings.
+        routes: The addresses at which a node dials its peers, keyed by node and then by peer.
+        disks: The data directories of nodes that do not use the default under `root`.
+        options: Additional command-line arguments for every node.
+        environment: Additional environment variables for every node.
     """
 
     root: Path
@@ -83,14 +92,17 @@ class Nodes:
     more: Sections = field(default_factory=dict)
     per_node: dict[str, Sections] = field(default_factory=dict)
     disk_names: tuple[str, ...] = ("",)
-    """Each node has a disk in each of these subdirectories."""
+    """The subdirectories of each node's data directory that serve as its disks. "" is the directory itself."""
     listeners: tuple[str, ...] = ()
-    """Further ports of each node, such as `tls` for `tls_bind_addr`. They are in `listener_ports`."""
+    """The kinds of additional listeners that each node has, such as "tls" for `tls_bind_addr`.
+
+    The port of each is `listener_ports[node, kind]`.
+    """
     waits_for_peers: bool = True
     seed: str = "n1"
-    """Nodes beyond `count` have no configuration file: they join through this one."""
+    """The node through which any node beyond the initial `count` joins, without a configuration file."""
     forks: ClassVar[bool] = False
-    """Whether nodes are forked to save their imports (forking.py), as they are in `make test` and the gate."""
+    """Whether nodes start by forking a preloaded process (forking.py), as in `make test` and the gate."""
 
     def __post_init__(self) -> None:
         self.names = [f"n{number}" for number in range(1, self.count + 1)]
@@ -100,7 +112,10 @@ class Nodes:
         self.processes: dict[str, subprocess.Popen[bytes] | forking.ForkedNode] = {}
 
     def config(self, node: str) -> Path:
-        """Write the node's configuration file, and create the credentials file and origin that it names."""
+        """Write a node's configuration file, and return its path.
+
+        The credentials file and the origin directory that the configuration names are created if they are missing.
+        """
         self.root.mkdir(parents=True, exist_ok=True)
         if self.preset.keys and not self.keys_file.exists():
             self.write_keys(self.preset.keys)
@@ -125,7 +140,7 @@ class Nodes:
         return file
 
     def sections(self) -> Sections:
-        """Settings that a subclass derives from its own fields."""
+        """Return additional configuration sections. A subclass overrides this to derive settings from its fields."""
         return {}
 
     def write_keys(self, keys: Iterable[Mapping[str, object]]) -> None:
@@ -134,7 +149,10 @@ class Nodes:
         self.keys_file.write_text(json.dumps({"keys": list(keys)}))
 
     def command(self, node: str) -> list[str]:
-        """The command that starts a node."""
+        """Write a node's configuration, and return the command line that starts the node.
+
+        A node that is not an initial member gets no configuration file, and its command joins through `seed`.
+        """
         if node in self.names:
             return [*PROGRAM, "--config", str(self.config(node)), "--node", node]
         self.environment = {"AMBERIO_SECRET": SECRET}
@@ -149,7 +167,7 @@ class Nodes:
         ]
 
     def address(self, node: str = "n1") -> str:
-        """Where a node listens, or will."""
+        """Return a node's `host:port`, allocating a free port if the node has none yet."""
         if node not in self.ports:
             (self.ports[node],) = free_ports(1)
         return f"127.0.0.1:{self.ports[node]}"
@@ -164,7 +182,13 @@ class Nodes:
         return (self.root / f"{node}.log").read_text(errors="replace")
 
     def start(self, *nodes: str) -> None:
-        """Start these nodes (all of them if none is named), and wait until each answers."""
+        """Start the named nodes, or all nodes if none is named, and wait until each answers health checks.
+
+        If `waits_for_peers` is true, also wait until each started node reports all running nodes as healthy.
+
+        Raises:
+            AssertionError: A node exited or was not ready in time. The message has the node's log.
+        """
         started = nodes or tuple(self.names)
         for node in started:
             self.launch(node)
@@ -184,18 +208,19 @@ class Nodes:
                 self.processes[node] = subprocess.Popen(command, stdout=file, stderr=file, env=environment)
 
     def stop(self, node: str) -> int:
-        """Send SIGTERM and wait; return the exit code."""
+        """Send SIGTERM to a node, wait until it exits, and return its exit code."""
         process = self.processes.pop(node)
         process.send_signal(signal.SIGTERM)
         return process.wait(STOP_S)
 
     def kill(self, node: str) -> None:
-        """SIGKILL."""
+        """Send SIGKILL to a node, and wait until it exits."""
         process = self.processes.pop(node)
         process.kill()
         process.wait(STOP_S)
 
     def close(self) -> None:
+        """Kill all running nodes, and leave their files in place."""
         for process in self.processes.values():
             process.kill()
         for process in self.processes.values():
@@ -214,7 +239,10 @@ class Nodes:
         headers: Mapping[str, str] | None = None,
         timeout_s: float = WAIT_S,
     ) -> Reply:
-        """Send one request on a new connection."""
+        """Send an HTTP request to a node on a new connection, and return the reply, whatever its status.
+
+        No credentials are added. `target` is the URL-encoded path with its query string.
+        """
         connection = http.client.HTTPConnection("127.0.0.1", self.ports[node], timeout=timeout_s)
         try:
             connection.request(method, target, body=body, headers=dict(headers or {}))
@@ -225,7 +253,10 @@ class Nodes:
             connection.close()
 
     def ask_as_node(self, node: str, method: str, target: str, body: bytes = b"", secret: str = SECRET) -> Reply:
-        """A request to the internal API, with a proof computed independently, from docs/operate/nodes.md."""
+        """Send a request to a node's internal API, authenticated with the cluster secret, and return the reply.
+
+        The response to the node's challenge is computed from docs/operate/nodes.md, independently of the server's code.
+        """
         challenge = self.ask(node, method, target).headers["x-amberio-challenge"]
         digest = hashlib.sha256(body).hexdigest()
         text = "\n".join((method, target, challenge, digest)).encode()
@@ -237,7 +268,7 @@ class Nodes:
         return self.ask(node, method, target, body, headers)
 
     def measure(self, node: str, target: str, timeout_s: float) -> int:
-        """The number of bytes that a GET returns, without keeping them."""
+        """Send a GET to a node, discard the response body as it arrives, and return the body's size in bytes."""
         connection = http.client.HTTPConnection("127.0.0.1", self.ports[node], timeout=timeout_s)
         try:
             connection.request("GET", target)
@@ -250,6 +281,7 @@ class Nodes:
             connection.close()
 
     def put(self, node: str, path: str, body: bytes = b"", **headers: str) -> Reply:
+        """Write an object anonymously through the native API. Header names have underscores for hyphens."""
         return self.ask(node, "PUT", blob(path), body, _headers(headers))
 
     def get(self, node: str, path: str, **headers: str) -> Reply:
@@ -259,25 +291,32 @@ class Nodes:
         return self.ask(node, "DELETE", blob(path), headers=_headers(headers))
 
     def page(self, node: str, **query: str) -> Any:
+        """Return one page of the native API's object listing as decoded JSON, asserting that the request succeeds."""
         parameters = "&".join(f"{name}={quote(value)}" for name, value in query.items())
         reply = self.ask(node, "GET", f"{BLOBS}?{parameters}")
         assert reply.status == 200, reply
         return reply.json
 
     def replicas(self, path: str) -> list[str]:
-        """The nodes that hold a path, preferred coordinator first."""
+        """Return the names of the nodes that store a path, with the preferred coordinator first."""
         reply = self.ask(self.names[0], "GET", f"/_/api/v1/slots/resolve?path={quote(path)}")
         return list(reply.json["replicas"])
 
     def record(self, node: str, path: str) -> Any:
-        """What a node itself has accepted for a path, or None. For clusters with the default number of slots."""
+        """Return a summary of the head (object record) that one node has accepted for a path, or None if it has none.
+
+        The keys are `accepted`, `generation`, `digest` and `kind`. The cluster must have the default number of slots.
+        """
         reply = self.ask_as_node(node, "GET", f"/internal/v1/slots/{slot_of(path)}/heads/{quote(path)}")
         if reply.status == 404:
             return None
         return {name: reply.json[name] for name in ("accepted", "generation", "digest", "kind")}
 
     def wait_until_replicated(self, *paths: str) -> None:
-        """Wait until all running nodes have the last write of each path: a client waits only for a quorum."""
+        """Wait until all running nodes have accepted the same write for each path.
+
+        A successful write does not guarantee this, because a write waits only for a quorum.
+        """
 
         def is_replicated(path: str) -> bool:
             first, *others = (self.record(node, path) for node in self.processes)
@@ -293,35 +332,41 @@ class Nodes:
         body: bytes | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> Reply:
-        """Send a request as one of ACCOUNTS; with any other name, send it anonymously."""
+        """Send a request to n1 as the account `name`, or anonymously if the name is not in `ACCOUNTS`."""
         proof = {"Authorization": f"Bearer {token(f'AKIA{name.upper()}')}"} if name in ACCOUNTS else {}
         return self.ask("n1", method, target, body, {**proof, **(headers or {})})
 
     def amberio(self, *arguments: object, at: str = "n1", **key: str) -> CommandResult:
-        """Run a command, by default with the root key."""
+        """Run an `amberio` command against the node `at`, and return its exit code and output.
+
+        The command uses the root key, unless the keyword arguments `key` and `secret` give another.
+        """
         return amberio(self.ports[at], *arguments, **key)
 
     def json(self, *arguments: object, at: str = "n1") -> Any:
-        """The result of a command that must succeed."""
+        """Run an `amberio` command with `--json`, assert that it succeeds, and return its decoded output."""
         ended = self.amberio(*arguments, "--json", at=at)
         assert ended.code == 0, ended
         return ended.json
 
     def request(self, line: str, body: bytes | None = None, by: str = "root", at: str = "n1", **headers: str) -> Reply:
-        """Send a request such as `PUT /photos` with the key of an account."""
+        """Send a request such as `PUT /photos` to the node `at` as the account `by`, and return the reply.
+
+        Header names have underscores for hyphens.
+        """
         named = {name.replace("_", "-"): value for name, value in headers.items()}
         method, target = line.split()
         return self.ask(at, method, target, body, {"Authorization": f"Bearer {token(f'AKIA{by.upper()}')}", **named})
 
     def iam(self, action: str, by: str = "root", **parameters: str) -> Any:
-        """The result of a call to IAM or STS that must succeed."""
+        """Call an IAM or STS action as the account `by`, assert that it succeeds, and return the decoded JSON."""
         form = urlencode({"Action": action, **parameters}).encode()
         reply = self.request("POST /", form, by, accept="application/json")
         assert reply.status == 200, reply
         return reply.json
 
     def user(self, name: str, actions: list[str], resources: list[str], by: str = "root") -> dict[str, str]:
-        """The key and secret of a new user with these rights."""
+        """Create an IAM user who may perform `actions` on `resources`, and return the user's `key` and `secret`."""
         policy = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": actions, "Resource": resources}]}
         self.iam("CreateUser", by, UserName=name)
         self.iam("PutUserPolicy", by, UserName=name, PolicyName="own", PolicyDocument=json.dumps(policy))
@@ -329,36 +374,42 @@ class Nodes:
         return {"key": made["AccessKeyId"], "secret": made["SecretAccessKey"]}
 
     def wait_for(self, health: str, at: str = "n1") -> None:
-        """Wait until a node reports this of the cluster."""
+        """Wait until the node `at` reports the given value as the cluster's health."""
         wait_until(lambda: self.request("GET /_admin/v1/cluster", at=at).json.get("health") == health)
 
     def wait_until_moved(self, at: str = "n1") -> None:
-        """Wait until all slots have moved."""
+        """Wait up to five minutes until a membership change has moved all slots to their new nodes."""
         ended = self.amberio("members", "wait", "--timeout", 300, at=at)
         assert ended.code == 0, self.amberio("members", "status", at=at)
 
     def client(self, node: str = "n1", key: str = "AKIAALICE", secret: str | None = None, **config: Any) -> Any:
-        """A boto3 client of S3 for one node. The secret is that in the preset, unless another is given."""
+        """Return a boto3 S3 client for one node, by default with path-style addressing and without retries.
+
+        If `secret` is None, the preset's secret for `key` is used. `config` holds options of botocore's `Config`.
+        """
         secret = secret or next(entry["secret"] for entry in self.preset.keys if entry["access_key_id"] == key)
         return boto_client(
             "s3", self.url(node), Credentials(key, secret), **{"s3": {"addressing_style": "path"}} | config
         )
 
     def scrape(self, node: str = "n1") -> bytes:
-        """A node's metrics."""
+        """Return a node's metrics in the Prometheus text format."""
         return self._monitor(node, "/_metrics").body
 
     def total(self, series: str, *nodes: str) -> float:
-        """The sum of a series, without `amberio_`, over these nodes or all that run."""
+        """Return the sum of a metric over the named nodes, or over all running nodes if none is named.
+
+        `series` is the metric's name without the prefix `amberio_`, followed by its labels exactly as they are scraped.
+        """
         pattern = rf"^amberio_{re.escape(series)} (\S+)".encode()
         return sum(float(re.findall(pattern, self.scrape(node), re.M)[0]) for node in nodes or self.processes)
 
     def cpu_s(self) -> float:
-        """The CPU time of all running nodes so far."""
+        """Return the total CPU time that the running nodes have used so far."""
         return sum(cpu_s(process.pid) for process in self.processes.values())
 
     def peak_mib(self) -> int:
-        """The highest peak memory of any running node."""
+        """Return the highest peak resident memory of any running node."""
         return max(peak_mib(process.pid) for process in self.processes.values())
 
     def _node_entry(self, node: str) -> dict[str, object]:
@@ -367,7 +418,7 @@ class Nodes:
         return {"node_id": node, "bind_addr": self.address(node), "disks": disks, **further}
 
     def _monitor(self, node: str, target: str) -> Reply:
-        """A GET with the root key if the preset closes the monitoring endpoints, and anonymous otherwise."""
+        """Send a GET to a monitoring endpoint, with the root key only if the preset restricts these endpoints."""
         is_closed = "monitoring" in self.preset.sections
         return self.request(f"GET {target}", at=node) if is_closed else self.ask(node, "GET", target)
 
@@ -397,7 +448,7 @@ _Cluster = TypeVar("_Cluster", bound=Nodes)
 
 @contextmanager
 def running(nodes: _Cluster) -> Iterator[_Cluster]:
-    """Start all nodes, and kill them at the end whatever happens."""
+    """Start all nodes of a cluster, yield the cluster, and kill the nodes on exit, even after an error."""
     try:
         nodes.start()
         yield nodes
@@ -407,7 +458,10 @@ def running(nodes: _Cluster) -> Iterator[_Cluster]:
 
 @contextmanager
 def temporary(count: int, **fields: Any) -> Iterator[Nodes]:
-    """A running cluster in a temporary directory, for use outside pytest."""
+    """Yield a running cluster of `count` nodes in a temporary directory, for use outside pytest.
+
+    `fields` are passed to `Nodes`. On exit, the nodes are killed and the directory is deleted.
+    """
     with tempfile.TemporaryDirectory() as directory, running(Nodes(Path(directory), count, **fields)) as nodes:
         yield nodes
 
@@ -427,7 +481,10 @@ def wait_until(
 
 
 def read_files(directory: Path, pattern: str = "**/*") -> dict[Path, bytes]:
-    """The contents of the matching files, except those that a running node renames or deletes meanwhile."""
+    """Return the contents of the files that match a glob pattern, keyed by path.
+
+    A file that a running node renames or deletes during the call is skipped.
+    """
     contents = {}
     for file in filter(Path.is_file, directory.glob(pattern)):
         with suppress(FileNotFoundError):
@@ -436,7 +493,10 @@ def read_files(directory: Path, pattern: str = "**/*") -> dict[Path, bytes]:
 
 
 def boto_client(service: str, url: str, keys: Credentials, verify: str | None = None, **config: Any) -> Any:
-    """A boto3 client without retries. `verify` has the certificates that it trusts."""
+    """Return a boto3 client for a service at `url`, by default without retries.
+
+    `verify` is the path of the CA certificates to trust. `config` holds options of botocore's `Config`.
+    """
     with _SESSION_LOCK:
         return _session().client(
             service,
@@ -452,18 +512,21 @@ def boto_client(service: str, url: str, keys: Credentials, verify: str | None = 
 
 @cache
 def _session() -> boto3.session.Session:
-    """Shared, because loading S3's model takes longer than most tests. Making clients needs a lock."""
+    """Return the shared boto3 session. Hold `_SESSION_LOCK` while creating a client from it.
+
+    The session is shared because loading S3's service model takes longer than most tests.
+    """
     return boto3.session.Session()
 
 
 def cpu_s(pid: int) -> float:
-    """CPU seconds used so far, user and system, by a process and its children, running or ended. See proc(5)."""
+    """Return the user and system CPU seconds used by a process and its running or ended children. See proc(5)."""
     ticks = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:15]
     return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK") + sum(map(cpu_s, children_of(pid)))
 
 
 def children_of(pid: int) -> list[int]:
-    """The processes that the main thread of a process has started."""
+    """Return the ids of the child processes that the main thread of a process has started."""
     return list(map(int, Path(f"/proc/{pid}/task/{pid}/children").read_text().split()))
 
 
@@ -474,6 +537,7 @@ def peak_mib(pid: int) -> int:
 
 
 def blob(path: str) -> str:
+    """Return the URL path at which the native API serves an object."""
     return f"{BLOBS}/{quote(path)}"
 
 
@@ -482,7 +546,7 @@ def _headers(given: Mapping[str, str]) -> dict[str, str]:
 
 
 class ServerProcess:
-    """A running server; `printed` is all its output so far."""
+    """A server process whose stdout and stderr go to the file `output`, and can be read through `printed`."""
 
     def __init__(self, output: Path, command: Sequence[str], stdin: int) -> None:
         self.output = output
@@ -501,7 +565,10 @@ class ServerProcess:
         assert text in self.printed, self.printed
 
     def paste(self, environment: dict[str, str]) -> str:
-        """Run every command line that it printed for that, and return their output. Each must succeed by itself."""
+        """Run the example `aws` and `curl` commands that the server has printed, and return their combined output.
+
+        Every indented line counts as a command. Each runs in its own shell, and must succeed.
+        """
         lines = re.findall("^  (.*)$", self.printed, re.MULTILINE)
         assert [line for line in lines if " aws " in line] and [line for line in lines if line.startswith("curl")]
         done = [subprocess.run(["bash", "-c", line], env=environment, capture_output=True, text=True) for line in lines]
@@ -509,7 +576,7 @@ class ServerProcess:
         return "".join(each.stdout for each in done)
 
     def interrupt(self) -> int:
-        """Send Ctrl-C; return the exit code."""
+        """Send SIGINT to the server as Ctrl-C does, wait until it exits, and return its exit code."""
         self.process.send_signal(signal.SIGINT)
         return self.process.wait(STOP_S)
 
@@ -518,6 +585,7 @@ class ServerProcess:
 def server(
     output: Path, *typed: str, stdin: int = subprocess.DEVNULL, program: Sequence[str] = PROGRAM
 ) -> Iterator[ServerProcess]:
+    """Start the server with the arguments `typed`, yield its process without waiting, and kill it on exit."""
     started = ServerProcess(output, [*program, *typed], stdin)
     try:
         yield started

@@ -1,4 +1,4 @@
-"""For tests of full, lost and restored disks: filling a disk, database queries, and waiting for recovery."""
+"""Functions for tests of full, lost and restored disks, which fill a disk, inspect it, or await a node's recovery."""
 
 import subprocess
 import time
@@ -11,7 +11,7 @@ from integration.support.cluster import HEALTH, WAIT_S, Nodes
 
 
 def fill(disk: Path) -> Path:
-    """Write a file that takes all free space."""
+    """Create a file in `disk` that takes all free space of the file system, and return its path."""
     filler = disk / "filler"
     with filler.open("wb", buffering=0) as file, pytest.raises(OSError, match="No space left"):
         while True:
@@ -20,7 +20,7 @@ def fill(disk: Path) -> Path:
 
 
 def query_number(database: Path, query: str) -> int:
-    """The first number in the result of a query on a node's database."""
+    """Run a read-only query on a node's SQLite database, and return the first column of the first row."""
     connection = apsw.Connection(str(database), flags=apsw.SQLITE_OPEN_READONLY)
     try:
         return int(connection.execute(query).fetchone()[0])
@@ -35,7 +35,7 @@ def disk_generation(nodes: Nodes, node: str, disk: str = "") -> int:
 
 
 def accepted(nodes: Nodes, node: str, disk: str = "") -> int:
-    """The number of paths for which a disk has an accepted head, without the system's own."""
+    """Return the number of paths for which a node's disk has an accepted write, not counting system paths."""
     return query_number(
         nodes.disk(node) / disk / "registers.db",
         "SELECT count(*) FROM registers WHERE accepted_node <> '' AND path NOT LIKE '/%'",
@@ -43,13 +43,13 @@ def accepted(nodes: Nodes, node: str, disk: str = "") -> int:
 
 
 def started(nodes: Nodes, node: str, init: bool = False) -> "subprocess.Popen[bytes]":
-    """Start a node without waiting for it."""
+    """Start a node without waiting for it, and return its process, which `nodes` does not track or kill."""
     with (nodes.root / f"{node}.log").open("ab") as log:
         return subprocess.Popen([*nodes.command(node), *(["--init"] if init else [])], stdout=log, stderr=log)
 
 
 def wait_for_health_text(nodes: Nodes, node: str, text: str) -> None:
-    """Wait until a node that does not serve yet reports this about itself."""
+    """Wait until a node's health endpoint answers with status 503 and a body that contains `text`."""
     end_s = time.monotonic() + WAIT_S
     while True:
         try:
@@ -64,6 +64,7 @@ def wait_for_health_text(nodes: Nodes, node: str, text: str) -> None:
 
 
 def is_back(nodes: Nodes, node: str) -> bool:
+    """Return whether a rejoining node has caught up, and assert that it does not report itself healthy earlier."""
     try:
         is_healthy = nodes.ask(node, "GET", HEALTH).status == 200
         has_caught_up = "\namberio_rejoin_slots_behind 0.0\n" in nodes.scrape(node).decode()
@@ -74,7 +75,7 @@ def is_back(nodes: Nodes, node: str) -> bool:
 
 
 def wait_until_caught_up(nodes: Nodes, node: str) -> None:
-    """Wait until a node has caught up."""
+    """Wait until a rejoining node has caught up on all its slots, or fail with the end of its log."""
     end_s = time.monotonic() + WAIT_S
     while not is_back(nodes, node):
         assert time.monotonic() < end_s, nodes.log(node)[-2000:]

@@ -1,4 +1,4 @@
-"""Starts a node by forking a process that has already imported the server.
+"""A fast way to start a node, by forking a process that has already imported the server.
 
 Importing the server takes about a second of processor time, and the gate starts hundreds of nodes. A forked node is
 still a process of its own, which runs the entry point of `python -m impl.server` with the given arguments.
@@ -25,13 +25,17 @@ _CONTEXT.set_forkserver_preload(
 
 
 def can_fork(command: Sequence[str], variables: Mapping[str, str]) -> bool:
-    """Return whether the command runs the server, with no additional `variables` that only a new interpreter reads."""
+    """Return whether a command can be started by forking, instead of in a new interpreter.
+
+    The command must run the server. Its additional environment `variables` must not include any that only a new
+    interpreter reads (`PYTHON*` and `LD_*`).
+    """
     is_server = tuple(command[: len(PROGRAM)]) == PROGRAM
     return is_server and not any(name.startswith(_INTERPRETER_VARIABLES) for name in variables)
 
 
 class ForkedNode:
-    """The process of a node, whose output is appended to `log`. The methods are those of `subprocess.Popen`."""
+    """A forked node process with a subset of the interface of `subprocess.Popen`. Its output is appended to `log`."""
 
     def __init__(self, command: Sequence[str], environment: Mapping[str, str], log: Path) -> None:
         log.touch()

@@ -29,12 +29,15 @@ TIMEOUT_S = 60.0
 
 
 def credentials(key: str) -> dict[str, str]:
-    """The metadata that authenticates one of KEYS."""
+    """Return the gRPC metadata that authenticates a call with an access key from `KEYS`."""
     return {"x-access-key": key, "x-secret-key": KEYS[key]}
 
 
 class Client:
-    """Calls methods by name, with this metadata. Messages are given by their fields."""
+    """A gRPC client of the `ObjectStore` service that sends `metadata` with every call.
+
+    Callers name the method, and give the fields of the request message as keyword arguments.
+    """
 
     def __init__(self, channel: grpc.Channel, metadata: Mapping[str, str]) -> None:
         self.channel = channel
@@ -42,12 +45,15 @@ class Client:
         self._options = {"metadata": tuple(metadata.items()), "timeout": TIMEOUT_S}
 
     def call(self, method: str, path: str = "", **fields: object) -> Any:
-        """A call with one request. `path` is `bucket/key`."""
+        """Call a method with a single request built from `fields`, and return its response or response stream.
+
+        `path` is the object's `bucket/key`, or "" if the request names no object. A failure raises `grpc.RpcError`.
+        """
         request = GetMessageClass(METHODS[method].input_type)(**_named(path), **fields)
         return getattr(self._stub, method)(request, **self._options)
 
     def upload(self, path: str, pieces: Iterable[bytes], **fields: object) -> grpc.Future:
-        """Begin a PutObjectStream."""
+        """Start a PutObjectStream call that sends `pieces` to `bucket/key`, and return a future of its response."""
 
         def requests() -> Iterator[Any]:
             yield messages.PutObjectRequest(**_named(path), **fields)
@@ -67,7 +73,10 @@ def channel_to(port: int) -> grpc.Channel:
 
 @contextmanager
 def from_address(source_ip: str, port: int) -> Iterator[int]:
-    """A port that forwards one connection to `port`, from another address: grpcio's client cannot choose its own."""
+    """Yield a local port that forwards one connection to `port`, so that the server sees it come from `source_ip`.
+
+    The proxy is needed because grpcio's client cannot choose its source address.
+    """
 
     def forward() -> None:
         near, _ = listening.accept()
@@ -87,13 +96,16 @@ class GrpcNodes(Nodes):
     preset: Preset = presets.GRPC
 
     def grpc(self, node: str = "n1", metadata: Mapping[str, str] | None = None) -> Client:
-        """A client on a connection of its own; Alice's, unless there is other metadata."""
+        """Return a gRPC client with a new connection to a node. If `metadata` is None, it authenticates as Alice."""
         return Client(channel_to(self.ports[node]), credentials("AKIAALICE") if metadata is None else metadata)
 
 
 @contextmanager
 def status(name: str, code: str = "") -> Iterator[dict[str, str]]:
-    """Check that the body ends with this gRPC status, and S3's `code`. Afterwards the dictionary has the trailers."""
+    """Assert that the `with` block raises a gRPC error with the status `name`, and with the S3 `code` if given.
+
+    The yielded dict is filled with the error's trailing metadata when the block ends.
+    """
     trailers: dict[str, str] = {}
     with pytest.raises(grpc.RpcError) as raised:
         yield trailers

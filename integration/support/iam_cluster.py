@@ -18,7 +18,11 @@ from integration.support.presets import OPERATOR, Preset
 
 @dataclass
 class Caller:
-    """Credentials, as IAM or STS returns them. IAM and STS go to the first node, and S3 to the last."""
+    """An identity in a test cluster, with boto3 clients that sign with its credentials.
+
+    `keys` holds the credentials as IAM or STS returns them. The clients `iam` and `sts` use the first node, and `s3`
+    uses the last node.
+    """
 
     nodes: Nodes
     keys: dict[str, Any]
@@ -47,21 +51,30 @@ class Caller:
         return str(self.query("GetCallerIdentity")["Arn"])
 
     def query(self, action: str, **parameters: str) -> Any:
-        """The JSON answer to an action, also to one that boto3 does not know."""
+        """Send a signed IAM or STS action, and return the decoded JSON response, even if it is an error.
+
+        This also works for actions that boto3 does not know.
+        """
         url = f"http://127.0.0.1:{self.nodes.ports['n1']}/"
         request = AWSRequest("POST", url, {"Accept": "application/json"}, {"Action": action, **parameters})
         SigV4Auth(self.credentials, "iam", "us-east-1").add_auth(request)
         return urllib3.request("POST", url, body=request.body, headers=dict(request.headers)).json()
 
     def user(self, name: str, *statements: dict[str, Any]) -> "Caller":
-        """A new user of this account, with a key and an inline policy."""
+        """Create a user with an access key in this account, and return a `Caller` for the user.
+
+        Any `statements` become the user's inline policy.
+        """
         self.iam.create_user(UserName=name)
         if statements:
             self.iam.put_user_policy(UserName=name, PolicyName="own", PolicyDocument=document(*statements))
         return Caller(self.nodes, self.iam.create_access_key(UserName=name)["AccessKey"])
 
     def role(self, name: str, trust: dict[str, Any], *statements: dict[str, Any]) -> str:
-        """The ARN of a new role of this account."""
+        """Create a role in this account, and return its ARN.
+
+        `trust` holds fields of the trust policy's statement, such as `Principal`. `statements` form the inline policy.
+        """
         trusting = document({"Effect": "Allow", "Action": "sts:*", **trust})
         arn = self.iam.create_role(RoleName=name, AssumeRolePolicyDocument=trusting)["Role"]["Arn"]
         self.iam.put_role_policy(RoleName=name, PolicyName="own", PolicyDocument=document(*statements))
@@ -71,7 +84,7 @@ class Caller:
         return Caller(self.nodes, self.sts.assume_role(RoleArn=arn, RoleSessionName="test", **more)["Credentials"])
 
     def bucket(self, *keys: str, **more: str) -> str:
-        """The name of a new bucket with these objects."""
+        """Create a bucket with a small object under each key, and return the bucket's unique name."""
         name = unique_name("bucket-")
         self.s3.create_bucket(Bucket=name, **more)
         for key in keys:
@@ -81,7 +94,7 @@ class Caller:
 
 @dataclass
 class IamNodes(Nodes):
-    """A cluster whose keys file has one root key."""
+    """A test cluster whose credentials file has a single root key, with which `operator` signs."""
 
     preset: Preset = presets.IAM
 
@@ -90,5 +103,5 @@ class IamNodes(Nodes):
         return Caller(self, {"AccessKeyId": OPERATOR[0], "SecretAccessKey": OPERATOR[1]})
 
     def tenant(self, name: str = "") -> Caller:
-        """A new tenant."""
+        """Create a tenant account, with a unique name by default, and return a `Caller` with its access key."""
         return Caller(self, self.operator.query("CreateTenant", TenantName=name or unique_name("t"))["AccessKey"])

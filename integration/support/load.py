@@ -17,7 +17,13 @@ BODY = b"x" * 2000
 
 @contextmanager
 def under_load(nodes: Nodes, at: Sequence[str], think_s: float = 0.1) -> Iterator[list[float]]:
-    """Write at the first node and read at the last; none may fail or be stale. Yields the seconds of each pair."""
+    """Keep writing at the first node of `at` and reading back at the last, during a `with` block.
+
+    A failed request or a stale read raises an error when the block ends. `think_s` is the pause after each read.
+
+    Yields:
+        A growing list with the duration of each write and its read, in seconds.
+    """
     is_over, took_s = Event(), list[float]()
 
     def work() -> None:
@@ -40,7 +46,7 @@ def under_load(nodes: Nodes, at: Sequence[str], think_s: float = 0.1) -> Iterato
 
 
 class LoadBalancer:
-    """Checks the health of each node, over and over."""
+    """A stand-in for a load balancer's health checks. Each call of `check` updates the set of `healthy` nodes."""
 
     def __init__(self, nodes: Nodes) -> None:
         self._nodes = nodes
@@ -57,7 +63,7 @@ class LoadBalancer:
 
 
 class Client:
-    """Writes and reads back; never retries a request."""
+    """A client that writes and reads objects at healthy nodes, and records errors in `failures` without retrying."""
 
     def __init__(self, nodes: Nodes, balancer: LoadBalancer, name: int) -> None:
         self._nodes = nodes
@@ -88,7 +94,7 @@ class Client:
 
 @contextmanager
 def repeating(*steps: object) -> Iterator[None]:
-    """Repeat each step in a thread of its own."""
+    """Call each of the functions `steps` in a loop, each in its own thread, until the `with` block ends."""
     over = threading.Event()
 
     def repeat(step: object) -> None:

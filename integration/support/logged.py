@@ -13,12 +13,15 @@ from integration.support.presets import Preset
 from integration.support.registries import etcd_server
 
 BRISK = {"ship_every_s": 0.05, "lease_s": 1, "trim_after_s": 0.1, "fanout": 3, "hot_bytes": 100_000}
-"""So that a test of some seconds is shipped, trimmed, compacted and purged."""
+"""Log settings under which entries are shipped, trimmed, compacted and purged within a test of a few seconds."""
 
 
 @dataclass
 class Logged(Nodes):
-    """The log decides the buckets `logged` and `other`. `settings` are added to `log`, and `wal` is `storage.wal`."""
+    """A test cluster in which the buckets `logged` and `other` are in the log tier, so a log orders their writes.
+
+    `settings` are merged into the configuration section `log`, and `wal` is the section `storage.wal`.
+    """
 
     preset: Preset = presets.CLOSED
 
@@ -30,7 +33,7 @@ class Logged(Nodes):
         return {"log": log | dict(self.settings), "storage": {"wal": dict(self.wal)}}
 
     def client(self, node: str = "n1", account: str = "root", **headers: object) -> Any:
-        """A boto3 client without retries, which sends `x-amberio-NAME` with each request."""
+        """Return a boto3 S3 client without retries that sends each keyword argument as an `x-amberio-NAME` header."""
         key = f"AKIA{account.upper()}"
         client = super().client(node, key)
 
@@ -42,15 +45,15 @@ class Logged(Nodes):
         return client
 
     def status(self, at: str = "n1") -> Any:
-        """What `amberio log status` shows."""
+        """Return the log's status at a node, as the decoded JSON behind `amberio log status`."""
         return self.request("GET /_admin/v1/log", at=at).json
 
     def await_shipped(self, at: str = "n1") -> None:
-        """Wait until the origin has all entries, and the log none."""
+        """Wait until every log entry has been shipped to the origin and trimmed from the log."""
         wait_until(lambda: (status := self.status(at)).get("last", -1) == status.get("trimmed"))
 
     def write_run(self) -> None:
-        """Make the nodes' directory a run that `checker verify` can check by its `log.ndjson`."""
+        """Write a `run.json` into the cluster's directory, so that `checker verify` can check its `log.ndjson`."""
         (self.root / "run.json").write_text(
             json.dumps({"manifest": "spec/logtiering/manifest.toml", "traces_only": True})
         )
@@ -58,18 +61,21 @@ class Logged(Nodes):
 
 @contextmanager
 def log_in_etcd(directory: Path) -> Iterator[dict[str, object]]:
-    """Run an etcd, and yield the `settings` of nodes that have their log there."""
+    """Run an etcd server, and yield the value of `Logged.settings` that keeps the log in that server."""
     with etcd_server(directory) as etcd:
         yield {"backend": "etcd", "etcd": {"endpoints": list(etcd.endpoints), "maintain": True}}
 
 
 def seq_of(response: Any) -> int:
-    """The sequence number in an answer to boto3."""
+    """Return the log sequence number in the `x-amberio-seq` header of a boto3 response."""
     return int(response["ResponseMetadata"]["HTTPHeaders"]["x-amberio-seq"])
 
 
 def contents(client: Any, bucket: str = "logged") -> dict[str, bytes]:
-    """All objects of a bucket, listed in small pages."""
+    """Return the bodies of all objects in a bucket, by key.
+
+    The bucket is listed in small pages, and the listing must be sorted and free of duplicates.
+    """
     pages = client.get_paginator("list_objects_v2").paginate(Bucket=bucket, PaginationConfig={"PageSize": 7})
     keys = [each["Key"] for page in pages for each in page.get("Contents", ())]
     assert keys == sorted(set(keys))

@@ -12,20 +12,26 @@ _BLOCK = re.compile(r"^ *```\w*\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
 
 
 def runbook_urls() -> dict[str, str]:
-    """The `runbook_url` of each alert, by its name; "" if it has none."""
+    """Return a mapping from each example alert's name to its `runbook_url`, or to "" if it has none."""
     rules = [rule for group in yaml.safe_load(ALERTS.read_bytes())["groups"] for rule in group["rules"]]
     return {rule["alert"]: rule["annotations"].get("runbook_url", "") for rule in rules}
 
 
 def sections(page: str) -> dict[str, str]:
-    """The text below each heading of a page, by its anchor. `page` is a path in the repository."""
+    """Return the text under each subheading of a Markdown page, keyed by the heading's anchor.
+
+    `page` is relative to the repository's root.
+    """
     _, *parts = re.split(r"^##+ (.+)\n", (ROOT / page).read_text(encoding="utf-8"), flags=re.MULTILINE)
     anchors = (re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-") for heading in parts[::2])
     return dict(zip(anchors, parts[1::2], strict=True))
 
 
 def commands(url: str, after: str = "") -> list[str]:
-    """The lines of the first block in the section `PAGE#ANCHOR` that follows the words `after`."""
+    """Return the command lines of the first code block after the text `after` in a section of the manual.
+
+    `url` has the form `PAGE#ANCHOR`. Continuation lines are joined. An assertion fails if there is no such block.
+    """
     page, _, anchor = url.partition("#")
     text = sections(page)[anchor]
     block = _BLOCK.search(text, text.find(after)) if after in text else None

@@ -19,9 +19,19 @@ from impl.origin.definition import SITE_START
 from integration.support.cluster import WAIT_S
 
 Fault = Literal["throttle", "fail", "lose", "refuse", "cut", "damage", "unsaid", "no-upload", "conflict", "deny"]
-"""What happens to a request: 503 SlowDown; 500; executed, but the connection cut; 403; the connection cut before
-anything; one bit of the answer's body flipped; a 200 with a 500 in its body, as S3 may answer when it completes an
-upload; 404 NoSuchUpload, for which moto has a 500; 412, whatever the condition; 403 AccessDenied."""
+"""A fault that the Moto server can inject into one request.
+
+- `throttle`: Respond with 503 SlowDown.
+- `fail`: Respond with 500 InternalError.
+- `lose`: Execute the request, and close the connection without a response.
+- `refuse`: Respond with 403 InvalidAccessKeyId.
+- `cut`: Close the connection without executing the request.
+- `damage`: Flip one bit of the response's body.
+- `unsaid`: Respond with status 200 and an InternalError in the body, as S3 may when it completes an upload.
+- `no-upload`: Respond with 404 NoSuchUpload, which Moto itself reports as a 500.
+- `conflict`: Respond with 412 PreconditionFailed, whatever the condition.
+- `deny`: Respond with 403 AccessDenied.
+"""
 
 XML = "<?xml version='1.0' encoding='UTF-8'?><Error><Code>{code}</Code><Message>as the test wants</Message></Error>"
 RESPONSES = {
@@ -35,10 +45,15 @@ RESPONSES = {
 
 
 class Moto:
-    """The server, and a `client` of its own. `trouble` decides the fate of each request, given its WSGI environment.
+    """A running Moto S3 server that records requests and injects faults. Its writes are atomic, as in S3.
 
-    `hold_s` delays each request in the server; `seen` lists the requests that arrived, and `most` is the highest number
-    in progress at once. `received_bytes` and `sent_bytes` count bodies. Writes are atomic, as in S3.
+    Attributes:
+        client: A boto3 client of this server.
+        trouble: A function that gets each request's WSGI environment, and returns the `Fault` to inject or None.
+        hold_s: The delay before each request is handled.
+        seen: The requests so far, each as "METHOD path?query".
+        most: The highest number of requests that were in progress at once.
+        received_bytes, sent_bytes: The total sizes of the request bodies and of the response bodies.
     """
 
     def __init__(self) -> None:
@@ -46,7 +61,7 @@ class Moto:
         self.hold_s = 0.0
         self.seen: list[str] = []
         self.seen_of_site: list[str] = []
-        """The requests for fences and checkpoints, which count nowhere else."""
+        """The requests for a cluster's fence and checkpoints, which `seen` and the other counters leave out."""
         self.most = self.received_bytes = self.sent_bytes = 0
         self._writing = threading.Lock()
         self._now = 0
@@ -66,7 +81,7 @@ class Moto:
         self._server.server_close()
 
     def reset(self) -> None:
-        """Remove all faults, and forget the requests seen."""
+        """Stop injecting faults and delays, and clear the recorded requests and counters. Stored objects remain."""
         self.trouble = lambda _: None
         self.hold_s = 0.0
         self.seen, self.seen_of_site = [], []
@@ -131,7 +146,7 @@ def _cut(environ: dict[str, Any]) -> None:
 
 @contextmanager
 def running() -> Iterator[Moto]:
-    """Run a server for the duration of the `with` statement; parts of uploads may be small."""
+    """Run a Moto S3 server during a `with` block, with the minimum size of an upload's part lowered to one byte."""
     logging.getLogger("werkzeug").setLevel(logging.CRITICAL)
     smallest, moto.s3.models.S3_UPLOAD_PART_MIN_SIZE = moto.s3.models.S3_UPLOAD_PART_MIN_SIZE, 1
     server = Moto()
@@ -144,7 +159,7 @@ def running() -> Iterator[Moto]:
 
 @contextmanager
 def stalled(moto: Moto) -> Iterator[None]:
-    """The origin answers only after the block."""
+    """Reset the Moto server, and make it hold all requests until the `with` block ends."""
     ended = threading.Event()
     moto.reset()
     moto.trouble = lambda _: None if ended.wait(2 * WAIT_S) else "cut"
@@ -155,5 +170,5 @@ def stalled(moto: Moto) -> Iterator[None]:
 
 
 def in_xml(key: str) -> str:
-    """The key without characters that XML cannot represent, or that moto cannot find. S3 supports them all."""
+    """Return the key with "-" in place of each character that XML or Moto cannot handle, although S3 can."""
     return key.translate(dict.fromkeys((*range(0x09), *range(0x0A, 0x20), 0xFFFE, 0xFFFF), "-"))

@@ -20,7 +20,10 @@ CONTROL = f"/v20180820/tags/arn%3Aaws%3As3%3A%3A%3A{BUCKET}"
 
 
 def served() -> Iterator[tuple[str, str]]:
-    """A method and a URL for each operation of each API."""
+    """Yield an HTTP method and a request target for each operation of the server's APIs.
+
+    The console's pages and the lakehouse APIs are left out.
+    """
     settings = msgspec.structs.replace(SETTINGS, console=ConsoleSettings(enabled=False))  # its pages are public
     context = MagicMock(settings=settings, **{"store.registers.backlog.registers": 0})
     path, origins = MagicMock(context=context), MagicMock(context=context)
@@ -35,7 +38,7 @@ def served() -> Iterator[tuple[str, str]]:
 
 
 def s3_served() -> Iterator[tuple[str, str]]:
-    """The same for each operation of S3."""
+    """Yield an HTTP method and a request target for each S3 operation."""
     paths = {"service": "/", "bucket": f"/{BUCKET}", "object": f"/{BUCKET}/{KEY}", "control": CONTROL}
     for method, about, sub_resource in dict.fromkeys(row.place for row in OPERATIONS):
         yield method, paths[about] + (f"?{sub_resource}" if sub_resource else "")

@@ -1,4 +1,4 @@
-"""MinIO and SeaweedFS from conda-forge, with one access key. By default each is one process."""
+"""Context managers that run MinIO or SeaweedFS from conda-forge, by default as one process with one access key."""
 
 import os
 import subprocess
@@ -16,7 +16,7 @@ from tracegen.backends.spawning import free_ports
 
 @contextmanager
 def minio(home: Path, key_id: str, secret: str, nodes: int = 1) -> Iterator[int]:
-    """Yields the port of S3. Each node has one drive."""
+    """Run a MinIO cluster under `home`, with one drive for each node, and yield the first node's S3 port."""
     ports = free_ports(nodes)
     drives = [f"http://127.0.0.1:{port}{home}/{port}" for port in ports] if nodes > 1 else [f"{home}/data"]
     program = from_conda_forge("minio", "minio-server")
@@ -36,7 +36,10 @@ def minio(home: Path, key_id: str, secret: str, nodes: int = 1) -> Iterator[int]
 
 @contextmanager
 def seaweedfs(home: Path, key_id: str, secret: str, copies: int = 1) -> Iterator[tuple[int, list[str]]]:
-    """Yields the port of S3, and the command of the store's shell. Each copy of the bodies has a volume server."""
+    """Run SeaweedFS under `home`, and yield its S3 port and the command line of its `weed shell`.
+
+    `copies` is both the number of copies of each object and the number of volume servers.
+    """
     weed = from_conda_forge("weed", "seaweedfs")
     names = [f"{part}.port{end}" for part in ("master", "volume", "filer", "s3") for end in ("", ".grpc")]
     ports = dict(zip(names, free_ports(len(names)), strict=True))

@@ -16,7 +16,7 @@ BUILD_S = 3600.0
 
 @cache
 def _why_not(*commands: str) -> str | None:
-    """Why these commands are missing, or None if they are not. Installs them where that is allowed."""
+    """Install missing commands if that is allowed, and return why any is still missing, or None if all exist."""
     done = subprocess.run(
         [ROOT / "ci" / "debian-packages", *commands], capture_output=True, text=True, timeout=INSTALL_S, check=False
     )
@@ -24,16 +24,20 @@ def _why_not(*commands: str) -> str | None:
 
 
 def need(*commands: str) -> None:
-    """Skip the test, with the reason, if these commands are missing. See ci/debian-packages."""
+    """Make sure that commands are installed, or skip the test with the reason why they cannot be.
+
+    Each argument is `command`, or `command=package` if the Debian package has another name. See ci/debian-packages.
+    """
     reason = _why_not(*commands)
     if reason is not None:
         pytest.skip(reason)
 
 
 def unpacked(*packages: str) -> Path:
-    """A directory with the files of these Debian packages, which are not installed. Skips the test if apt has none.
+    """Download and unpack Debian packages without installing them, and return the directory with their files.
 
-    All are of the version that apt offers for the first one, so they fit together whatever this machine has installed.
+    All packages get the version that apt offers for the first one, so they are compatible whatever this machine has
+    installed. The test is skipped if the download fails.
     """
     script = """
         version=$(apt-cache show --no-all-versions "$1" | sed -n 's/^Version: //p')
@@ -43,9 +47,10 @@ def unpacked(*packages: str) -> Path:
 
 
 def from_debian_release(release: str, package: str) -> Path:
-    """A directory with the files of a package from another release of Debian. Skips the test if apt cannot get it.
+    """Download and unpack a package from another Debian release, and return the directory with its files.
 
-    It comes from this machine's mirror, and without its dependencies. The machine's own package lists stay as they are.
+    The package comes from this machine's mirror, without its dependencies. The machine's own package lists are not
+    changed. The test is skipped if the download fails.
     """
     script = """
         mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | head -n 1)
@@ -59,7 +64,10 @@ def from_debian_release(release: str, package: str) -> Path:
 
 
 def _downloaded(name: str, script: str, *arguments: str) -> Path:
-    """The files of the Debian packages that a script downloads. It runs only the first time."""
+    """Run a script that downloads Debian packages, unpack them, and return their directory.
+
+    The result is cached under `name`, so the script runs only once. The test is skipped if the script fails.
+    """
     place = ROOT / ".venv-clients" / name
     script += 'for file in *.deb; do dpkg-deb --extract "$file" files; done'
     if not place.exists():
@@ -74,9 +82,13 @@ def _downloaded(name: str, script: str, *arguments: str) -> Path:
 
 
 def from_conda_forge(command: str, package: str = "", pattern: str = "") -> str:
-    """The path of a program that Debian lacks. Installs it with micromamba, or skips the test.
+    """Return the path of a program that Debian lacks, installing it from conda-forge if necessary.
 
-    By default, its `package` has its name, and the `pattern` of its file there is `bin/COMMAND`.
+    The test is skipped if micromamba is missing or cannot install the program.
+
+    Args:
+        package: The conda package. The default is the command's name.
+        pattern: A glob pattern for the program's file within the package. The default is `bin/COMMAND`.
     """
     package, pattern = package or command, pattern or f"bin/{command}"
     place = ROOT / ".venv-clients" / package
@@ -91,7 +103,10 @@ def from_conda_forge(command: str, package: str = "", pattern: str = "") -> str:
 
 
 def from_crate(crate: str, version: str) -> str:
-    """The path of the program in a Rust crate. Builds it, without optimisation as that is faster, or skips the test."""
+    """Return the path of a Rust crate's program, building it if necessary, or skip the test if the build fails.
+
+    The build is not optimised, so that it finishes sooner.
+    """
     need("cargo", "cc=build-essential")
     place = ROOT / ".venv-clients" / f"{crate}-{version}"
     if not (place / "bin" / crate).exists():

@@ -1,4 +1,7 @@
-"""Real registries and logs for tests: Debian's redis-server and etcd, each with its own port and directory."""
+"""Real Redis and etcd servers from Debian, which tests use as cluster registries and as logs.
+
+Each server has its own port and directory.
+"""
 
 import base64
 import json
@@ -29,7 +32,10 @@ def need_servers() -> None:
 
 @contextmanager
 def redis_server(directory: Path, *arguments: str, tls: Mapping[str, str] | None = None) -> Iterator[RedisSettings]:
-    """Run a redis-server, and yield its settings; with a certificate, it accepts TLS only."""
+    """Run a Redis server with additional command-line `arguments`, and yield the settings for connecting to it.
+
+    If `tls` gives a `certificate_file` and a `key_file`, the server accepts only TLS connections.
+    """
     need_servers()
     (port,) = free_ports(1)
     ports = ["--port", str(port)]
@@ -46,7 +52,12 @@ def redis_server(directory: Path, *arguments: str, tls: Mapping[str, str] | None
 def etcd_server(
     directory: Path, *arguments: str, tls: Mapping[str, str] | None = None, ports: Sequence[int] = ()
 ) -> Iterator[EtcdSettings]:
-    """Run an etcd cluster of one member, and yield its settings. With a certificate, clients must present it, too."""
+    """Run an etcd cluster of one member, and yield the settings for connecting to it.
+
+    Args:
+        tls: A `certificate_file` and a `key_file`, which the server uses and which clients must also present.
+        ports: The client port and the peer port. By default, free ports are chosen.
+    """
     need_servers()
     client, peer = (Address("127.0.0.1", port) for port in ports or free_ports(2))
     settings, log = EtcdSettings((f"{'https' if tls else 'http'}://{client}",)), directory / "etcd.log"
@@ -65,7 +76,7 @@ def etcd_server(
 
 
 def lock_etcd(endpoint: str) -> None:
-    """Turn on authentication: from now on etcd serves only USER (and root), with PASSWORD."""
+    """Enable authentication on an etcd server, so that it serves only `USER` and root, both with `PASSWORD`."""
     everything = {"permType": "READWRITE", "key": b"\0", "range_end": b"\0"}
     steps: tuple[tuple[str, dict[str, object]], ...] = (
         ("user/add", {"name": "root", "password": PASSWORD}),
@@ -81,7 +92,10 @@ def lock_etcd(endpoint: str) -> None:
 
 
 def ask_etcd(endpoint: str, target: str, /, **request: object) -> Any:
-    """The response of etcd's JSON gateway. `bytes` are encoded as it expects."""
+    """Post a request to `/v3/TARGET` of etcd's JSON gateway, and return the decoded response.
+
+    Values of type `bytes` in the request are sent as base64, as the gateway expects.
+    """
     body = json.dumps(request, default=lambda raw: base64.b64encode(raw).decode()).encode()
     with urllib.request.urlopen(f"{endpoint}/v3/{target}", body, timeout=START_S) as response:
         return json.load(response)

@@ -14,6 +14,7 @@ TIMEOUT_S = 400
 
 
 def verified(run: Path) -> Verdict:
+    """Run `checker verify` on a run's directory and return the verdict, whether or not the run is accepted."""
     command = [str(BIN / "checker"), "verify", str(run), "--json"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, cwd=ROOT)
     return msgspec.json.decode(done.stdout, type=Verdict)

@@ -41,13 +41,13 @@ def bucket(s3: Any) -> str:
 
 
 def everywhere(nodes: Nodes) -> list[Any]:
-    """A client for each node."""
+    """Return one boto3 S3 client for each node of the cluster."""
     return [nodes.client(node) for node in nodes.names]
 
 
 @contextmanager
 def refused(code: str, status: int | None = None) -> Iterator[None]:
-    """Check that the body of the `with` statement gets this S3 error."""
+    """Assert that the `with` block raises a boto3 error with this S3 code, and with this HTTP status if given."""
     try:
         yield
     except botocore.exceptions.ClientError as error:
@@ -59,7 +59,10 @@ def refused(code: str, status: int | None = None) -> Iterator[None]:
 
 
 def who(nodes: Nodes, name: str) -> Any:
-    """A client for one of the callers; each uses a different node, if there are several."""
+    """Return a boto3 S3 client for the caller "owner" (Alice), "other" (Bob) or "nobody" (anonymous).
+
+    Each caller uses a different node if the cluster has enough nodes.
+    """
     node = nodes.names[("owner", "other", "nobody").index(name) % len(nodes.names)]
     match name:
         case "owner":
@@ -70,7 +73,7 @@ def who(nodes: Nodes, name: str) -> Any:
 
 
 def outcome(act: Any, **arguments: Any) -> str:
-    """The error's code, or `ok`."""
+    """Call a boto3 method with `arguments`, and return "ok" if it succeeds or the S3 error code if it fails."""
     try:
         act(**arguments)
     except botocore.exceptions.ClientError as error:
@@ -79,6 +82,8 @@ def outcome(act: Any, **arguments: Any) -> str:
 
 
 def policy_of(bucket: str, statements: list[dict[str, Any]]) -> str:
+    """Return a bucket policy as JSON. Each `Resource` in `statements` is a suffix for the bucket's ARN, like "/*"."""
+
     def resource(after: str) -> str:
         return f"arn:aws:s3:::{bucket}{after}"
 

@@ -1,4 +1,4 @@
-"""Clusters that origin to a moto bucket, and what any S3 client sees in it."""
+"""Test clusters whose default origin is a bucket in Moto, and functions that read that bucket directly."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -13,7 +13,10 @@ from integration.support.moto_server import Moto
 
 @dataclass
 class TieredNodes(Nodes):
-    """A cluster that ships to a moto bucket."""
+    """A test cluster that copies its objects to the Moto bucket `bucket` at `endpoint`.
+
+    `archive` holds additional settings for the configuration section of that name.
+    """
 
     endpoint: str = ""
     bucket: str = ""
@@ -29,13 +32,14 @@ class TieredNodes(Nodes):
 
 
 def tiered(moto: Moto, root: Path, count: int, **archive: object) -> TieredNodes:
+    """Create a bucket in Moto, and return an unstarted cluster that has the bucket as its default origin."""
     bucket = f"origin-{root.name.lower().replace('_', '-')}"[:60]
     moto.client.create_bucket(Bucket=bucket)
     return TieredNodes(root, count, endpoint=moto.url, bucket=bucket, archive=archive)
 
 
 def at_origin(moto: Moto, nodes: TieredNodes, path: str) -> Any:
-    """What any S3 client reads in the origin: the body, its type and metadata; None if there is nothing."""
+    """Read an object directly from the origin, and return (body, content type, metadata), or None if it is absent."""
     try:
         response = moto.client.get_object(Bucket=nodes.bucket, Key=path)
     except ClientError as error:

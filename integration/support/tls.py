@@ -25,7 +25,7 @@ OPTIONS = {"httptools": (), "tornado": ("--http-server=tornado",)}
 
 @dataclass
 class TlsNodes(Nodes):
-    """Nodes with TLS on a second port; `files` are their certificate and key."""
+    """A test cluster that serves TLS on a second port, with the `certificate_file` and `key_file` in `files`."""
 
     preset: Preset = presets.S3
 
@@ -40,13 +40,19 @@ class TlsNodes(Nodes):
         return {"tls": self.files}
 
     def by_tls(self, verify: str) -> Any:
-        """A boto3 client that trusts the certificates in `verify`."""
+        """Return a boto3 S3 client for n1's TLS port that trusts the certificates in the file `verify`."""
         url, keys = f"https://127.0.0.1:{self.tls_port}", Credentials("AKIAALICE", KEYS["AKIAALICE"])
         return boto_client("s3", url, keys, verify, s3={"addressing_style": "path"}, signature_version="s3v4")
 
 
 def certificate(directory: Path, name: str, password: bytes | None = None) -> dict[str, str]:
-    """Make a self-signed certificate for 127.0.0.1 and localhost, and its key, as files."""
+    """Write a self-signed certificate for 127.0.0.1 and localhost, valid for an hour, and its private key.
+
+    If `password` is given, the key is encrypted with it.
+
+    Returns:
+        The two paths, under the keys `certificate_file` and `key_file`.
+    """
     key = ec.generate_private_key(ec.SECP256R1())
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
     now = datetime.now(UTC)
@@ -84,7 +90,7 @@ def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
 
 @dataclass(frozen=True)
 class Authority:
-    """A certificate authority; see `authority`."""
+    """A certificate authority for tests, which `authority` creates and `signed` uses to issue certificates."""
 
     name: x509.Name
     key: ec.EllipticCurvePrivateKey
@@ -98,7 +104,13 @@ def signed(
     addresses: Sequence[str] = (),
     lifetime: timedelta = timedelta(days=365),
 ) -> dict[str, Path]:
-    """Make a certificate for these IP addresses and its key, as files. Without an `issuer`, it is self-signed."""
+    """Write a certificate for the given IP addresses, signed by `issuer`, and its private key.
+
+    If `issuer` is None, the result is a self-signed CA certificate.
+
+    Returns:
+        The two paths, under the keys `certificate_file` and `key_file`.
+    """
     key, subject, now = ec.generate_private_key(ec.SECP256R1()), _named(name), datetime.now(UTC)
     made = (
         x509.CertificateBuilder()
@@ -128,7 +140,7 @@ def _named(name: str) -> x509.Name:
 
 
 def authority(directory: Path, name: str) -> Authority:
-    """A new one, with its files in the directory."""
+    """Create a certificate authority, and write its self-signed certificate and its key into `directory`."""
     files = signed(directory, name, None)
     key = serialization.load_pem_private_key(files["key_file"].read_bytes(), None)
     assert isinstance(key, ec.EllipticCurvePrivateKey)
@@ -136,6 +148,9 @@ def authority(directory: Path, name: str) -> Authority:
 
 
 def of_an_authority(directory: Path, name: str) -> dict[str, Path]:
-    """The three files for `peer_tls`, from a new authority."""
+    """Issue a certificate from a new authority, and return the paths that the section `peer_tls` needs.
+
+    The keys are `certificate_file`, `key_file` and `ca_file`.
+    """
     issuer = authority(directory, f"{name}-ca")
     return {**signed(directory, name, issuer), "ca_file": issuer.certificate_file}

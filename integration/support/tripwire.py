@@ -1,7 +1,7 @@
 """A proxy between a client and its node that triggers an action once, after a given number of bytes.
 
-So a test can break something in the middle of a client's job, at a point defined by the job itself, whatever the client
-and its speed. Nothing has to be timed, and the client cannot get past that point before the action is done.
+The proxy lets a test inject a fault at a fixed point of a client's work, whatever the client's speed. The test needs no
+timing, and the client cannot get past that point until the action has finished.
 """
 
 import socket
@@ -12,7 +12,10 @@ PIECE_BYTES = 256 * 1024
 
 
 class Tripwire:
-    """A TCP proxy. Calls `pull` once `after_bytes` have passed, both ways together; `beyond_bytes` came later."""
+    """A TCP proxy from `port` to `target_port` that calls `pull` once, when `after_bytes` have passed through it.
+
+    Both directions count, and all traffic pauses during the call. `beyond_bytes` counts the traffic after the call.
+    """
 
     def __init__(self, target_port: int, after_bytes: int, pull: Callable[[], None]) -> None:
         self.beyond_bytes = 0

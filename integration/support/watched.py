@@ -1,4 +1,7 @@
-"""A cluster with everything that has metrics, whose maintenance runs often, and a workload that touches most of it."""
+"""A test cluster with every feature that has metrics, and workloads that exercise most of those features.
+
+Background maintenance runs frequently, so that its metrics change during a test.
+"""
 
 import json
 import random
@@ -21,7 +24,10 @@ _PRESET = Preset((*presets.GRPC.keys, ROOT_KEY), presets.GRPC.sections)
 
 @dataclass
 class WatchedNodes(GrpcNodes):
-    """Nodes with two disks each. They origin all paths except those below `local/`."""
+    """A cluster for tests of metrics, with two disks on each node and frequent background maintenance.
+
+    All paths except those under `local/` are written back to an origin in the directory `archive`.
+    """
 
     preset: Preset = _PRESET
     disk_names: tuple[str, ...] = ("a", "b")
@@ -45,7 +51,7 @@ class WatchedNodes(GrpcNodes):
         return {"archive": archive, "cache": {"size_bytes": 1}, "healing": healing}
 
     def work(self) -> None:
-        """A few requests by S3 and gRPC, of which one fails."""
+        """Send a few gRPC and S3 requests, which create the object `bucket/large` and include one failing GET."""
         client, keys = self.grpc(), credentials("AKIAALICE")
         client.call("CreateBucket", bucket={"name": "bucket"})
         client.call("PutObject", "bucket/large", data=random.randbytes(PART_BYTES))
@@ -53,13 +59,16 @@ class WatchedNodes(GrpcNodes):
             assert self.ask("n2", method, f"/bucket/{key}", b"", keys).status == expected
 
     def allow_rules(self) -> None:
-        """Before the start: make lifecycle passes frequent, and the cluster a target of its own replication."""
+        """Configure frequent lifecycle passes, and a replication target that points at this same cluster.
+
+        Call this before the nodes start.
+        """
         key = {"access_key_id": "AKIAALICE", "secret_access_key": KEYS["AKIAALICE"], "accounts": ["*"]}
         target = {"name": "self", "kind": "s3", "url": f"http://127.0.0.1:{self.ports['n2']}", "allow_http": True}
         self.s3 = {"rules": {"lifecycle_every_s": 1, "targets": [target | key]}}
 
     def set_rules(self) -> None:
-        """Replicate the bucket `source` to `replicas`, where objects expire at once."""
+        """Create the bucket `source`, and replicate it to a new bucket `replicas` whose objects expire immediately."""
         s3, on = self.client(), {"Status": "Enabled", "Prefix": ""}
         for bucket in ("source", "replicas"):
             s3.create_bucket(Bucket=bucket, ObjectLockEnabledForBucket=True)
@@ -79,7 +88,7 @@ class WatchedNodes(GrpcNodes):
         s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": etag}]})
 
     def authenticate(self) -> None:
-        """A call to IAM, a denial, and enough signed requests for one to be timed."""
+        """Send an IAM call, a request that is denied, and enough signed requests for one to be sampled for timing."""
         assert self.ask("n1", "POST", "/", b"Action=ListUsers", credentials("AKIAALICE")).status == 200
         assert self.ask("n1", "GET", "/bucket").status == 403
         s3 = self.client()
@@ -87,7 +96,10 @@ class WatchedNodes(GrpcNodes):
             s3.head_bucket(Bucket="bucket")
 
     def use_the_cache(self) -> None:
-        """Attach `cached` to the cluster's own `bucket`, unless it is, and read what `work` has written there."""
+        """Read the object that `work` has written through a caching bucket named `cached`.
+
+        If necessary, `cached` is first attached to the cluster's own bucket `bucket` as its origin.
+        """
         key = {"access_key_id": "AKIAALICE", "secret_access_key": KEYS["AKIAALICE"]}
         origin = {"url": "s3://bucket", "endpoint_url": f"http://127.0.0.1:{self.ports['n2']}", **key}
         root = {"Authorization": f"Bearer {ROOT_KEY['token']}"}
@@ -95,13 +107,13 @@ class WatchedNodes(GrpcNodes):
         assert self.ask("n1", "GET", "/cached/large", b"", root).status == 200
 
     def use_a_volume(self) -> None:
-        """Create a volume, unless it exists, and discard its sector."""
+        """Create a block volume of one sector unless it exists, and discard that sector."""
         path, root = "/_admin/v1/volumes/disk", {"Authorization": f"Bearer {ROOT_KEY['token']}"}
         self.ask("n1", "PUT", path, b'{"size_bytes": 512}', root)
         assert self.ask("n1", "POST", f"{path}/delta", b'{"pieces": [{"start": 0, "end": 512}]}', root).status == 200
 
     def use_tables(self) -> None:
-        """After `work`: a commit to a table, and a request that Delta Sharing refuses."""
+        """Commit to an Iceberg table, and send a request that Delta Sharing refuses. Call `work` first."""
         table = b'{"name": "t", "schema": {"type": "struct", "fields": []}}'
         commit = b'{"updates": [{"action": "set-properties", "updates": {"a": "b"}}]}'
         for url, body in (("", b'{"namespace": ["n"]}'), ("/n/tables", table), ("/n/tables/t", commit)):
@@ -109,7 +121,7 @@ class WatchedNodes(GrpcNodes):
         assert self.ask("n1", "GET", "/delta-sharing/v1/shares").status == 401
 
     def assert_moved(self, *families: Family, by: Callable[[], object] = lambda: None) -> None:
-        """Repeat `by` until each family has had a value other than 0 on a running node."""
+        """Call `by` repeatedly until each metric family has been nonzero on some node, or fail after a timeout."""
         still, end_s = {family.name for family in families}, time.monotonic() + TIMEOUT_S
         while still:
             assert time.monotonic() < end_s, f"still 0: {sorted(still)}"
@@ -119,5 +131,5 @@ class WatchedNodes(GrpcNodes):
 
 
 def watched(root: Path) -> WatchedNodes:
-    """Three nodes. Few slots make a pass of the maintenance short."""
+    """Return an unstarted three-node cluster for tests of metrics, with few slots to keep maintenance passes short."""
     return WatchedNodes(root, 3, replication={"total_slots": 16}, limits={"cache_bytes": 4096})

@@ -1,4 +1,4 @@
-"""A webhook that keeps the events it is sent."""
+"""A webhook server that records the bucket notifications that it receives."""
 
 import json
 import threading
@@ -11,7 +11,10 @@ TOKEN = "webhook-token"
 
 
 class Webhook(HTTPServer):
-    """Answers 503 while it `is_down`, and 401 without TOKEN."""
+    """An HTTP server that collects S3 event notifications in `records`.
+
+    The server answers 503 while `is_down` is true, and 401 to a request without the bearer token `TOKEN`.
+    """
 
     request_queue_size = 64
 
@@ -21,12 +24,15 @@ class Webhook(HTTPServer):
         self.is_down = False
 
     def target(self) -> dict[str, object]:
-        """Its entry in `s3.rules.targets`."""
+        """Return the entry for `s3.rules.targets` that defines this webhook as the target "hook"."""
         url = f"http://127.0.0.1:{self.server_port}/events"
         return {"name": "hook", "url": url, "allow_http": True, "token": TOKEN, "accounts": ["AKIAALICE"]}
 
     def of(self, bucket: str) -> list[dict[str, Any]]:
-        """The objects in a bucket's events, each with its `event`, in the order of their first arrival."""
+        """Return the events received for a bucket, without duplicates, in order of first arrival.
+
+        Each item is the notification's `object` entry, with the event's name added under the key `event`.
+        """
         own = [record for record in self.records if record["s3"]["bucket"]["name"] == bucket]
         events = [record["s3"]["object"] | {"event": record["eventName"]} for record in own]
         return [event for at, event in enumerate(events) if event not in events[:at]]
@@ -49,7 +55,7 @@ class _Handler(BaseHTTPRequestHandler):
 
 @contextmanager
 def webhook() -> Iterator[Webhook]:
-    """Serve one on a free port."""
+    """Run a `Webhook` on a free port for the duration of a `with` block."""
     with Webhook() as server:
         threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
         try:

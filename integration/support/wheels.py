@@ -1,4 +1,7 @@
-"""Wheels of this tree, or of an earlier revision. A build writes into its source, so it is made from a copy."""
+"""Functions that build wheels of the working tree or of an earlier revision.
+
+A build writes into its source directory, so wheels are built from a copy.
+"""
 
 import os
 import shutil
@@ -10,13 +13,13 @@ from integration.support.packages import ROOT
 
 
 def tracked() -> list[Path]:
-    """The files that are in the repository, or would be added to it."""
+    """Return the relative paths of the working tree's files that Git tracks, or would add as they are not ignored."""
     names = run("git", "ls-files", "--cached", "--others", "--exclude-standard", cwd=ROOT, env=os.environ).splitlines()
     return [Path(name) for name in names if (ROOT / name).exists()]
 
 
 def copy_of_tree(folder: Path) -> Path:
-    """Copy those files into a folder, and return that."""
+    """Copy the working tree into `folder`, without the files that Git ignores, and return `folder`."""
     for name in tracked():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / name, folder / name)
@@ -24,7 +27,7 @@ def copy_of_tree(folder: Path) -> Path:
 
 
 def copy_of_revision(folder: Path, revision: str) -> Path:
-    """The same for the files of a commit."""
+    """Create `folder`, extract the files of a Git revision into it, and return it."""
     folder.mkdir()
     run("git", "archive", "--output", archive := folder / "source.tar", revision, cwd=ROOT, env=os.environ)
     shutil.unpack_archive(archive, folder)
@@ -32,7 +35,7 @@ def copy_of_revision(folder: Path, revision: str) -> Path:
 
 
 def build_wheel(source: Path) -> Path:
-    """Build the source archive and from that the wheel, as `make dist` does, in `source`/dist."""
+    """Build a source archive and from it a wheel in `source/dist`, as `make dist` does, and return the wheel's path."""
     run(ROOT / "ci/uv", "build", "--no-build-isolation", "--python", sys.executable, cwd=source, env=os.environ)
     (built,) = source.glob("dist/*.whl")
     return built

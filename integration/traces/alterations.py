@@ -1,9 +1,9 @@
-"""For every field of every kind of event: how a trace may be falsified there, and how the checker must react.
+"""A table of the ways to falsify each field of each kind of trace event, and of how the checker must react.
 
-A table, because each field is caught in its own way. If earlier events determine the field's value, the altered event
-is refused. If not, the first event that contradicts it is: `at` is the kind of that event, and `its` the field there.
-`rule` is empty if the replay refuses; then `false` is the beginning of the false condition's text. An alteration that
-would leave an allowed behaviour is no corruption: its `value` returns NOWHERE.
+A table is needed because each field is caught in its own way. If earlier events determine the field's value, the
+checker must refuse the altered event itself. Otherwise it must refuse the first event that contradicts the altered one.
+A change that would leave a behaviour which the spec allows is not a corruption, and is excluded. `Alteration` describes
+the table's entries.
 """
 
 from collections.abc import Callable
@@ -22,7 +22,7 @@ NODES: Final = ("n1", "n2", "n3")
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """A place for a corruption: one event of a behaviour."""
+    """An event at which a trace might be corrupted, together with the behaviour (one path's trace) that contains it."""
 
     behaviour: Behaviour
     entry: TraceEntry
@@ -40,7 +40,7 @@ class Site:
         return self.behaviour.effects(self.entry)
 
     def ballots(self) -> list[Any]:
-        """The ballots that occurred up to here, latest first."""
+        """Return the distinct ballots in the events up to and including this one, most recently introduced first."""
         found: list[Any] = []
         for entry in [*self.before, self.entry]:
             for name, domain in MANIFEST.kinds[entry.kind].fields.items():
@@ -55,7 +55,16 @@ Where = Callable[[Site], bool]
 
 @dataclass(frozen=True, slots=True)
 class Alteration:
-    """One way to alter one field of one kind of event."""
+    """A way to falsify one field of one kind of trace event, with the refusal that the checker must give.
+
+    Attributes:
+        variant: A short description of the change.
+        value: A function that returns the new value for an event, or `NOWHERE` if the change does not apply there.
+        false: The start of the text of the spec's condition that TLC must find false.
+        rule: The checker's rule that must refuse the trace, or "" if the replay in TLC must refuse it.
+        at: The kind of the later event that must be refused, or "" if the altered event itself must be.
+        its: The name of the corresponding field in the event that contradicts the altered one.
+    """
 
     kind: str
     field: str
@@ -67,7 +76,7 @@ class Alteration:
     its: str = ""
 
     def where(self, holds: Where) -> "Alteration":
-        """The same alteration, only at sites for which `holds` is true."""
+        """Return a copy of this alteration that applies only to the events for which `holds` returns true."""
         value = self.value
         return Alteration(
             self.kind,
@@ -85,7 +94,7 @@ class Alteration:
 
 
 def is_group_known(site: Site) -> bool:
-    """Did an earlier event name the path's replicas? The first one to do so has nothing to contradict."""
+    """Return whether an earlier event named the path's replicas, so that this event could contradict it."""
     return any("replicas" in entry.fields for entry in site.before)
 
 
@@ -102,23 +111,29 @@ def is_read(site: Site) -> bool:
 
 
 def found_a_write(site: Site) -> bool:
-    """Had the node accepted what a write made? A read may leave a vacant head, which is never shipped."""
+    """Return whether the head that the node had accepted before this event came from an applied write.
+
+    A read may instead leave a vacant head, which is never shipped to the origin.
+    """
     proposals = (entry.fields for entry in site.before if entry.kind in ("Propose", "Claim"))
     return any(each["ballot"] == site.fields["was_accepted"] and each["outcome"] == "applied" for each in proposals)
 
 
 def after_collect(site: Site) -> bool:
-    """Has this node already forgotten this path?"""
+    """Return whether the event's node has already removed this path's tombstone, in an earlier `Collect` event."""
     return _forgotten(site) is not None
 
 
 def after_collect_of_something(site: Site) -> bool:
-    """Has it, and did the path have a generation? A read of an unwritten path leaves a register without one."""
+    """Return whether the event's node has an earlier `Collect` event for this path with a generation above 0.
+
+    The generation can be 0 because a read of a path that was never written also leaves a register.
+    """
     return bool(_forgotten(site))
 
 
 def _forgotten(site: Site) -> int | None:
-    """The highest generation of this path that the node has forgotten, or None."""
+    """Return the highest generation in the node's earlier `Collect` events for this path, or None if it has none."""
     collects = [entry for entry in site.before if entry.kind == "Collect" and entry.node == site.entry.node]
     return max((entry.fields["was_generation"] for entry in collects), default=None)
 
@@ -136,7 +151,10 @@ def all_of(*each: Where) -> Where:
 
 
 def ways(domain: str, name: str) -> dict[str, Value]:
-    """Other values that a field of this domain may have."""
+    """Return functions that compute wrong values for the field `name`, keyed by a description such as "one more".
+
+    `domain` is the field's domain in the manifest. A function returns `NOWHERE` for an event to which it cannot apply.
+    """
 
     def where(holds: Callable[[Any], bool], value: Callable[[Any], Any]) -> Value:
         return lambda site: value(site.fields[name]) if holds(site.fields[name]) else NOWHERE
@@ -186,7 +204,7 @@ def ways(domain: str, name: str) -> dict[str, Value]:
 
 
 def stated(kind: str, *fields: str) -> list[Alteration]:
-    """Fields that earlier events determine; the false condition names them."""
+    """Return the alterations of fields that earlier events determine, which TLC must refuse by the field's name."""
     domains = MANIFEST.kinds[kind].fields
     return [
         Alteration(kind, name, variant, value, false=f"{kind}_{name}(e) = ")
@@ -196,7 +214,11 @@ def stated(kind: str, *fields: str) -> list[Alteration]:
 
 
 def carried(kind: str, *fields: str, at: str = "", its: str = "") -> list[Alteration]:
-    """Fields that a message carries: they are in the event that sent it, and in the one that it causes (`at`)."""
+    """Return the alterations of fields that a message carries, which the checker's rule `carries` must refuse.
+
+    Such a field is in both the sender's and the receiver's event. If `kind` is the sender's event, `at` is the kind of
+    the receiver's event. `its` is the field's name in the other event, if that name differs.
+    """
     domains = MANIFEST.kinds[kind].fields
     return [
         Alteration(kind, name, variant, value, rule="carries", at=at, its=its or name)
@@ -208,7 +230,10 @@ def carried(kind: str, *fields: str, at: str = "", its: str = "") -> list[Altera
 
 
 def counted(kind: str) -> list[Alteration]:
-    """The nodes that an event counted: it must have a cause on each of them."""
+    """Return the alterations of the field `counted`, which lists the nodes whose replies an event used.
+
+    The event must have a cause on each of those nodes, so the checker's rule `causes` must refuse any change.
+    """
     return [
         Alteration(kind, "counted", "one node less", lambda site: site.fields["counted"][:-1], rule="causes"),
         Alteration(kind, "counted", "nobody", lambda site: [], rule="causes"),
@@ -239,14 +264,17 @@ def plus(field: str, more: int) -> Value:
 
 
 def instead(kind: str, field: str, value: Any, false: str = "", **where: str) -> Alteration:
-    """Set a field to one value, in events whose other fields have these values."""
+    """Return an alteration that sets a field to `value`, in the events whose fields have the values in `where`.
+
+    `false` is the start of the text of the condition that TLC must then find false.
+    """
     variant = f"{value} where " + " and ".join(f"{name} is {wanted}" for name, wanted in where.items())
     holds = with_fields(**where)
     return Alteration(kind, field, variant, lambda site: value if holds(site) else NOWHERE, false)
 
 
 def change(kind: str) -> list[Alteration]:
-    """The fields of a Claim or a Propose that describe the operation that it executes."""
+    """Return the alterations of the fields that describe the client's operation in a `Claim` or `Propose` event."""
     outcome = f"{kind}_outcome(e) = "
     put = {"operation": "put", "outcome": "applied"}
     return [
@@ -305,12 +333,15 @@ CLAIMING: Final = "Claiming(b) /\\ Owner(b) = c"
 
 
 def of_another(site: Site) -> Any:
-    """This event's ballot with another node as its owner."""
+    """Return the event's ballot with the same round, but with another node as its owner."""
     return [site.fields["ballot"][0], next(node for node in NODES if node != site.fields["ballot"][1])]
 
 
 def used_before(site: Site) -> Any:
-    """A ballot that the node prepared before. Not one from a Floor, which may be unused for this path."""
+    """Return the ballot of an earlier `Prepare` event of the same node, or `NOWHERE` if there is none.
+
+    Ballots from `Floor` events do not qualify, because they may be unused for this path.
+    """
     began = [entry for entry in site.before if entry.kind == "Prepare" and entry.node == site.entry.node]
     return next((entry.fields["ballot"] for entry in began), NOWHERE)
 

@@ -1,9 +1,9 @@
-"""Writes the whole corpus as one run, for `checker weaken`: corrupted traces, forgeries, and the valid ones.
+"""A script that writes all corrupted, forged and valid test traces as one run, for `checker weaken`.
 
     python -m integration.traces.corpus runs/corpus
     checker weaken runs/corpus
 
-The traces are those of a simulated run, so they are the same each time.
+The traces come from a simulated run, so they are the same each time.
 """
 
 import shutil
@@ -24,7 +24,7 @@ SEED: Final = 3
 
 
 def whole_corpus(folder: Path) -> Path:
-    """Write the corpus into a run directory, which must not exist yet."""
+    """Write all valid, corrupted and forged traces as one run into `folder`, which must not exist, and return it."""
     with tempfile.TemporaryDirectory(prefix="corpus-") as scratch:
         simulated = behaviours(run_of_simulator(Path(scratch) / "run", WITH_KILLS, seed=SEED))
     sources = [*simulated, *(trace.behaviour() for trace in tiering_traces())]

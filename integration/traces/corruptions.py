@@ -1,12 +1,12 @@
 """A corpus of corrupted traces: real behaviours, each with one event dropped, doubled, swapped or altered.
 
-How a corruption is made determines the expected result: which event is refused, by which rule, for which false
-condition. Changes that leave an allowed behaviour are not in the corpus but among the harmless ones, each with its
-reason.
+A *behaviour* is the trace of one path. The way in which a corruption is made determines the expected result: which
+event is refused, by which rule, and for which false condition. Changes that the spec allows are not in the corpus;
+`harmless` lists them with their reasons.
 
-Which event must be refused? The corrupted one, if the events before it determine what it must contain. Otherwise it is
-the first in replay order that contradicts it: one that names it as a cause, or the same acceptor's next event, which
-records the state that it found.
+The checker must refuse the corrupted event itself if earlier events determine its contents. Otherwise it must refuse
+the first event in replay order that contradicts the corrupted one. This is either an event that names the corrupted one
+as a cause, or the same acceptor's next event, which records the state that it found.
 """
 
 import random
@@ -35,11 +35,16 @@ ELSEWHERE: Final = " elsewhere"
 
 @dataclass(slots=True)
 class Corruption:
-    """One corrupted behaviour. `at` has the events that contradict it; the first of them in the replay must be refused.
+    """A deliberately corrupted trace of one path, with the refusal that the checker must give.
 
-    `rule` is the checker's rule, or empty if TLC refuses; `false` is the beginning of the false condition's text,
-    `left` and `right` its sides if known; `words` are words of the explanation. `field` is a field, or the kind of
-    change.
+    Attributes:
+        kind: The kind of the corrupted event.
+        field: The altered field, or the kind of change, such as "dropped".
+        at: The events that reveal the corruption. The first of them in the replay must be refused.
+        rule: The checker's rule that must refuse the event, "" if TLC must, or `ANY` if either may.
+        false: The start of the text of the condition that TLC must find false.
+        left, right: The values of that condition's two sides, if they are known.
+        words: Phrases that the explanation must contain.
     """
 
     kind: str
@@ -58,7 +63,7 @@ class Corruption:
         return f"{self.kind}.{self.field}: {self.variant}"
 
     def cut(self) -> "Corruption":
-        """Drop most of what follows the contradiction: short traces are checked sooner."""
+        """Truncate the trace shortly after the last event in `at`, so that it is checked faster, and return self."""
         at = {id(entry) for entry in self.at}
         last = max(number for number, entry in enumerate(self.behaviour.entries) if id(entry) in at)
         self.behaviour.cut(last + 1 + TAIL)
@@ -66,7 +71,7 @@ class Corruption:
 
 
 def shown(domain: str, value: Any) -> str:
-    """A value, formatted as in the sides of conditions."""
+    """Format a value of a manifest domain as the checker shows it on one side of a false condition."""
     if MANIFEST.domains[domain].type == "set":
         return "{" + ", ".join(sorted(value)) + "}"
     if MANIFEST.domains[domain].type == "list":
@@ -75,7 +80,7 @@ def shown(domain: str, value: Any) -> str:
 
 
 def altered(source: Behaviour, number: int, how: Alteration) -> Corruption | None:
-    """The behaviour with one field altered, or None if there is no such corruption at this event."""
+    """Return a corruption that applies `how` to the event at index `number`, or None if it does not apply there."""
     old, new = source.entries[number].fields[how.field], how.value(Site(source, source.entries[number]))
     if new is NOWHERE or new == old:
         return None
@@ -100,13 +105,19 @@ def altered(source: Behaviour, number: int, how: Alteration) -> Corruption | Non
 
 
 def _is_seen_before_acknowledged(behaviour: Behaviour, claim: TraceEntry) -> bool:
-    """Does the claimant's own acceptor show its state next? Then that may contradict the claim before another does."""
+    """Return whether the claiming node's acceptor has another event before the node's next `Acknowledge`.
+
+    That event shows the acceptor's state, so it may contradict an altered claim before another node's event does.
+    """
     kinds = (other.kind for other in behaviour.later(claim) if other.kind in {*ACCEPTOR, "Acknowledge"})
     return next(kinds, None) in ACCEPTOR
 
 
 def dropped(source: Behaviour, number: int) -> Corruption | None:
-    """The behaviour without this event, if that contradicts something: events that name it have one cause less."""
+    """Return a corruption that removes the event at index `number`, or None if no other event would reveal that.
+
+    The event is also removed from the causes of other events.
+    """
     if source.entries[number].kind in HARMLESS_WITHOUT:
         return None
     behaviour = source.copy()
@@ -132,7 +143,10 @@ def dropped(source: Behaviour, number: int) -> Corruption | None:
 
 
 def doubled(source: Behaviour, number: int) -> Corruption | None:
-    """The behaviour with this event twice, if it cannot happen twice: the second one is refused."""
+    """Return a corruption that repeats the event at index `number`, or None if the spec allows the repetition.
+
+    The checker must refuse the second copy.
+    """
     kind = source.entries[number].kind
     if kind in HARMLESS_TWICE or (kind == "Accept" and not changes_acceptor(source.entries[number])):
         return None
@@ -145,7 +159,11 @@ def doubled(source: Behaviour, number: int) -> Corruption | None:
 
 
 def swapped(second_kind: str, source: Behaviour, number: int) -> Corruption | None:
-    """An acceptor's event and its next one, swapped: the state that the second one found does not exist yet."""
+    """Return a corruption that swaps an acceptor's event at index `number` with the same node's next event.
+
+    The second event then reports a state that does not exist yet, and must be refused. The result is None if the next
+    event is not of `second_kind` or is in another incarnation, or if the swap would be harmless or make a causal cycle.
+    """
     first = source.entries[number]
     second = next(source.later(first), None)
     if second is None or second.kind != second_kind or second.incarnation != first.incarnation:
@@ -167,7 +185,10 @@ def swapped(second_kind: str, source: Behaviour, number: int) -> Corruption | No
 
 
 def miscaused(variant: str, source: Behaviour, number: int) -> Corruption | None:
-    """The event with different causes."""
+    """Return a corruption that changes the causes of the event at index `number`, or None if that is impossible.
+
+    `variant` adds a cause ("one more"), removes one ("one less"), or replaces one ("another kind", "another message").
+    """
     if not source.entries[number].causes and variant != "one more":
         return None
     behaviour = source.copy()
@@ -198,7 +219,10 @@ def miscaused(variant: str, source: Behaviour, number: int) -> Corruption | None
 
 
 def moved(source: Behaviour, number: int) -> Corruption | None:
-    """The event moved to another path, of which nothing else is known."""
+    """Return a corruption that moves the event at index `number` to an unused path.
+
+    The result is None if no event is known to reveal the move.
+    """
     behaviour = source.copy()
     entry = behaviour.entries[number]
     entry.fields[MANIFEST.split_by] = ELSEWHERE
@@ -222,7 +246,7 @@ def moved(source: Behaviour, number: int) -> Corruption | None:
 
 
 def changes_acceptor(entry: TraceEntry) -> bool:
-    """Does it change the state that the acceptor's next event finds?"""
+    """Return whether an event changes the state that the same acceptor's next event finds."""
     match entry.kind:
         case "Promise" | "Claim" | "Adopt" | "Collect":
             return True
@@ -237,7 +261,10 @@ def next_of_acceptor(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry | No
 
 
 def raises(behaviour: Behaviour, entry: TraceEntry) -> bool:
-    """Is it a floor that the acceptor's next event finds, and that no earlier event can have left?"""
+    """Return whether an event is a `Floor` that visibly raises its acceptor's promised ballot.
+
+    This is so if the acceptor's next event finds the floor's ballot promised, and no earlier event can explain that.
+    """
     if entry.kind != "Floor" or next_floor(behaviour, entry) is not None:
         return False
     ballot, following = entry.fields["ballot"], next_of_acceptor(behaviour, entry)
@@ -249,7 +276,7 @@ def raises(behaviour: Behaviour, entry: TraceEntry) -> bool:
 
 
 def next_floor(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry | None:
-    """The floor that the node reports before its acceptor's next event, if any."""
+    """Return the node's next `Floor` event after `entry`, or None if there is none before its next acceptor event."""
     found = next((other for other in behaviour.later(entry) if other.kind in ACCEPTOR or other.kind == "Floor"), None)
     return found if found is not None and found.kind == "Floor" else None
 
@@ -264,7 +291,10 @@ Make = Callable[[Behaviour, int], Corruption | None]
 
 
 def corpus(sources: Sequence[Behaviour]) -> list[Corruption]:
-    """Each way to corrupt, at SITES events of different paths, or at fewer if there are not enough."""
+    """Apply every known corruption to copies of the `sources`, and return the corrupted traces.
+
+    Each corruption is applied to `SITES` events of different paths, or to fewer if too few events are suitable.
+    """
     found = []
     for kind, name, make in _ways():
         order = list(sources)
@@ -303,11 +333,11 @@ def _made(sources: Sequence[Behaviour], kind: str, make: Make) -> Iterator[Corru
 
 
 def harmless(sources: Sequence[Behaviour]) -> list[tuple[str, Behaviour]]:
-    """Changes that are no corruption, each with its name. The spec allows the result, so it must be accepted.
+    """Return (name, behaviour) pairs with changes that the spec allows, which the checker must therefore accept.
 
-    The spec does not miss a response that is absent from the trace: a client that got a response without an event is
-    checked by its history. A message may arrive twice and be refused twice; a report that no read counted has no
-    effect; two reports find the same state in either order.
+    A response may be missing from a trace, because the clients' history is what checks responses. A message may arrive
+    twice and be refused twice. A report that no read counted has no effect. Two reports find the same state in either
+    order.
     """
     short = [source for source in sources if len(source) <= SHORT]
     found = [("as it was", source.copy()) for source in short[:: max(1, len(short) // 8)]]
@@ -331,7 +361,7 @@ def harmless(sources: Sequence[Behaviour]) -> list[tuple[str, Behaviour]]:
 
 
 def of_dependent_neighbours_swapped(sources: Sequence[Behaviour]) -> tuple[Behaviour, TraceEntry, TraceEntry]:
-    """A behaviour in which an event comes before its own cause, on the same node; then the event, and its cause."""
+    """Swap an event with its cause on the same node, in a copy of a source, and return (copy, event, cause)."""
     for source in sources:
         for number, entry in enumerate(source.entries):
             following = next(source.later(entry), None)
@@ -349,7 +379,7 @@ def _with(sources: Sequence[Behaviour], kind: str) -> Iterator[Behaviour]:
 
 
 def _unnamed(source: Behaviour, kind: str) -> list[int]:
-    """The positions of the events of a kind that caused nothing."""
+    """Return the indexes of the events of a kind that are not a cause of any other event."""
     return [number for number in source.of(kind) if not source.effects(source.entries[number])]
 
 
@@ -360,7 +390,7 @@ def _without(source: Behaviour, number: int) -> Behaviour:
 
 
 def _copy_of(entry: TraceEntry) -> TraceEntry:
-    """A copy of the event, just after it."""
+    """Return a copy of an event that is ordered directly after the original."""
     return TraceEntry(
         entry.place + 0.5, entry.node, entry.incarnation, entry.kind, dict(entry.fields), list(entry.causes)
     )

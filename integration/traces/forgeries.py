@@ -1,9 +1,9 @@
 """Traces falsified in more than one place, so that only one condition of the spec rejects each of them.
 
-The corpus (corruptions.py) changes one thing in an event. Most such changes break several conditions at once, or only
-the first of several. If every single change that breaks a condition also breaks another one, nothing would notice if
-that condition were removed. So for each such condition there is a trace here that is correct in everything else, and
-ends with the wrong event. `checker weaken` must accept it as soon as the condition is weakened.
+The corpus (corruptions.py) changes one thing in an event, which usually breaks several conditions at once. If a
+condition is only ever broken together with another one, no test would notice its removal. For each such condition, this
+module forges a trace that ends with a wrong event and is otherwise correct. `checker weaken` must accept the trace as
+soon as that condition is weakened.
 """
 
 from collections.abc import Callable, Sequence
@@ -23,7 +23,10 @@ BETWEEN: Final = 0.25
 
 @dataclass(frozen=True, slots=True)
 class Forgery:
-    """A behaviour whose last event breaks one condition: `part` of the operator, as `checker weaken` names both."""
+    """A trace of one path whose last event breaks exactly one condition of the spec.
+
+    `operator` is the TLA+ operator, and `part` is the condition within it, both as `checker weaken` names them.
+    """
 
     name: str
     operator: str
@@ -32,11 +35,18 @@ class Forgery:
 
 
 Make = Callable[[Behaviour, TraceEntry], TraceEntry | None]
-"""Changes a behaviour around one of its events, and returns the event that is now wrong."""
+"""A function that forges a behaviour in place around one event, and returns the event that is now wrong.
+
+The function returns None if the given event is unsuitable.
+"""
 
 
 def forgeries(sources: Sequence[Behaviour]) -> list[Forgery]:
-    """One forgery of each kind, made from the shortest behaviour that allows it. Fails if there is none."""
+    """Return one forgery of each kind, each made from the shortest suitable behaviour in `sources`.
+
+    Raises:
+        AssertionError: No behaviour is suitable for one of the forgeries.
+    """
     return [_forged(sources, *forgery) for forgery in _FORGERIES]
 
 
@@ -66,7 +76,7 @@ def _other(node: str) -> str:
 
 
 def of_a_non_replica(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry | None:
-    """The first thing that a replica did, done by a node that is not a replica."""
+    """Attribute a replica's first event to a node that is not a replica, and return it, or None if it is unsuitable."""
     if entry.fields["was_promised"] is not None or entry.fields["was_accepted"] is not None:
         return None
     before = behaviour.entries[: behaviour.entries.index(entry)]
@@ -79,7 +89,10 @@ def of_a_non_replica(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry | No
 
 
 def for_no_ballot(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry:
-    """A refusal by a node that is no replica and has promised nothing: only the null ballot does not exceed that."""
+    """Turn a `Refuse` event into a refusal of the null ballot by a node that is not a replica, and return it.
+
+    Such a node has promised nothing, so refusing any other ballot would break a second condition.
+    """
     entry.node, entry.incarnation = NON_REPLICA, 1
     entry.fields |= {"step": "prepare", "ballot": None}
     entry.fields |= {"was_promised": None, "was_accepted": None, "was_generation": 0}
@@ -87,7 +100,10 @@ def for_no_ballot(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry:
 
 
 def below_its_promise(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry | None:
-    """A head accepted again, by an acceptor that has since promised a higher ballot, and records that promise."""
+    """Repeat an `Accept` event after its acceptor has promised a higher ballot, and return the new event.
+
+    The new event records that promise correctly. The result is None if the acceptor never shows a higher promise.
+    """
     following = next((other for other in behaviour.later(entry) if _promised(other) > entry.fields["ballot"]), None)
     if following is None:
         return None
@@ -96,13 +112,13 @@ def below_its_promise(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry | N
 
 
 def of_what_is_not_promised(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry:
-    """A refusal to promise a ballot that is above everything promised."""
+    """Turn a `Refuse` event into a refusal to promise a ballot above all earlier promises, and return it."""
     entry.fields |= {"step": "prepare", "ballot": [FRESH_ROUND, entry.fields["ballot"][1]]}
     return entry
 
 
 def to_accept_what_is_promised(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry:
-    """A refusal to accept at exactly the ballot that was promised."""
+    """Turn a `Refuse` event into a refusal to accept exactly the ballot that was promised, and return it."""
     entry.fields |= {"step": "accept", "ballot": entry.fields["was_promised"]}
     return entry
 
@@ -142,7 +158,10 @@ def promising_what_is_anothers(behaviour: Behaviour, entry: TraceEntry) -> Trace
 
 
 def again(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry | None:
-    """A second claim, which records correctly that this acceptor has done something before."""
+    """Insert a second `Claim` by the same node, and return it, or None if the trace has no suitable place.
+
+    The new event records correctly that the acceptor has already made a promise.
+    """
     following = next((other for other in behaviour.later(entry) if other.kind in ACCEPTOR), None)
     if following is None or following.kind == "Restart":
         return None
@@ -151,7 +170,10 @@ def again(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry | None:
 
 
 def by_another_replica(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry:
-    """A claim before everything else, at its lowest ballot, by a replica that is not the preferred one."""
+    """Insert a `Claim` by a replica other than the preferred one as the trace's first event, and return it.
+
+    The claim uses that replica's own lowest ballot.
+    """
     claim = _inserted(behaviour, behaviour.entries[0].place - 1, entry, "Claim", dict(entry.fields))
     claim.node = _other(entry.node)
     claim.fields |= {"ballot": [0, claim.node], "next": None}
@@ -162,13 +184,16 @@ def by_another_replica(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry:
 
 
 def twice(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry:
-    """A proposal that reserves no ballot for later, and another one at the same ballot."""
+    """Insert a second `Propose` event at the same ballot, and return it. Neither proposal reserves a next ballot."""
     entry.fields["next"] = None
     return _inserted(behaviour, entry.place + BETWEEN, entry, "Propose", dict(entry.fields))
 
 
 def at_no_ballot(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry:
-    """A proposal before any prepare: no replica has promised anything, and that is what it counts."""
+    """Insert a `Propose` at the null ballot as the trace's first event, and return it.
+
+    The proposal counts all replicas, although none has promised anything.
+    """
     named = ("replicas", "preferred", "write_quorum", "was_promised", "was_accepted")
     fields = {name: value for name, value in entry.fields.items() if name not in named}
     fields |= {"ballot": None, "next": None, "counted": list(NODES), "was_generation": 0}
@@ -176,7 +201,11 @@ def at_no_ballot(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry:
 
 
 def of_promises_before_a_restart(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry | None:
-    """A proposal that counts promises made to a process that has died since."""
+    """Insert a `Restart` before a `Propose`, so that the proposal counts promises made to a dead process.
+
+    Returns:
+        The proposal, or None if the node's state at the restart cannot be derived.
+    """
     found = _acceptor(behaviour, entry)
     if found is None:
         return None
@@ -186,7 +215,10 @@ def of_promises_before_a_restart(behaviour: Behaviour, entry: TraceEntry) -> Tra
 
 
 def _acceptor(behaviour: Behaviour, until: TraceEntry) -> dict[str, Any] | None:
-    """What a restart of this event's node would read from disk right before it; None if that is not simple to tell."""
+    """Return the acceptor state that the node of the event `until` would load if it restarted just before that event.
+
+    The result is None if the state is not simple to derive from the earlier events.
+    """
     state: dict[str, Any] = {
         "promised": None,
         "accepted": None,
@@ -216,7 +248,10 @@ def _acceptor(behaviour: Behaviour, until: TraceEntry) -> dict[str, Any] | None:
 
 
 def by_who_only_found_it(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry | None:
-    """An acknowledgement of another coordinator's proposal, by a node that learned that a quorum accepted it."""
+    """Insert an `Acknowledge` of another coordinator's proposal, and return it, or None if `entry` is unsuitable.
+
+    The acknowledging node has only learned, from the promises behind `entry`, that a quorum accepted the proposal.
+    """
     found = {tuple(cause.fields.get("was_accepted") or ()) for cause in entry.causes if cause.kind == "Promise"}
     ballot = list(found.pop()) if len(found) == 1 else []
     if not ballot or ballot[1] == entry.node or any(cause.kind != "Promise" for cause in entry.causes):
@@ -231,7 +266,11 @@ def by_who_only_found_it(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry 
 
 
 def of_what_was_not_reported(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry | None:
-    """A read that answers with another, earlier head, and records that head's ballot and generation."""
+    """Change a `Read` event to give the ballot and generation of an earlier head that no replica reported.
+
+    Returns:
+        The changed event, or None if there is no such head.
+    """
     before = behaviour.entries[: behaviour.entries.index(entry)]
     reported = {tuple(cause.fields["was_accepted"] or ()) for cause in before if cause.kind == "Report"}
     for other in before:

@@ -1,7 +1,7 @@
 """Traces of healing that end with a false event, which only one condition rejects, like those in forgeries.py.
 
-They are for the replay alone, not for the rules on causes: each event has the one before it as its cause, so that the
-false one comes last in every order.
+These traces test only the replay in TLC, not the checker's rules on causes. Each event has the previous event as its
+cause, so that the false event comes last in every order.
 """
 
 from collections.abc import Callable, Iterator
@@ -28,7 +28,10 @@ _FALSE_REJOINS: Final = {
 
 
 def healing_forgeries() -> list[Forgery]:
-    """One for each condition that the valid traces do not need. `part` is how the condition begins."""
+    """Return a forged trace for each condition of the healing spec that the valid traces do not depend on.
+
+    The `part` of each forgery is only the start of the condition's text.
+    """
     rejoins = [
         (f"a rejoin with false {field}", "ReplayRejoin", f"Rejoin_{field}(e)", partial(_rejoin, {field: value}))
         for field, value in _FALSE_REJOINS.items()

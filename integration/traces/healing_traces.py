@@ -15,11 +15,14 @@ LOST: Final = "n3"
 OTHERS: Final = ("n1", "n2")
 GATHERING: Final = "g1"
 LATE_ROUND: Final = 9
-"""Above the rounds of a trace's writes."""
+"""A ballot round that is higher than the round of any write in these traces."""
 
 
 class HealingBuilder(TraceBuilder):
-    """A trace in which nodes also heal. Unless another node is named, it is LOST that does."""
+    """A trace builder that can also add the events of losing a disk and healing, by default at the node `LOST`.
+
+    Methods return the events that they add. Their keyword arguments `instead` override the correct field values.
+    """
 
     def __init__(self, path: str) -> None:
         super().__init__(path)
@@ -36,7 +39,11 @@ class HealingBuilder(TraceBuilder):
         return self.add(LOST, "Gather", *fences, **{"read": GATHERING, "counted": _nodes(fences), **instead})
 
     def replace_disk(self) -> TraceEntry:
-        """Lose the disk, let all others learn of it, and ask them what they have; return the Gather."""
+        """Add the events in which `LOST` loses its disk, informs all other nodes and asks for their state.
+
+        Returns:
+            The final `Gather` event.
+        """
         return self.gather(self.fence_disk(self.lose()))
 
     def notify(self, gather: TraceEntry, by: Sequence[str] = OTHERS) -> list[TraceEntry]:
@@ -49,11 +56,14 @@ class HealingBuilder(TraceBuilder):
         )
 
     def prepare(self, node: str = LOST, by: Sequence[str] = OTHERS, round: int = LATE_ROUND) -> list[TraceEntry]:
-        """Prepare a ballot, and return the promises."""
+        """Add a `Prepare` event at `node` and a `Promise` at each node in `by`, and return the promises."""
         return self.promise(self.add(node, "Prepare", ballot=[round, node], **group()), by)
 
     def rejoin(self, promises: Sequence[TraceEntry], **instead: Any) -> TraceEntry:
-        """Take over the newest head: at its own ballot if all who promised have it, and otherwise at the new one."""
+        """Add and return a `Rejoin` event, in which the node that got the promises takes over the newest head.
+
+        The head keeps its ballot if every promising node has accepted it. Otherwise it gets the promised ballot.
+        """
         ballot = promises[0].fields["ballot"]
         is_chosen = all(promise.fields["was_accepted"] == self._chosen for promise in promises)
         accepted = self._chosen if is_chosen else ballot
@@ -83,7 +93,7 @@ def _nodes(entries: Sequence[TraceEntry]) -> list[str]:
 
 
 def healing_traces() -> list[TraceBuilder]:
-    """The valid ones. Each ends with events that record what the healing has left."""
+    """Return the valid hand-written traces of healing. Each ends with events that show the resulting state."""
     return [script(HealingBuilder(script.__name__.replace("_", " "))) for script in _VALID]
 
 

@@ -24,14 +24,20 @@ NAMES_HEAD_BY: Final = {
     "Read": "accepted",
     "Restart": "accepted",
 }
-"""For each kind of event that repeats a head, the field with the ballot at which the head was proposed."""
+"""The field that holds the ballot at which a head was proposed, for each kind of event that repeats a head."""
 REWRITTEN: Final = frozenset((*NAMES_HEAD_BY, "Prepare", "Promise", "Refuse", "Report"))
-"""A lie ends before the first event of any other kind, which might derive something new from the false head."""
+"""The kinds of events that may follow the false proposal in a falsified trace.
+
+The trace is cut before the first event of any other kind, which might derive something new from the false head.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Lie:
-    """A behaviour that must be refused at `proposal`, its first false event."""
+    """A trace in which all nodes agree on an impossible result, and which must be refused at the event `proposal`.
+
+    `result` describes the false result, and `excuse` the other fields that were changed to make it plausible.
+    """
 
     result: str
     excuse: str
@@ -40,7 +46,11 @@ class Lie:
 
 
 def lies(sources: Iterable[Behaviour]) -> Iterator[Lie]:
-    """Yield every false result with every excuse, for the first proposal of each shape in these valid behaviours."""
+    """Yield falsified copies of valid behaviours, in each of which all nodes agree on a proposal's impossible result.
+
+    Proposals are grouped by their operation, outcome and similar properties. The first of each group gets every false
+    result, combined with every *excuse*: a change of other fields that makes the result plausible.
+    """
     shapes = set()
     for source in sources:
         is_imported = False
@@ -65,7 +75,7 @@ def _lies_about(source: Behaviour, position: int) -> Iterator[Lie]:
 
 
 def _false_results(true: Fields) -> Iterator[tuple[str, Fields]]:
-    """Yield results that the proposal's request cannot have, whatever the origin holds."""
+    """Yield (description, changed fields) for results that a proposal cannot have, whatever the origin holds."""
     ids, operation = list(true["versions"]), true["operation"]
     yield "a generation is skipped", {"generation": true["generation"] + 1}
     if ids:

@@ -1,8 +1,8 @@
-"""Takes real traces apart, so that tests can recombine them: one behaviour per path, many copies per run.
+"""Functions that split real traces by path, so that tests can alter copies and recombine them into one run.
 
-A `Behaviour` is what happened to one path of a real run: events in one linear extension of their causal order, with
-their causes as references. Tests change copies of it. `write` makes one run directory from many copies, which `checker`
-then checks like any run, in one or two JVMs. So a corpus of hundreds of corrupted traces takes only seconds.
+A `Behaviour` holds the events of one path of a real run, in an order that respects their causes, and with causes as
+object references. Tests change copies of behaviours. `write` makes one run directory from many copies, which `checker`
+then checks like any run, in one or two JVMs. A corpus of hundreds of corrupted traces therefore takes only seconds.
 """
 
 import json
@@ -32,16 +32,24 @@ SLOTS: Final = 2**31  # so many that each path has its own
 BIN: Final = Path(sys.executable).parent
 MANIFEST: Final[Manifest] = manifests.read(ROOT / "spec/register/manifest.toml")
 OF_A_LOST_DISK: Final = frozenset(("Lose", "FenceDisk", "Gather", "Notify", "Rejoin", "Back"))
+"""The kinds of events that occur only in runs in which a node loses a disk, or a row of its database."""
 OF_LEASES: Final = frozenset(("Grant", "Recall"))
-"""Only buckets have these, and most changes of them are valid, too. healing_forgeries.py breaks each rule."""
-"""Events that occur only in runs that lose a disk, or a row of one."""
+"""The kinds of read lease events, which the corpus of corruptions leaves out.
+
+Only the paths of buckets have these events, and most changes to them are still valid. healing_forgeries.py breaks each
+of their rules instead.
+"""
 
 Fields = dict[str, Any]
 
 
 @dataclass(eq=False, slots=True)
 class TraceEntry:
-    """One event of a behaviour. `place` orders the events of all copies, so that the files they share stay acyclic."""
+    """A trace event that tests can modify, with its causes as references to other entries.
+
+    `place` is the event's sort key. It orders the events of all copies of behaviours consistently, so that writing them
+    into shared trace files creates no causal cycle.
+    """
 
     place: float
     node: str
@@ -50,11 +58,11 @@ class TraceEntry:
     fields: Fields
     causes: list["TraceEntry"] = field(default_factory=list)
     id: str = ""
-    """The event's id: in the original run, and after `write` in the run that was written."""
+    """The event's id in the original run, which `write` replaces with its id in the new run."""
 
 
 class Behaviour:
-    """The events of one path, in the order of their places."""
+    """The trace events of one path from all nodes, sorted by `place`, which puts causes before their effects."""
 
     def __init__(self, path: str, entries: list[TraceEntry]) -> None:
         self.path = path
@@ -64,7 +72,7 @@ class Behaviour:
         return len(self.entries)
 
     def copy(self) -> "Behaviour":
-        """A copy with its own entries."""
+        """Return a copy whose events can be changed without affecting this behaviour."""
         copies = {
             id(old): TraceEntry(old.place, old.node, old.incarnation, old.kind, dict(old.fields), [], old.id)
             for old in self.entries
@@ -74,11 +82,14 @@ class Behaviour:
         return Behaviour(self.path, list(copies.values()))
 
     def of(self, kind: str) -> list[int]:
-        """The positions of the events of a kind."""
+        """Return the indexes in `entries` of the events of a kind."""
         return [number for number, entry in enumerate(self.entries) if entry.kind == kind]
 
     def effects(self, entry: TraceEntry) -> list[TraceEntry]:
-        """The events that name this one as a cause, in order. Call this before the causes are changed."""
+        """Return the events that name `entry` as a cause, in order.
+
+        The first call caches the effects of all events, so make it before changing any causes.
+        """
         return self._effects.get(id(entry), [])
 
     @cached_property
@@ -90,13 +101,13 @@ class Behaviour:
         return found
 
     def later(self, entry: TraceEntry) -> Iterator[TraceEntry]:
-        """The same node's events after this one."""
+        """Yield the events that follow `entry` on the same node."""
         for other in self.entries[self.entries.index(entry) + 1 :]:
             if other.node == entry.node:
                 yield other
 
     def cut(self, after: int) -> None:
-        """Drop the events after this position: a prefix of a linear extension is a trace too."""
+        """Keep only the first `after` events. The result is still a trace, because causes precede their effects."""
         del self.entries[after:]
 
     def sort(self) -> None:
@@ -104,9 +115,10 @@ class Behaviour:
 
 
 def behaviours(run: Path, *, later: int = 0, first_incarnation: int = 1) -> list[Behaviour]:
-    """What happened to each path of a run, shortest first.
+    """Load the traces of a run, and return the events of each path as a `Behaviour`, shortest first.
 
-    Copies from several runs can be combined if each run is `later` than the one before, and no incarnation is reused.
+    To combine behaviours from several runs, give each run a higher `later`, which orders its events after those of the
+    previous run, and a `first_incarnation` with which no incarnation number is reused.
     """
     traces = load(run, MANIFEST)
     entries: dict[int, TraceEntry] = {}
@@ -125,7 +137,10 @@ def behaviours(run: Path, *, later: int = 0, first_incarnation: int = 1) -> list
 
 
 def write(folder: Path, copies: Iterable[tuple[str, Behaviour]], nodes: Sequence[str] = ("n1", "n2", "n3")) -> Path:
-    """Write a run directory in which each copy happened to the path paired with it; entries get new ids."""
+    """Write (path, behaviour) pairs into `folder` as one run with an empty history, and return `folder`.
+
+    Each behaviour's events are recorded under its paired path, and the `id` of each entry is updated.
+    """
     files: dict[tuple[str, int], list[tuple[float, int, str, TraceEntry]]] = {}
     for number, (path, behaviour) in enumerate(copies):
         for entry in behaviour.entries:
@@ -149,7 +164,7 @@ def write(folder: Path, copies: Iterable[tuple[str, Behaviour]], nodes: Sequence
 
 
 def _about(path: str, kind: str) -> Fields:
-    """The fields that make an event part of this path's behaviour, and of no other."""
+    """Return the fields that assign an event of a kind to this path's behaviour, and to no other."""
     if kind in MANIFEST.kinds and MANIFEST.kinds[kind].everywhere:
         return {"slots": [slot_of(path, SLOTS)], "total_slots": SLOTS}
     return {"path": path}
@@ -165,7 +180,7 @@ def _line(node: str, incarnation: int, seq: int, kind: str, fields: Fields) -> s
 
 
 def run_of_processes(folder: Path, scenario: str, *, seed: int = 3, mutants: Sequence[str] = ()) -> Path:
-    """Make a run with real processes."""
+    """Run a scenario on real server processes, replace `folder` with the run's files, and return `folder`."""
     shutil.rmtree(folder, ignore_errors=True)
     command = [str(BIN / "tracegen"), "run", scenario, "--seed", str(seed), "--out", str(folder)]
     for mutant in mutants:
@@ -176,7 +191,10 @@ def run_of_processes(folder: Path, scenario: str, *, seed: int = 3, mutants: Seq
 
 
 def run_of_simulator(folder: Path, scenario: str, *, seed: int = 3, mutants: Sequence[str] = ()) -> Path:
-    """Make a run with the same server code on simulated processes, network and disks."""
+    """Run a scenario in the simulator, replace `folder` with the run's files, and return `folder`.
+
+    The simulator runs the real server code on simulated processes, network and disks.
+    """
     shutil.rmtree(folder, ignore_errors=True)
     run_paths = RunPaths(folder)
     run_paths.make()

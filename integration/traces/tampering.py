@@ -1,8 +1,8 @@
-"""Tampers with the records of a run, traces and clients' history together, in a long list of ways.
+"""Functions that tamper with a run's traces and client history in many ways, to test that the checker notices.
 
-Each way changes one thing: an event or an operation is dropped, doubled, swapped with another one or altered, or a file
-is replaced by one of another run. The tampering is careful: lines are renumbered, causes follow their events, and the
-counts in run.json match the history. So no gap and no wrong count gives a record away.
+Each change affects one thing: an event or an operation is dropped, doubled, swapped with another one or altered, or a
+file is replaced by one of another run. Afterwards, lines are renumbered, causes follow their events, and the counts in
+run.json are adjusted to the history, so that no gap or wrong count reveals the change.
 """
 
 import json
@@ -53,9 +53,13 @@ _encode = msgspec.json.Encoder().encode
 
 @dataclass(frozen=True)
 class Records:
-    """The records that a run left: traces by file name, without the ending. Lines are never changed in place.
+    """The contents of a run directory, in memory. Lines are shared between copies, and are never changed in place.
 
-    An event keeps its original id, by which others name it as their cause; `rank` is its place in the causal order.
+    Attributes:
+        traces: The events of each trace file, keyed by its name without the extension. An event keeps its original id,
+            by which other events name it as a cause, and has an added `rank`: its position in the causal order.
+        operations: The clients' history.
+        run: The contents of run.json.
     """
 
     traces: dict[str, list[Line]]
@@ -66,7 +70,10 @@ class Records:
         return replace(self, traces={**self.traces, name: lines})
 
     def write(self, folder: Path) -> Path:
-        """Write a run directory, with events renumbered and operations counted so that the change leaves no gap."""
+        """Write the records as a run directory, and return `folder`.
+
+        Events are renumbered and operations are recounted, so that no gap or wrong count reveals any tampering.
+        """
         (folder / "traces").mkdir(parents=True)
         ids: dict[str, str] = {}
         for name, lines in self.traces.items():
@@ -96,7 +103,7 @@ def _numbered(line: Line, seq: int, ids: dict[str, str]) -> Line:
 
 
 def read(run: Path) -> Records:
-    """The records of a run."""
+    """Load the traces, the client history and run.json from a run directory."""
     traces = load(run, MANIFEST)
     ranks = {index: rank for rank, index in enumerate(linear_extension(traces))}
     found: dict[str, list[Line]] = {}
@@ -111,7 +118,7 @@ def read(run: Path) -> Records:
 
 @dataclass(frozen=True)
 class Tampered:
-    """Tampered records: what was changed, and how."""
+    """The records of a run with one deliberate change: `what` names the changed item, and `how` the change."""
 
     what: str
     how: str
@@ -126,7 +133,7 @@ class Tampered:
 
 Lines = list[Line]
 Change = Callable[[Lines, int, random.Random], Lines | None]
-"""The lines with a change at this place; None if there is nothing to change."""
+"""A function that returns a copy of the lines with a change at an index, or None if it cannot apply there."""
 
 
 def _dropped(lines: Lines, at: int, _: random.Random) -> Lines | None:
@@ -138,7 +145,11 @@ def _doubled(lines: Lines, at: int, _: random.Random) -> Lines | None:
 
 
 def _swapped(lines: Lines, at: int, _: random.Random, *, is_cause: bool = False) -> Lines | None:
-    """Swap an event with the next one of the same path: with one that it caused if `is_cause`, else one it did not."""
+    """Return the lines with the event at `at` and the next event of the same path swapped.
+
+    The first event must be a cause of the second if `is_cause` is true, and must not be one otherwise. If that does not
+    hold, or there is no next event, the result is None.
+    """
     for other in range(at + 1, len(lines)):
         if lines[other].get("path") == lines[at].get("path"):
             first, second = lines[at], lines[other]
@@ -156,7 +167,7 @@ def _altered(field: str, lines: Lines, at: int, draw: random.Random) -> Lines | 
 
 
 def _another(field: str, value: Any, draw: random.Random) -> Any:
-    """Another value of the same kind."""
+    """Return a different but plausible value for a field, or the same value if no alternative is known."""
     for words in WORDS.get(field, ()):
         if value in words:
             return draw.choice([word for word in words if word != value])
@@ -181,7 +192,10 @@ def _another(field: str, value: Any, draw: random.Random) -> Any:
 
 
 def _responses_swapped(lines: Lines, at: int, _: random.Random) -> Lines | None:
-    """Two operations of one kind, with their answers swapped."""
+    """Return the history with the responses of the operation at `at` and a later one of the same kind swapped.
+
+    The result is None if no later operation of that kind has a different response.
+    """
     own = lines[at]
     response = (
         "outcome",
@@ -205,7 +219,7 @@ def _responses_swapped(lines: Lines, at: int, _: random.Random) -> Lines | None:
 
 
 def _moved(lines: Lines, at: int, _: random.Random) -> Lines | None:
-    """The operation, moved to before all others."""
+    """Return the history with the operation at `at` shifted to start at time 0, keeping its duration."""
     waited_us = (lines[at]["return_us"] or 0) - lines[at]["invoke_us"]
     return [*lines[:at], lines[at] | {"invoke_us": 0, "return_us": max(waited_us, 0)}, *lines[at + 1 :]]
 
@@ -214,14 +228,17 @@ def _moved(lines: Lines, at: int, _: random.Random) -> Lines | None:
 
 
 def tampered(records: Records, other: Records) -> Iterator[Tampered]:
-    """The records changed in every way, each once at a random place; `other` are those of another run."""
+    """Yield one tampered copy of a run's records for each kind of change, applied at a pseudo-random place.
+
+    `other` holds the records of a different run, from which whole files are substituted.
+    """
     yield from tampered_files(records, other)
     yield from tampered_operations(records)
     yield from tampered_events(records)
 
 
 def tampered_files(records: Records, other: Records) -> Iterator[Tampered]:
-    """Files replaced by those of another run, or missing."""
+    """Yield copies of a run's records in which files are missing, or are replaced by those of the run `other`."""
     yield Tampered("history", "of another run", replace(records, operations=other.operations))
     yield Tampered("traces", "of another run", replace(records, traces=other.traces))
     for name in sorted(records.traces):
@@ -232,7 +249,11 @@ def tampered_files(records: Records, other: Records) -> Iterator[Tampered]:
 
 
 def tampered_operations(records: Records) -> Iterator[Tampered]:
-    """Each kind of response to clients: dropped, doubled, swapped with another, or with a field altered."""
+    """Yield copies of a run's records, each with one change to the clients' history.
+
+    An operation of each kind and outcome is dropped, doubled, moved in time, given another operation's response, and
+    altered in each field.
+    """
     lines = records.operations
     ways = _ways(lines[0].keys()) | {"answers swapped": _responses_swapped, "another time": _moved}
     for what in sorted(set(map(_called, lines))):
@@ -244,7 +265,7 @@ def tampered_operations(records: Records) -> Iterator[Tampered]:
 
 
 def tampered_events(records: Records) -> Iterator[Tampered]:
-    """Each kind of event: dropped, doubled, swapped with the next, or with a field altered."""
+    """Yield copies of a run's records in which one event of each kind is dropped, doubled, swapped or altered."""
     counted = {cause for line in chain.from_iterable(records.traces.values()) for cause in line.get("cause", ())}
     spare_reads = _spare_reads(records)
     swaps: dict[str, Change] = {
@@ -271,7 +292,7 @@ def tampered_events(records: Records) -> Iterator[Tampered]:
 
 
 def _spare_reads(records: Records) -> Counter[tuple[str, str]]:
-    """By how many a node's reads of a path exceed its responses to clients' reads of it."""
+    """Return, for each (node, path), how many more reads the traces have than the history has successful gets."""
     lines = chain.from_iterable(records.traces.values())
     reads = [line for line in lines if line["event"] == "Read" or line.get("operation") == "read"]
     responses = [each for each in records.operations if _called(each) == "get (ok)"]
@@ -285,7 +306,10 @@ def _ways(fields: Iterable[str]) -> dict[str, Change]:
 
 
 def _at_one_of(places: list[tuple[Lines, int]], change: Change, draw: random.Random) -> tuple[Lines, Lines] | None:
-    """The lines before and after a change, at the first of these places, in random order, where it is possible."""
+    """Try a change at each (lines, index) in random order, and return the first success as (old lines, new lines).
+
+    The result is None if the change applies nowhere.
+    """
     for lines, at in draw.sample(places, len(places)):
         changed = change(lines, at, draw)
         if changed is not None:
@@ -294,7 +318,7 @@ def _at_one_of(places: list[tuple[Lines, int]], change: Change, draw: random.Ran
 
 
 def _called(operation: Line) -> str:
-    """The operation's kind and outcome."""
+    """Return a label with an operation's kind and outcome, such as "put (refused)"."""
     is_decided = operation["outcome"] == "failed" and operation["status"] in DECIDED
     return f"{operation['kind']} ({'refused' if is_decided else operation['outcome']})"
 
@@ -302,7 +326,10 @@ def _called(operation: Line) -> str:
 # -- the checker's objections ------------------------------------------------------------------------------------------
 
 ASKED: Final = ("node", "path", "kind", "condition*", "*_id", "versioned", "sha256", "size*", "status", "time", "*_us")
-"""What a client asked, when, and which error it got; not the operation's place among the client's lines."""
+"""Patterns for the fields of an operation that say what the client requested, when, and which error it got.
+
+The operation's position in the client's sequence is not among them.
+"""
 INVISIBLE: Final = {
     "*: another time_ms": "clocks of nodes may be wrong, so nothing relies on them",
     "*: another tried": "the nodes asked before the one that answered; only that one's answer counts",
@@ -344,7 +371,7 @@ INVISIBLE: Final = {
     "*: swapped with the next": "neither event caused the other, and both find the same state",
     "Adopt: dropped": "the last that a replica did to a path: nothing after it says what it found",
 }
-"""Changes that cannot be detected, by name, and why. Everything else must be refused."""
+"""The changes that the checker cannot detect, as name patterns with reasons. It must refuse all other changes."""
 
 
 def is_invisible(name: str) -> bool:
@@ -352,7 +379,7 @@ def is_invisible(name: str) -> bool:
 
 
 def objection(run: Path) -> str:
-    """The checker's objection to a run before any replay; empty if only TLC can tell."""
+    """Run the checks that need no TLC on a run directory, and return the first failure's text, or "" if all pass."""
     try:
         traces = load(run, MANIFEST)
         for check in Generations().check_run(TracedRun(run, MANIFEST, traces)):
@@ -369,7 +396,11 @@ def objection(run: Path) -> str:
 
 
 def objections(all_tampered: Iterable[Tampered], baseline: Records, folder: Path) -> dict[str, str]:
-    """The checker's objection to each, by name; empty if it is accepted. All that need TLC are replayed as one run."""
+    """Check each tampered run, and return the reason for its refusal, or "" if it is accepted, keyed by its name.
+
+    If a run passes the checks that need no TLC, its paths that differ from `baseline` are replayed. All such paths are
+    combined into one run. `folder` is a scratch directory.
+    """
     found: dict[str, str] = {}
     replayed: dict[str, str] = {}
     composed = ComposedRun(baseline.run["nodes"])
@@ -402,7 +433,7 @@ def _by_path(records: Records) -> dict[str, Lines]:
 
 
 def main() -> int:
-    """Print the checker's objection to each way; return 1 if it accepts one that it must refuse."""
+    """Print the checker's result for each kind of tampering, and return 1 if it missed a detectable one, else 0."""
     with tempfile.TemporaryDirectory(prefix="tampering-") as scratch:
         folder = Path(scratch)
         runs = [read(run_of_simulator(folder / name, SCENARIO, seed=seed)) for name, seed in (("run", 5), ("other", 6))]

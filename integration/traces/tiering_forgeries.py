@@ -1,4 +1,7 @@
-"""Traces of the origin that end with a false event, which only one condition rejects, like those in forgeries.py."""
+"""Traces of shipping to an origin that end with a false event, which only one condition of the spec rejects.
+
+forgeries.py explains why such traces are needed.
+"""
 
 from collections.abc import Callable
 from typing import Final
@@ -12,7 +15,7 @@ _FORGERIES: Final[list[tuple[str, str, Script]]] = []
 
 
 def tiering_forgeries() -> list[Forgery]:
-    """One for each condition that no change of a single field breaks alone."""
+    """Return a forged trace for each tiering condition that no change of a single field can break in isolation."""
     found = []
     for operator, part, script in _FORGERIES:
         name = script.__name__.replace("_", " ")
@@ -23,7 +26,7 @@ def tiering_forgeries() -> list[Forgery]:
 
 
 def _against(operator: str, part: str) -> Callable[[Script], Script]:
-    """Register a trace that ends with an event that only this condition of the operator forbids."""
+    """Return a decorator that registers a trace whose last event breaks only the condition `part` of `operator`."""
 
     def remember(script: Script) -> Script:
         _FORGERIES.append((operator, part, script))
@@ -56,7 +59,7 @@ def a_generation_of_nothing(trace: TraceBuilder) -> None:
 
 @_against("Probe", "found.generation > 0 => found.generation \\in sent")
 def an_object_that_nobody_sent(trace: TraceBuilder) -> None:
-    """The deletion of this generation was sent, and a deletion writes no object."""
+    """Build a trace in which a probe finds an object at the origin for a generation that was shipped as a deletion."""
     ship, _ = trace.ship_and_confirm(trace.write(A))
     deleted = trace.write(None)
     sent = trace.request("n1", deleted, ship)
@@ -111,7 +114,7 @@ def a_response_of_nothing(trace: TraceBuilder) -> None:
 
 
 def _second_shipped(trace: TraceBuilder) -> tuple[TraceEntry, TraceEntry]:
-    """The second generation is on record at the node that wrote it; return the Ship and the Confirm."""
+    """Write and ship two generations of an object, and return the `Ship` and `Confirm` events of the second."""
     ship, _ = trace.ship_and_confirm(trace.write(A))
     return trace.ship_and_confirm(trace.write(B), ship)
 
@@ -202,7 +205,7 @@ def finalized_by_a_probe_from_before(trace: TraceBuilder) -> None:
 
 @_against("Invalidate", "probed[n] # NoProbe")
 def an_invalidation_without_a_probe(trace: TraceBuilder) -> None:
-    """The Ship has used up the probe."""
+    """Build a trace in which an `Invalidate` event relies on a probe that a `Ship` event has already consumed."""
     ship, _ = trace.ship_and_confirm(trace.write(A))
     probe = trace.probe("n1", trace.write(B), ship)
     trace.ship("n1", probe)

@@ -1,9 +1,9 @@
-"""Small hand-written traces of what nodes do with the origin: valid ones, for tests to take apart.
+"""Small, valid, hand-written traces of nodes that ship objects to an origin, which tests then corrupt.
 
-A `TraceBuilder` builds the behaviour of one path, event by event. It fills in what an event must record about the past,
-so that a test states only what matters to it. A test can override any field, and so write a false trace.
-spec/tiering/Tiering.tla defines the events. The register's part is as short as possible: n1 claims, and proposes again
-without a prepare.
+A `TraceBuilder` builds the trace of one path, event by event. It fills in what each event must record about the past,
+so that a test states only what matters to it. A test can override any field to write a false trace.
+spec/tiering/Tiering.tla defines the events. The replication steps are as short as possible: n1 claims the register, and
+makes later proposals without a prepare.
 """
 
 from collections.abc import Sequence
@@ -14,9 +14,11 @@ from integration.traces.recombination import LATER, Behaviour, TraceEntry
 
 NODES: Final = ("n1", "n2", "n3")
 AFTER_RESTART: Final = 50
-"""Incarnations after a restart are numbered from here: no real run that is combined with the traces gets that far.
-Events before a restart are placed before those of real runs and events after it behind them, so that causes agree with
-each node's own order."""
+"""The base of the incarnation numbers after a restart, which no real run combined with these traces reaches.
+
+Events before a restart are ordered before those of real runs, and events after a restart are ordered after them, so
+that causes agree with each node's own order.
+"""
 WRITE_QUORUM: Final = 2
 LIFETIME_MS: Final = 1_000_000
 A: Final = "a" * 32
@@ -26,7 +28,7 @@ FOREIGN: Final = "c" * 32
 
 @dataclass(slots=True)
 class Node:
-    """What one node has on its disk, and its last probe of the origin."""
+    """A trace builder's model of one node: the path's record on disk, and the last probe of the origin."""
 
     promised: Any = None
     accepted: Any = None
@@ -38,11 +40,15 @@ class Node:
     finalized: bool = False
     incarnation: int = 1
     head: dict[str, Any] | None = None
-    """From its last probe: the head that was read, and the object that was found."""
+    """The fields of the node's last `Probe`: the head that it read, and the object that it found at the origin."""
 
 
 class TraceBuilder:
-    """One path. Every method adds events, and returns the last one, so that it can be a cause of others."""
+    """A builder of the trace of one path on three nodes, which derives each event's fields from the earlier events.
+
+    Most methods add events and return the last one, which the caller can pass on as a cause. Their keyword arguments
+    `instead` override the derived fields, to build a false trace.
+    """
 
     def __init__(self, path: str) -> None:
         self.path = path
@@ -61,7 +67,7 @@ class TraceBuilder:
         return Behaviour(self.path, self.entries)
 
     def add(self, node: str, kind: str, *causes: TraceEntry, **fields: Any) -> TraceEntry:
-        """Add any event."""
+        """Append and return an event with exactly these causes and fields, without updating the nodes' state."""
         place = len(self.entries) + (100 * self._restarts * LATER if self._restarts else -LATER)
         entry = TraceEntry(place, node, self.nodes[node].incarnation, kind, fields, list(causes))
         self.entries.append(entry)
@@ -70,7 +76,10 @@ class TraceBuilder:
     # -- the register --------------------------------------------------------------------------------------------------
 
     def write(self, etag: str | None, *, versioned: bool = False, on: tuple[str, ...] = NODES) -> TraceEntry:
-        """n1 writes an object with this etag, or deletes it (None); `on` accept; returns the acknowledgement."""
+        """Add the events of a write that n1 coordinates and the nodes `on` accept, and return its `Acknowledge`.
+
+        If `etag` is None, the write is a delete.
+        """
         is_put = etag is not None
         versions = list(self._head["versions"]) if versioned else []
         if is_put:
@@ -80,11 +89,14 @@ class TraceBuilder:
         return self._agree("put" if is_put else "delete", "applied", head, versioned, on)
 
     def read_of_nothing(self) -> TraceEntry:
-        """n1 gets a quorum to agree that there is no head."""
+        """Add events in which n1 gets a quorum to agree that there is no object, and return the `Acknowledge`."""
         return self._agree("read", "unchanged", dict(self._head), False, NODES)
 
     def change(self, operation: str, outcome: str, versioned: bool, **fields: Any) -> TraceEntry:
-        """n1 proposes anything. `fields` are those of the resulting head, and any others of the proposal."""
+        """Add an arbitrary proposal by n1 that all nodes accept, and return its `Acknowledge` event.
+
+        `fields` must give the resulting `etag`, `deleted` and `versions`, and may override the proposal's other fields.
+        """
         self._generation += outcome == "applied"
         head = {name: fields.pop(name) for name in ("etag", "deleted", "versions")} | {"generation": self._generation}
         return self._agree(operation, outcome, head, versioned, NODES, **fields)
@@ -138,7 +150,7 @@ class TraceBuilder:
         )
 
     def _prepare(self) -> None:
-        """Prepare again: after a restart, the coordinator no longer has its promises."""
+        """Add a `Prepare` by n1 and a quorum of promises, to replace the promises that n1 forgot in a restart."""
         self._round += 1
         self._is_forgotten = False
         prepare = self.add("n1", "Prepare", ballot=[self._round, "n1"], **group())
@@ -152,7 +164,7 @@ class TraceBuilder:
         return promises
 
     def read(self, node: str) -> TraceEntry:
-        """A quorum read, which finds the newest head."""
+        """Add the events of a quorum read by `node` that finds the latest write, and return the `Read` event."""
         self._reads += 1
         name = f"r{self._reads}"
         reports = [
@@ -166,7 +178,10 @@ class TraceBuilder:
         return self.add(node, "Read", *reports, **fields, **group())
 
     def collect(self, node: str, **instead: Any) -> TraceEntry:
-        """The node asks all replicas, and forgets the deleted path; their reports may be out of date by then."""
+        """Add a `Report` from every replica, and then add and return the `Collect` that removes `node`'s tombstone.
+
+        The reports may be out of date by the time of the `Collect`.
+        """
         self._reads += 1
         name = f"r{self._reads}"
         reports = [self.add(replica, "Report", read=name, **self._was(replica)) for replica in NODES]
@@ -187,7 +202,7 @@ class TraceBuilder:
         at.versions = tuple(head["versions"])
 
     def restart(self) -> TraceEntry:
-        """All processes die, and the next ones record what they read from disk."""
+        """Add a `Restart` event for every node, which records the state on its disk, and return the event of n1."""
         self._restarts += 1
         self._is_forgotten = True
         first, *_ = [self._restart(node) for node in NODES]
@@ -213,8 +228,12 @@ class TraceBuilder:
     # -- the origin ---------------------------------------------------------------------------------------------------
 
     def probe(self, node: str, head: TraceEntry, found: TraceEntry | str | None = None, **instead: Any) -> TraceEntry:
-        """Look up the newest head, as this read or acknowledgement has it, in the origin. It finds what a Ship wrote,
-        an object from outside with this etag, or nothing.
+        """Add and return a `Probe` event, in which `node` looks up the object at the origin.
+
+        Args:
+            head: The `Read` or `Acknowledge` event from which the node knows the latest write.
+            found: The `Ship` event that wrote the object found, the ETag of an object from another writer, or None if
+                the origin has no object.
         """
         fields = {"accepted": self._chosen, "generation": self._head["generation"], "deleted": self._head["deleted"]}
         causes = [head]
@@ -232,7 +251,10 @@ class TraceBuilder:
         return self.add("n1", "Admit", etag=etag)
 
     def ship(self, node: str, probe: TraceEntry, *stage: TraceEntry, **instead: Any) -> TraceEntry:
-        """Send the head of that probe, or complete its upload, to replace what the probe found."""
+        """Add and return a `Ship` event, a conditional request to replace what the node's probe found at the origin.
+
+        If a `Stage` event is given, the request completes that multipart upload.
+        """
         seen = self.nodes[node].head or {}
         names = ("generation", "deleted", "etag", "found_present", "found_generation")
         fields = {name: seen.get(name) for name in names}
@@ -242,14 +264,17 @@ class TraceBuilder:
         return self.add(node, "Ship", probe, *stage, **{**fields, "is_staged": bool(stage), **instead})
 
     def request(self, node: str, head: TraceEntry, found: TraceEntry | str | None = None) -> TraceEntry:
-        """Probe, then ship; return the Ship."""
+        """Add a `Probe` event as `probe` does, followed by a `Ship` event, and return the `Ship`."""
         return self.ship(node, self.probe(node, head, found))
 
     def shipped(self, ship: TraceEntry, **instead: Any) -> TraceEntry:
         return self.add(ship.node, "Shipped", ship, **{"generation": ship.fields["generation"], **instead})
 
     def confirm(self, node: str, why: TraceEntry, **instead: Any) -> TraceEntry:
-        """Confirm by a response, by a probe, or by another node's message, depending on the kind of cause."""
+        """Add and return a `Confirm` event, in which `node` records that the origin has a generation.
+
+        `why` is the evidence: the origin's response (`Shipped`), a `Probe`, or another node's `Confirm` or `Finalize`.
+        """
         by = {"Shipped": "ship", "Probe": "probe"}.get(why.kind, "learned")
         generation = why.fields["generation"]
         finalized = why.kind == "Finalize" or (why.fields["is_finalized"] if why.kind == "Confirm" else generation == 1)
@@ -281,7 +306,7 @@ class TraceBuilder:
     def ship_and_confirm(
         self, head: TraceEntry, found: TraceEntry | str | None = None, node: str = "n1"
     ) -> tuple[TraceEntry, TraceEntry]:
-        """Probe, ship, get the response, and record it; return the Ship and the Confirm."""
+        """Add the events `Probe`, `Ship`, `Shipped` and `Confirm`, and return the `Ship` and the `Confirm`."""
         ship = self.request(node, head, found)
         return ship, self.confirm(node, self.shipped(ship))
 
@@ -291,7 +316,7 @@ class TraceBuilder:
 
 
 def group() -> dict[str, Any]:
-    """The replica set, as fields of an event."""
+    """Return the event fields that give the path's replicas, its preferred coordinator and its write quorum."""
     return {"replicas": list(NODES), "preferred": "n1", "write_quorum": WRITE_QUORUM}
 
 
@@ -299,12 +324,15 @@ def group() -> dict[str, Any]:
 
 
 def tiering_traces() -> list[TraceBuilder]:
-    """What may happen to a path that is shipped."""
+    """Return the valid hand-written traces of paths that are shipped to an origin."""
     return [script(TraceBuilder(script.__name__.replace("_", " "))) for script in _VALID]
 
 
 def written_confirmed_and_evicted(trace: TraceBuilder) -> TraceBuilder:
-    """The first generation is finalized at once, the second after a while; one node learns of it late."""
+    """Build a trace in which two generations are written, shipped, finalized and evicted.
+
+    The first generation is finalized at once, and the second after a wait. One node learns of the second late.
+    """
     first = trace.write(A)
     ship, confirm = trace.ship_and_confirm(first)
     shipped = confirm.causes[0]
@@ -340,7 +368,10 @@ def deleted_in_the_end(trace: TraceBuilder) -> TraceBuilder:
 
 
 def deleted_and_forgotten(trace: TraceBuilder) -> TraceBuilder:
-    """Each node forgets once it knows that the deletion is permanent; a later write begins a new record."""
+    """Build a trace in which each node removes a tombstone once it knows that the shipped deletion is final.
+
+    A later write then begins a new record of what the origin has.
+    """
     ship, _ = trace.ship_and_confirm(trace.write(A))
     _, confirm = trace.ship_and_confirm(trace.write(None), ship)
     trace.confirm("n2", confirm)
@@ -368,7 +399,7 @@ def deleted_and_forgotten_where_there_is_no_origin(trace: TraceBuilder) -> Trace
 
 
 def response_lost(trace: TraceBuilder) -> TraceBuilder:
-    """A node that gets no response probes again; another node that probes finds out too."""
+    """Build a trace in which the origin's response is lost, and two nodes learn of the write by probing."""
     first = trace.write(A)
     ship = trace.request("n1", first)
     probe = trace.probe("n1", trace.read("n1"), ship)
@@ -380,7 +411,10 @@ def response_lost(trace: TraceBuilder) -> TraceBuilder:
 
 
 def same_bytes_again(trace: TraceBuilder) -> TraceBuilder:
-    """A, B, A: the late request for B takes effect. Nothing was evicted, so the last A is shipped again."""
+    """Build a trace of the writes A, B, A, in which a delayed request for B overwrites the second A at the origin.
+
+    Nothing has been evicted, so the second A is shipped again.
+    """
     first, _ = trace.ship_and_confirm(trace.write(A))
     second = trace.write(B)
     late = trace.request("n2", trace.read("n2"), first)
@@ -398,7 +432,10 @@ def same_bytes_again(trace: TraceBuilder) -> TraceBuilder:
 
 
 def taken_away_from_outside(trace: TraceBuilder) -> TraceBuilder:
-    """A finalized object is deleted from outside, and is shipped again. One that was looked up is replaced."""
+    """Build a trace in which another writer deletes a finalized object at the origin, and it is shipped again.
+
+    The trace's first write replaces an object of another writer that the cluster had looked up before.
+    """
     trace.admit(FOREIGN)
     first = trace.write(A)
     trace.ship_and_confirm(first, FOREIGN)

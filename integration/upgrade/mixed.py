@@ -8,7 +8,7 @@ from tracegen.systems.amberio.upgrades import running_from, unpacked
 
 @dataclass
 class Mixed(Nodes):
-    """The nodes in `previous` run the previous release."""
+    """A test cluster in which the nodes named in `previous` run the previous release, and the others this checkout."""
 
     previous: set[str] = field(default_factory=set)
 
@@ -17,6 +17,10 @@ class Mixed(Nodes):
         return list(running_from(unpacked(), command)) if node in self.previous else command
 
     def restart(self, node: str, *, is_previous: bool, is_emptied: bool = False) -> None:
+        """Restart a node on the previous or the current release, and wait until it reports a healthy cluster.
+
+        If `is_emptied` is true, the node comes back with an empty disk.
+        """
         assert self.stop(node) == 0
         if is_emptied:
             self.disk(node).rename(self.root / f"lost-{node}-{is_previous}")

@@ -1,9 +1,9 @@
-"""`make week`: an operator's week in an hour. The steps are in story.py.
+"""`make week`: play through a week of an operator's tasks and incidents in an hour, on a cluster under load.
 
     python -m integration.week [--minutes 60] [--only STEP,...] [--wheel FILE] [--previous FILE] [--out runs/week]
 
-It needs root, Docker, loop devices and micromamba. It exits with 0 if the week has passed, and else with 1.
-The report, a transcript of all commands and the logs stay in --out.
+The steps are in story.py. The test needs root, Docker, loop devices and micromamba. The exit code is 0 if the test
+passes, and 1 otherwise. The report, a transcript of all commands and the logs are left in the directory --out.
 """
 
 import argparse
@@ -24,7 +24,14 @@ from tracegen.systems.amberio.upgrades import PREVIOUS
 
 
 def run(minutes: float, only: list[str], home: Path, wheel: Path | None = None, previous: Path | None = None) -> Report:
-    """Run the needed steps and those in `only`, or else all. The weekend gets the minutes that the others leave."""
+    """Run the steps of the operator's week under `home`, until one raises an error, and return the report.
+
+    Args:
+        minutes: The intended total duration. The step `weekend` takes the time that the other steps leave.
+        only: The optional steps to run, or an empty list for all. Mandatory steps always run.
+        wheel: The release to test, or None to build it from this checkout.
+        previous: The release to upgrade from, or None to build the revision `PREVIOUS`.
+    """
     need("prometheus", "haproxy", "restic", "rclone", "mkfs.ext4=e2fsprogs")
     steps = {name: step for name, step in STEPS.items() if step.is_needed or name in only or not only}
     wheels = {"current": wheel or build_wheel(copy_of_tree(home / "current"))}
@@ -67,7 +74,7 @@ def main() -> int:
 
 
 def _interrupt(*_: object) -> None:
-    """Only the first signal counts, as a second one would cut the clean-up short."""
+    """Exit on a signal, and ignore further signals so that they cannot interrupt the cleanup."""
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
     sys.exit("interrupted")

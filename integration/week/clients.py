@@ -1,6 +1,7 @@
-"""The applications that use the cluster all week, each with the key of its own user, and over a bounded set of objects.
+"""The client applications that keep the cluster under load during `make week`.
 
-Each counts its operations and errors, and reports as an anomaly any response that contradicts an acknowledged one.
+Each application has its own IAM user and a bounded set of objects. It counts its operations and errors, and reports an
+anomaly for any response that contradicts an acknowledged write.
 """
 
 import hashlib
@@ -26,24 +27,27 @@ ABSENT = "absent"
 
 
 class Ledger:
-    """What each key may hold, given the responses to its only writer: the MD5 of a body, or ABSENT."""
+    """The values that each key may hold, as deduced from the responses to the key's only writer.
+
+    A value is the MD5 of a body, or `ABSENT`.
+    """
 
     def __init__(self) -> None:
         self._possible: defaultdict[str, set[str]] = defaultdict(lambda: {ABSENT})
 
     def sent(self, key: str, value: str) -> None:
-        """A write or delete may take effect from now on, even if it fails."""
+        """Add `value` to a key's possible values, because a write or delete may take effect even if it fails."""
         self._possible[key].add(value)
 
     def acknowledged(self, key: str, value: str) -> None:
         self._possible[key] = {value}
 
     def wrong_read(self, key: str, value: str) -> list[str]:
-        """What is wrong with reading this value, if anything."""
+        """Return a list with one error message if the key cannot hold `value`, or an empty list if it can."""
         return [] if value in self._possible[key] else [f"{key} is {value}, not {' or '.join(self._possible[key])}"]
 
     def wrong_list(self, listed: Iterable[str]) -> list[str]:
-        """What is wrong with a list of these keys."""
+        """Return an error message for each key that a complete listing of the bucket wrongly omits or includes."""
         keys = set(listed)
         lost = [f"{key} is not listed" for key, its in self._possible.items() if ABSENT not in its and key not in keys]
         return lost + [f"{key} is listed" for key in keys if self._possible[key] == {ABSENT}]
@@ -51,7 +55,7 @@ class Ledger:
 
 @dataclass(frozen=True)
 class Access:
-    """How a client reaches the cluster. `trusted` has the authorities."""
+    """A client's connection settings: the cluster's URL, a file of trusted CA certificates, and an access key."""
 
     url: str
     trusted: Path
@@ -59,11 +63,15 @@ class Access:
 
 
 class Failed(Exception):
-    """An operation has failed; the first argument is the kind of error."""
+    """A client's operation failed. The first argument is the kind of error, under which the failure is counted."""
 
 
 class Client:
-    """Repeats `work` in a thread, with pauses of `pause_s`."""
+    """The base class of an application that calls `work` repeatedly in a thread, with pauses of `pause_s`.
+
+    A subclass implements `work`, which performs one operation, and `verify`, which reads back its data. Both raise
+    `Failed` if a request fails, and append to `anomalies` if they get wrong data. They never run concurrently.
+    """
 
     pause_s: float
 
@@ -80,7 +88,7 @@ class Client:
         home.mkdir(parents=True)
 
     def use(self, access: Access) -> None:
-        """Work with these settings from the next operation on. The first call starts the client."""
+        """Switch to new connection settings once the current operation has ended. The first call starts the client."""
         with self._between_operations:
             self.access = access
             self.connect()
@@ -88,27 +96,31 @@ class Client:
             self._thread.start()
 
     def stop(self) -> None:
-        """Begin no further operation."""
+        """Tell the client to start no further operations, without waiting for the current one."""
         self._is_over.set()
 
     def kill(self) -> None:
-        """Stop, and end any program that is running."""
+        """Stop the client, and kill the external program that it is running, if any."""
         self.stop()
         if self._process is not None:
             self._process.kill()
 
     def wait(self) -> None:
-        """Wait for the operation in progress."""
+        """Wait until the operation in progress, if any, has ended."""
         with self._between_operations:
             pass
 
     def audit(self) -> None:
-        """Read back all that was acknowledged. Raises Failed."""
+        """Read back all acknowledged data, and add any mismatch to `anomalies`.
+
+        Raises:
+            Failed: A request failed.
+        """
         with self._between_operations:
             self.verify()
 
     def connect(self) -> None:
-        """Prepare for a new `access`."""
+        """Set up the connection after `access` has changed. By default, this does nothing."""
 
     def work(self) -> None:
         raise NotImplementedError
@@ -146,7 +158,10 @@ class Client:
 
 
 class Boto3(Client):
-    """Writes, reads, deletes and lists, with a ledger. It never retries, so each error of the cluster counts."""
+    """A boto3 application that writes, reads, deletes and lists at random, and checks the results against a `Ledger`.
+
+    The application never retries, so every error of the cluster is counted.
+    """
 
     pause_s = 0.2
     KEYS = tuple(f"order-{number}" for number in range(200))
@@ -208,7 +223,7 @@ class Boto3(Client):
 
 
 class Rclone(Client):
-    """Synchronises a tree whose files keep changing, and downloads it again."""
+    """An application that uploads a changing tree of files with `rclone sync`, and downloads it again to compare."""
 
     pause_s = 20
 
@@ -219,7 +234,10 @@ class Rclone(Client):
         self.verify()
 
     def verify(self) -> None:
-        """Its bucket is written back, so the latest files may be lost with the site: the next sync must notice."""
+        """Synchronise the files to the bucket, download them again, and record an anomaly if they differ.
+
+        The bucket is in write-back mode, so losing the site may lose the latest files. The sync must then restore them.
+        """
         self._rclone("sync", "--checksum", "files", f"s3:{self.bucket}")
         shutil.rmtree(self.home / "copy", ignore_errors=True)
         self._rclone("copy", f"s3:{self.bucket}", "copy")
@@ -236,11 +254,11 @@ class Rclone(Client):
 
 
 class Restic(Client):
-    """Backs up a tree whose files keep changing, and prunes all but two snapshots."""
+    """An application that backs up a changing tree of files with restic, and prunes all but the last two snapshots."""
 
     pause_s = 40
     _snapshots: tuple[dict[str, str], ...] = ()
-    """What the latest snapshot may have: the files of the last backup that succeeded, or of a later one."""
+    """The possible contents of the latest snapshot: those of the last successful backup and of each later attempt."""
 
     def work(self) -> None:
         if not self._snapshots:

@@ -25,12 +25,16 @@ _DURATION = re.compile(r"(?<=for: )\d+[mh]\b|(?<=\[)\d+[mh](?=\])")
 
 
 def accelerated(rules: str) -> str:
-    """The rules with shorter durations."""
+    """Return the text of Prometheus alert rules with each `for` duration and each range divided by `SPEEDUP`."""
     return _DURATION.sub(lambda it: f"{int(it[0][:-1]) * {'m': 60, 'h': 3600}[it[0][-1]] // SPEEDUP}s", rules)
 
 
 class Prometheus:
-    """Scrapes over TLS. It reads the files `token` and `trusted` anew when they change."""
+    """A running Prometheus server that scrapes the nodes over TLS, and evaluates the example alert rules.
+
+    `token` is a file with the bearer token, and `trusted` is a file of CA certificates. Changes to both take effect
+    without a restart.
+    """
 
     def __init__(self, home: Path, token: Path, trusted: Path) -> None:
         self._targets = home / "targets.json"
@@ -64,25 +68,25 @@ class Prometheus:
         self._process.wait()
 
     def watch(self, nodes: Mapping[str, str]) -> None:
-        """Scrape these nodes, given by their ids and addresses."""
+        """Replace the scrape targets with `nodes`, which maps node ids to IP addresses."""
         groups = [{"targets": [f"{at}:{TLS_PORT}"], "labels": {"node": node}} for node, at in nodes.items()]
         self._targets.write_text(json.dumps(groups))
 
     def up(self) -> set[str]:
-        """The nodes that have answered their last scrape."""
+        """Return the ids of the nodes whose last scrape succeeded."""
         return {each["labels"]["node"] for each in self._get("targets")["activeTargets"] if each["health"] == "up"}
 
     def firing(self, alert: str) -> list[dict[str, str]]:
-        """The labels and annotations of each instance of the alert that fires now."""
+        """Return one dict of labels and annotations for each instance of an alert that is firing now."""
         found = (each for each in self._get("alerts")["alerts"] if each["state"] == "firing")
         return [each["labels"] | each["annotations"] for each in found if each["labels"]["alertname"] == alert]
 
     def fired(self, since_s: float) -> list[str]:
-        """The names of the alerts that have fired since this time."""
+        """Return the sorted names of the alerts that have fired since the Unix time `since_s`."""
         return sorted(self.history('count by (alertname) (ALERTS{alertstate="firing"})', since_s, "alertname"))
 
     def history(self, query: str, since_s: float, label: str = "node") -> dict[str, list[float]]:
-        """The query's values from this time until now, by a label."""
+        """Return the samples of a PromQL query since the Unix time `since_s`, keyed by the value of `label`."""
         now_s = time.time()
         step_s = max(SCRAPE_S, (now_s - since_s) / 10_000)  # Prometheus returns at most 11,000
         found = self._get("query_range", query=query, start=since_s, end=now_s, step=step_s)["result"]

@@ -1,4 +1,4 @@
-"""Between the site and the world: a load balancer for clients, and the uplink to the cloud. Both are HAProxy."""
+"""The two HAProxy instances of `make week`: a load balancer for clients, and the site's uplink to the cloud."""
 
 import signal
 import socket
@@ -20,7 +20,7 @@ defaults
 
 
 class Proxy:
-    """Forwards connections at `host:port` to the `servers`, which are lines of HAProxy's configuration."""
+    """A running HAProxy that forwards TCP connections from `host:port`, as its configuration lines `servers` direct."""
 
     def __init__(self, file: Path, host: str, port: int, servers: Sequence[str]) -> None:
         self._file, self._address = file, (host, port)
@@ -37,11 +37,11 @@ class Proxy:
             return probe.connect_ex(self._address) == 0
 
     def cut(self) -> None:
-        """From now on nothing passes, and nothing is refused."""
+        """Simulate an outage by freezing the proxy, so that connections hang instead of being refused."""
         self._process.send_signal(signal.SIGSTOP)
 
     def repair(self) -> None:
-        """End the outage. What was sent meanwhile is lost."""
+        """End an outage by restarting the proxy. Data that was sent during the outage is lost."""
         self.close()
         self._start()
 
@@ -51,12 +51,15 @@ class Proxy:
 
 
 def load_balancer(home: Path, host: str, port: int, nodes: Sequence[str]) -> Proxy:
-    """Passes TLS through to those of these addresses that are ready. It notices a change within a second."""
+    """Start a proxy that passes TLS connections through to the ready nodes among the IP addresses in `nodes`.
+
+    The proxy notices a change of a node's readiness within a second.
+    """
     checked = f"check port {PLAIN_PORT} inter 500 fall 2 rise 1"
     servers = [f"server {node} {node}:{TLS_PORT} {checked}" for node in nodes]
     return Proxy(home / "balancer.cfg", host, port, ["option httpchk GET /_ready", "timeout check 5s", *servers])
 
 
 def uplink(home: Path, host: str, port: int, cloud_port: int) -> Proxy:
-    """The site's only way to the cloud, which listens on this machine."""
+    """Start the proxy that is the site's only route to the cloud store, which listens locally on `cloud_port`."""
     return Proxy(home / "uplink.cfg", host, port, [f"server cloud 127.0.0.1:{cloud_port}"])

@@ -1,4 +1,4 @@
-"""What happened in each step of the week, and whether it has passed."""
+"""The report of `make week`, which records each step's results and decides whether the test has passed."""
 
 import time
 from collections import Counter
@@ -12,7 +12,7 @@ from integration.week.week import Alert, Week
 
 
 class Report:
-    """The week has passed if there are no `failures`. As a text, it is Markdown."""
+    """The results of `make week`, which has passed if `failures` is empty. `str()` renders them as Markdown."""
 
     def __init__(self, week: Week) -> None:
         self.failures: list[str] = []
@@ -23,7 +23,11 @@ class Report:
 
     @contextmanager
     def recording(self, name: str, step: Step) -> Iterator[None]:
-        """Add a row for what happens in the block, and a failure for what must not."""
+        """Record the duration, operations, errors and alerts of the step that runs in the `with` block.
+
+        Data anomalies, and client errors that the step does not allow, are added to `failures`. So are alerts and
+        growing resource use in a steady step.
+        """
         week, began_s = self._week, time.time()
         operations, errors, alerts = self._operations(), self._errors(), len(week.alerts)
         try:
@@ -44,7 +48,10 @@ class Report:
                     self.failures.append(f"{name}: {client.name}: {client.anomalies.pop(0)}")
 
     def _check_steady_phase(self, began_s: float) -> None:
-        """Since this time, resources must have levelled off, and after its first third no alert may have fired."""
+        """Check the steady phase that began at `began_s`, and add any problems to `failures`.
+
+        Each node's resource use must have levelled off, and no alert may have fired after the phase's first third.
+        """
         prometheus = self._week.prometheus
         if fired := prometheus.fired(began_s + (time.time() - began_s) / 3):
             self.failures.append(f"alerts fired without an incident: {', '.join(fired)}")

@@ -1,8 +1,9 @@
-"""Whether a node's memory, descriptors and disk use level off.
+"""A check for leaks: a node's use of memory, file descriptors and disk space must level off under steady load.
 
-The rule: cut the samples of a steady phase into thirds. The first is for warming up. The median of the last may exceed
-that of the second by the resource's allowance at most. Medians ignore the peaks of garbage that is collected in cycles,
-and the allowance is fixed, so a longer phase finds a slower leak: three allowances in the time of the phase.
+The samples of a steady phase are cut into thirds, of which the first is for warming up. The median of the last third
+may exceed that of the second by at most the resource's allowance. Medians ignore the peaks between cycles of garbage
+collection. The check finds a leak of more than three allowances over the whole phase, so a longer phase finds a slower
+leak.
 """
 
 from collections.abc import Sequence
@@ -16,14 +17,20 @@ LONG_PHASE_S = 1800
 
 @dataclass(frozen=True)
 class Resource:
-    """`query` gives its use by each node, in the unit of `allowance`."""
+    """A resource that is checked for leaks, such as memory.
+
+    `query` is the PromQL query for each node's use of it, and `allowance` is the permitted growth in the same unit.
+    """
 
     name: str
     query: str
     allowance: float
 
     def levels_off(self, samples: Sequence[float]) -> bool:
-        """Does the rule hold for these equally spaced samples? With too few, it does not."""
+        """Return whether the median grows by at most `allowance` from the middle third of the samples to the last.
+
+        The samples must be equally spaced in time. With fewer than `SAMPLES_MIN` samples, the result is false.
+        """
         if len(samples) < SAMPLES_MIN:
             return False
         _, second, last = thirds(samples)
@@ -31,9 +38,10 @@ class Resource:
 
 
 def resources(phase_s: float) -> tuple[Resource, ...]:
-    """What is measured in a phase of this length.
+    """Return the resources to check for leaks, with the growth that is allowed in a steady phase of `phase_s`.
 
-    A node keeps up to 32 MiB of freed buffers, and returns them every few minutes. Only a long phase averages that out.
+    A short phase allows more growth of memory. A node keeps up to 32 MiB of freed buffers and releases them every few
+    minutes, which only a long phase averages out.
     """
     return (
         Resource("memory, MiB", f"process_resident_memory_bytes / {MIB}", 8 if phase_s >= LONG_PHASE_S else 32),
@@ -43,5 +51,5 @@ def resources(phase_s: float) -> tuple[Resource, ...]:
 
 
 def thirds(samples: Sequence[float]) -> list[float]:
-    """The median of each third of at least three samples."""
+    """Return the medians of the first, second and last third of the samples. There must be at least three samples."""
     return [median(samples[len(samples) * part // 3 : len(samples) * (part + 1) // 3]) for part in range(3)]

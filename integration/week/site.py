@@ -1,7 +1,7 @@
-"""The site's hardware: machines, which are containers, with disks, which are ext4 file systems on loop devices.
+"""The simulated hardware of `make week`: containers as machines, and ext4 file systems on loop devices as disks.
 
-A machine has Python, the wheel of a release, and the scripts in `machine/`. Its files are in a directory here, which it
-sees as /machine. Nothing in this module knows how Amberio is configured.
+A machine has Python, the wheel of a release, and the scripts in `machine/`. Its files are in a directory of the host,
+which it sees as /machine. Nothing in this module knows how Amberio is configured.
 """
 
 import fcntl
@@ -31,7 +31,10 @@ SCRIPTS = Path(__file__).parent / "machine"
 
 @dataclass
 class Machine:
-    """`name` is also the id of its node."""
+    """A container that stands in for a server, and sees the host's directory `home` as /machine.
+
+    `name` is both the host name and the id of the node that runs on the machine.
+    """
 
     name: str
     address: str
@@ -39,19 +42,19 @@ class Machine:
     container: Any
 
     def install(self, release: Path) -> None:
-        """Make this release the one that `amberio` runs. A process that runs already keeps its own."""
+        """Make the machine's `amberio` command run the release in this directory. Running processes are unaffected."""
         (self.home / "release").unlink(missing_ok=True)
         (self.home / "release").symlink_to(release)
 
     def write(self, name: str, text: str) -> None:
-        """Replace a private file in /machine at once, as a node may be watching it."""
+        """Write a file with mode 0600 in /machine, replacing it atomically because a node may be watching it."""
         new = self.home / f"{name}.new"
         new.touch(0o600)
         new.write_text(text)
         new.rename(self.home / name)
 
     def mount(self, disk: str) -> str:
-        """Mount an empty disk, in the place of any former one of that name. Returns a path on it, for a node."""
+        """Mount an empty disk, replacing any disk of that name, and return the data path that a node should use."""
         place, image = self.home / disk, self.home / f"{disk}.img"
         if place.is_mount():
             run("umount", "--lazy", place)
@@ -63,7 +66,10 @@ class Machine:
 
     @contextmanager
     def filling(self, disk: str, name: str) -> Iterator[None]:
-        """During the block, a file takes all space of a disk, also that which the node frees."""
+        """Keep a disk full during a `with` block, by growing the file `name` into any space that becomes free.
+
+        The file remains after the block.
+        """
 
         def grow() -> None:
             with suppress(OSError):  # ext4 keeps what it could allocate
@@ -74,7 +80,7 @@ class Machine:
             yield
 
     def break_disk(self, disk: str) -> None:
-        """From now on, reads and writes of the disk fail with EIO."""
+        """Shut down a disk's file system, so that all further reads and writes fail with EIO."""
         descriptor = os.open(self.home / disk, os.O_RDONLY)
         try:
             fcntl.ioctl(descriptor, EXT4_IOC_SHUTDOWN, struct.pack("I", WITHOUT_FLUSH))
@@ -82,14 +88,17 @@ class Machine:
             os.close(descriptor)
 
     def destroy(self) -> None:
-        """Kill it, and discard its disks. Only its log stays."""
+        """Remove the machine's container and discard its disks. The other files in `home`, such as its log, remain."""
         self.container.remove(force=True)
         for place in filter(Path.is_mount, self.home.iterdir()):
             run("umount", "--lazy", place)
 
 
 class Site:
-    """A private network, in which this process has the address `gateway`. See `site`."""
+    """A simulated data centre: machines on a private Docker network, on which the host has the address `gateway`.
+
+    Use the context manager `site` to create one.
+    """
 
     def __init__(self, home: Path, ending: ExitStack) -> None:
         self.home = home
@@ -104,14 +113,14 @@ class Site:
         (home / "releases").mkdir()
 
     def release(self, wheel: Path, name: str) -> Path:
-        """Install a wheel and its dependencies where all machines can read them."""
+        """Install a wheel and its dependencies where all machines can read them, and return that directory."""
         target = self.home / "releases" / name
         options = ("--python", sys.executable, "--python-version=3.11", "--constraint", ROOT / "ci/requirements.lock")
         run(ROOT / "ci/uv", "pip", "install", *options, "--target", target, wheel, env=os.environ)
         return target
 
     def machine(self, name: str, release: Path) -> Machine:
-        """Switch on a new machine, without disks."""
+        """Start and return a new machine that has a release installed, but no disks."""
         api, home, address = self._client.api, self.home / name, self.addresses[len(self.machines)]
         home.mkdir()
         releases = self.home / "releases"  # writable, for bytecode
@@ -136,7 +145,10 @@ class Site:
 
 @contextmanager
 def site(home: Path) -> Iterator[Site]:
-    """A site without machines, in a new directory. Needs root. Afterwards, no container and no mount is left."""
+    """Create the directory `home` and yield an empty `Site` in it, removing its containers and mounts on exit.
+
+    The caller must be root.
+    """
     home.mkdir()
     with ExitStack() as ending:
         run("mount", "--bind", "--make-shared", home, home)  # so that machines see disks that are mounted later

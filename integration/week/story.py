@@ -1,7 +1,8 @@
-"""An operator's week, step by step. Clients work from the third step to the last.
+"""The steps of `make week`, which are an operator's tasks and incidents. Clients work from the third step on.
 
-The operator has the wheel, the manual, the `amberio` command and the nodes' files. Where the manual has the commands
-for a step, they are taken from its page. Restarts come early, so that the weekend shows what incidents leave behind.
+The operator has only the wheel, the manual, the `amberio` command and the nodes' files. If the manual has the commands
+for a step, they are taken from its page. Restarts come early, so that the weekend reveals any leaks that the incidents
+cause. Each step's docstring is printed when the step begins.
 """
 
 import json
@@ -25,22 +26,22 @@ LAST_MONDAY_S = 150
 
 @dataclass(frozen=True)
 class Step:
-    """A part of the week, and what must hold during it."""
+    """A task or incident of the operator's week, with the conditions that must hold while it runs."""
 
     run: Callable[[Week], None]
     may_fail_requests: bool = False
-    """Otherwise, no client may see an error."""
+    """Whether clients may see errors during the step without failing the test."""
     is_steady: bool = False
-    """No alert may fire, and the nodes' use of resources must level off."""
+    """Whether resource use must level off during the step, with no alerts after its first third."""
     is_needed: bool = False
-    """It cannot be left out."""
+    """Whether the step always runs, even if `--only` does not name it."""
 
 
 STEPS: dict[str, Step] = {}
 
 
 def step(**properties: bool) -> Callable[[Callable[[Week], None]], None]:
-    """Add a function to the week, under its name."""
+    """Return a decorator that appends a function to `STEPS`, under its name with hyphens for underscores."""
 
     def add(run: Callable[[Week], None]) -> None:
         STEPS[run.__name__.replace("_", "-")] = Step(run, **properties)
@@ -53,7 +54,7 @@ def step(**properties: bool) -> Callable[[Callable[[Week], None]], None]:
 
 @step(is_needed=True)
 def install(week: Week) -> None:
-    """Three machines with two disks each, and with TLS for clients and between nodes."""
+    """Install and start a cluster of three machines with two disks each, with TLS for clients and between nodes."""
     for name in ("n1", "n2", "n3"):
         week.add_node(name)
     week.configure()
@@ -65,7 +66,7 @@ def install(week: Week) -> None:
 
 @step(is_needed=True)
 def attach_the_cloud(week: Week) -> None:
-    """Each bucket gets a prefix in the cloud. MinIO ignores the condition of a delete, hence --allow-unsafe."""
+    """Attach each bucket to a prefix in the cloud, with --allow-unsafe because MinIO ignores a delete's condition."""
     week.workstation.write("origin.env", "".join(f"{name}={value}\n" for name, value in CLOUD_KEY.items()))
     for bucket, mode in BUCKETS.items():
         week.terminal.run(
@@ -76,7 +77,7 @@ def attach_the_cloud(week: Week) -> None:
 
 @step(is_needed=True)
 def add_users(week: Week) -> None:
-    """Each application gets a user who may use one bucket, and begins to work."""
+    """Create a user for each application, with access to one bucket, and start the applications."""
     for kind, user, bucket in ((Boto3, "shop", "orders"), (Restic, "backup", "backups"), (Rclone, "office", "files")):
         allowed = {
             "Effect": "Allow",
@@ -97,7 +98,7 @@ def add_users(week: Week) -> None:
 
 @step()
 def upgrade(week: Week) -> None:
-    """From the previous release, one node at a time."""
+    """Upgrade the cluster from the previous release, one node at a time, and finalize the upgrade."""
     week.release = week.releases["current"]
     week.workstation.install(week.release)
     procedure = "docs/operate/upgrades.md#upgrade"
@@ -114,7 +115,7 @@ def upgrade(week: Week) -> None:
 
 @step()
 def rotate_access_keys(week: Week) -> None:
-    """Those of all users, and the operator's own. The old ones stop working."""
+    """Replace the access keys of all users and of the operator, and check that the old keys stop working."""
     for client in week.clients:
         old = client.access.key
         week.give_new_key(client)
@@ -138,7 +139,7 @@ def rotate_access_keys(week: Week) -> None:
 
 @step()
 def rotate_certificates(week: Week) -> None:
-    """A node's certificates are about to expire. The operator replaces all, and their authorities with them."""
+    """Give a node certificates that expire soon, and on the alert replace all certificates and their authorities."""
     with week.incident("AmberioCertificateExpiring") as incident:
         week.issue_certificates(week.nodes["n3"], days=10)
         week.terminal.run("amberio cluster reload")
@@ -156,7 +157,7 @@ def rotate_certificates(week: Week) -> None:
 
 @step(may_fail_requests=True)
 def rotate_the_master_key(week: Week) -> None:
-    """The operator removes the old key from one node too early, and puts that right."""
+    """Rotate the master key, and recover from the mistake of removing the old key from one node too early."""
     (old,), new, hasty = week.secrets.master_keys, secrets.token_urlsafe(), week.nodes["n2"]
 
     def use(*keys: str) -> None:
@@ -180,7 +181,7 @@ def rotate_the_master_key(week: Week) -> None:
 
 @step()
 def rotate_the_cluster_secret(week: Week) -> None:
-    """In three rolling restarts."""
+    """Replace the secret with which nodes authenticate each other, in three rolling restarts."""
     old, new = week.secrets.auth["cluster_secret"], secrets.token_urlsafe()
     for own, other in ((old, new), (new, old), (new, None)):
         week.secrets.auth = {"cluster_secret": own} | ({"other_secret": other} if other else {})
@@ -194,7 +195,7 @@ def rotate_the_cluster_secret(week: Week) -> None:
 
 @step()
 def fill_a_disk(week: Week) -> None:
-    """The log of another program takes all space on one disk, and the node moves to a new one."""
+    """Fill one disk with another program's log, and follow the runbook to move the node's data to a new disk."""
     machine = week.nodes["n1"]
     with week.incident("AmberioDiskFull") as incident:
         with machine.filling("disk1", "debug.log"):
@@ -208,7 +209,7 @@ def fill_a_disk(week: Week) -> None:
 
 @step(may_fail_requests=True)
 def lose_a_disk(week: Week) -> None:
-    """A disk returns nothing but errors, and is swapped for an empty one."""
+    """Make one disk fail all reads and writes, and follow the runbook to replace it with an empty disk."""
     machine = week.nodes["n2"]
     with week.incident("AmberioDiskFailed") as incident:
         machine.break_disk("disk2")
@@ -225,7 +226,7 @@ def lose_a_disk(week: Week) -> None:
 
 @step(may_fail_requests=True)
 def lose_the_uplink(week: Week) -> None:
-    """Nothing reaches the cloud. Writes to the buckets with write-through fail meanwhile."""
+    """Cut the connection to the cloud, which makes writes to write-through buckets fail, and then restore it."""
     with week.incident("AmberioShippingDown") as incident:
         week.uplink.cut()
         runbook = incident.runbook()
@@ -237,7 +238,7 @@ def lose_the_uplink(week: Week) -> None:
 
 @step(may_fail_requests=True)
 def replace_a_node(week: Week) -> None:
-    """A machine dies with its disks, and with the requests that it was serving."""
+    """Destroy a machine and its disks while it serves requests, and follow the runbook to replace its node."""
     with week.incident("AmberioNodeDown") as incident:
         (lost := week.nodes.pop("n3")).destroy()
         runbook = incident.runbook(lost)
@@ -256,7 +257,7 @@ def replace_a_node(week: Week) -> None:
 
 @step(is_steady=True)
 def weekend(week: Week) -> None:
-    """Nothing happens but the load, for all the time that the other steps leave."""
+    """Leave the cluster under steady load, without incidents, for the time that the other steps leave."""
     time.sleep(max(WEEKEND_MIN_S, week.end_s - LAST_MONDAY_S - time.monotonic()))
 
 
@@ -265,7 +266,7 @@ def weekend(week: Week) -> None:
 
 @step(may_fail_requests=True)
 def lose_the_site(week: Week) -> None:
-    """All machines are destroyed under load. The operator has the cloud's key and the master key, and nothing else."""
+    """Destroy all nodes under load, and recover on new machines with only the cloud's key and the master key."""
     with week.incident("AmberioClusterDown") as incident:
         while week.nodes:
             week.nodes.popitem()[1].destroy()
@@ -296,7 +297,7 @@ def lose_the_site(week: Week) -> None:
 
 @step(is_needed=True)
 def audit(week: Week) -> None:
-    """Each client reads back all that was acknowledged, and the cluster verifies every copy."""
+    """Stop the clients, have each read back all acknowledged data, and have the cluster verify every copy."""
     for client in week.clients:
         client.stop()
         client.audit()
@@ -305,6 +306,6 @@ def audit(week: Week) -> None:
 
 
 def _until_clients_have_noticed(week: Week) -> None:
-    """An operation that has met the incident may still be failing, which must not count against the next step."""
+    """Wait for each client's current operation, so that an incident's errors do not count against the next step."""
     for client in week.clients:
         client.wait()

@@ -19,7 +19,10 @@ ssh() { docker exec "${containers[$1]}" "${@:2}"; }
 
 
 class Terminal:
-    """Runs commands with the `variables`, and records them with their output in `transcript`."""
+    """The operator's shell, which records every command and its output in the file `transcript`.
+
+    `variables` holds the environment variables that every command gets.
+    """
 
     def __init__(self, site: Site, workstation: Machine, transcript: Path) -> None:
         self.variables: dict[str, str] = {}
@@ -28,13 +31,17 @@ class Terminal:
         self._transcript = transcript
 
     def run(self, line: str, codes: Collection[int] = (0,), **variables: str) -> str:
-        """Returns what the command prints. Raises AssertionError for another exit code than these."""
+        """Run a shell command with additional environment `variables`, and return its standard output.
+
+        Raises:
+            AssertionError: The exit code is not in `codes`.
+        """
         done = self._attempt(line, variables)
         assert done.returncode in codes, f"`{line}` exits with {done.returncode}:\n{done.stdout}{done.stderr}"
         return done.stdout
 
     def until(self, line: str, **variables: str) -> None:
-        """Repeat a command until it succeeds."""
+        """Repeat a shell command until it succeeds, or raise AssertionError if it still fails after `RESOLVED_S`."""
         end_s = time.monotonic() + RESOLVED_S
         while time.monotonic() < end_s:
             if not self._attempt(line, variables).returncode:
@@ -43,7 +50,11 @@ class Terminal:
         self.run(line, **variables)
 
     def follow(self, url: str, after: str = "", codes: Collection[int] = (0,), **variables: str) -> str:
-        """Run a block of the manual (see `commands`), and return what it prints."""
+        """Run the commands of a code block in the manual, and return their combined standard output.
+
+        The block is the first that follows the text `after` in the section `url`, which has the form `PAGE#ANCHOR`.
+        Each command must exit with one of `codes`.
+        """
         return "".join(self.run(line, codes, **variables) for line in commands(url, after))
 
     def _attempt(self, line: str, variables: dict[str, str]) -> subprocess.CompletedProcess[str]:

@@ -1,4 +1,4 @@
-"""All that the operator has during the week, and the things that are done more than once. The story is in story.py."""
+"""The environment of `make week`, and the operator's actions that several of the steps in story.py share."""
 
 import json
 import secrets
@@ -35,12 +35,16 @@ ACCELERATED = {
     "recovery": {"verify_every_s": 120},
     "limits": {"lame_duck_s": 3},
 }
-"""By default, garbage is kept for a day. The other settings have their defaults."""
+"""The settings that shorten the nodes' timers to fit a one-hour test. By default, garbage is kept for a day."""
 
 
 @dataclass
 class Alert:
-    """An alert that an incident has raised. Times are from the start of the incident, and from that of the remedy."""
+    """An alert that an incident has raised, with how long it took to fire and to clear.
+
+    `fired_after_s` counts from the start of the incident. `cleared_after_s` counts from the start of the remedy, and is
+    None until the alert has cleared.
+    """
 
     name: str
     fired_after_s: float
@@ -49,36 +53,43 @@ class Alert:
 
 @dataclass
 class Runbook:
-    """The section that a firing alert links to, with the variables that follow from its labels."""
+    """The section of the manual that a firing alert links to, with shell variables taken from the alert's labels."""
 
     terminal: Terminal
     url: str
     variables: dict[str, str]
 
     def check(self, **variables: str) -> str:
-        """Run its checks, which may find something wrong. Returns what they print."""
+        """Run the runbook's diagnostic commands, and return their output. Exit code 1, a problem found, is allowed."""
         return self.terminal.follow(self.url, "**Check**", (0, 1), **self.variables, **variables)
 
     def follow(self, words: str, **variables: str) -> str:
-        """Run the commands of the paragraph that begins with these bold words."""
+        """Run the commands of the runbook's paragraph that begins with `words` in bold, and return their output."""
         return self.terminal.follow(self.url, f"**{words}**", **self.variables, **variables)
 
     def until_over(self, **variables: str) -> None:
-        """Repeat each of its last commands until it succeeds."""
+        """Repeat each command under the runbook's "It is over when" until that command succeeds."""
         for line in commands(self.url, "**It is over when**"):
             self.terminal.until(line, **self.variables, **variables)
 
 
 @dataclass
 class Secrets:
-    """What the operator keeps outside the site, as it goes into the configuration."""
+    """The cluster secret and the master encryption keys, which the operator keeps outside the site."""
 
     auth: dict[str, str] = field(default_factory=lambda: {"cluster_secret": secrets.token_urlsafe()})
     master_keys: list[str] = field(default_factory=lambda: [secrets.token_urlsafe()])
 
 
 class Week:
-    """Everything is created below `home`, and ended by `ending`. `wheels` has those of `previous` and `current`."""
+    """The environment of `make week`: a site, a cloud store, proxies, Prometheus and the operator's terminal.
+
+    Args:
+        home: The directory under which all files are created.
+        wheels: The wheel to test under the key "current", and optionally the wheel to upgrade from under "previous".
+        minutes: The intended duration of the test.
+        ending: The stack on which the cleanup of all processes and mounts is registered.
+    """
 
     def __init__(self, home: Path, wheels: dict[str, Path], minutes: float, ending: ExitStack) -> None:
         self.end_s = time.monotonic() + minutes * 60
@@ -111,7 +122,7 @@ class Week:
         self.clients: list[Client] = []
         ending.callback(self._stop_clients)
         self.authorities: list[dict[str, tls.Authority]] = []
-        """Those that are trusted, for `tls` and for `peer_tls`. The last ones sign."""
+        """The trusted certificate authorities, in pairs keyed by "tls" and "peer_tls". The last pair signs."""
         self.add_authorities()
         self.use_root_key(new_root_key())
         self.prometheus = Prometheus(home / "prometheus", self.workstation.home / "token", self.trusted)
@@ -121,7 +132,10 @@ class Week:
     # -- machines
 
     def add_node(self, name: str, **entry: object) -> Machine:
-        """Set up a machine with the wheel, two disks and certificates, and list it in the next configuration."""
+        """Set up and return a machine with the release, two disks and certificates, without starting its node.
+
+        The next `configure` lists the node, with `entry` added to its item in `initial_cluster.nodes`.
+        """
         self.nodes[name] = machine = self.site.machine(name, self.release)
         ports = {"bind_addr": PLAIN_PORT, "tls_bind_addr": TLS_PORT, "peer_bind_addr": PEER_PORT}
         addresses = {key: f"{machine.address}:{port}" for key, port in ports.items()}
@@ -131,7 +145,7 @@ class Week:
         return machine
 
     def configure(self, *machines: Machine) -> None:
-        """Write the configuration, on these machines or on those of all nodes."""
+        """Write the current configuration file on the given machines, or on the machines of all nodes by default."""
         configuration = ACCELERATED | {
             "initial_cluster": {"nodes": self.listed},
             "auth": self.secrets.auth,
@@ -147,7 +161,7 @@ class Week:
         return self.terminal.run(f"ssh {machine.address} {line}")
 
     def until_healthy(self) -> None:
-        """Wait until the cluster is healthy, and until Prometheus sees all of it."""
+        """Wait until the cluster is healthy and Prometheus has successfully scraped every node."""
         self.terminal.until("amberio cluster status")
         self.prometheus.watch({name: machine.address for name, machine in self.nodes.items()})
         wait_until(lambda: self.prometheus.up() == self.nodes.keys(), "Prometheus does not see all nodes", every_s=1)
@@ -159,7 +173,7 @@ class Week:
             machine.write("keys.yaml", yaml.safe_dump({"keys": list(keys)}))
 
     def use_root_key(self, key: dict[str, Any]) -> None:
-        """From now on, the operator and Prometheus use this one."""
+        """Make the operator's terminal and Prometheus authenticate with a root key from `new_root_key`."""
         self.root_key = key
         self.terminal.variables |= {"AWS_ACCESS_KEY_ID": key["access_key_id"], "AWS_SECRET_ACCESS_KEY": key["secret"]}
         self.workstation.write("token", key["token"])
@@ -170,7 +184,7 @@ class Week:
         client.use(Access(self.url, self.trusted, Credentials(key["AccessKeyId"], key["SecretAccessKey"])))
 
     def add_authorities(self) -> None:
-        """Create the authorities that sign from now on, and have everybody trust them."""
+        """Create the certificate authorities that sign from now on, and distribute them to clients and nodes."""
         names = {section: f"{section}-{secrets.token_hex(2)}" for section in ("tls", "peer_tls")}
         self.authorities.append({section: tls.authority(self.home, name) for section, name in names.items()})
         self.distribute_authorities()
@@ -195,7 +209,11 @@ class Week:
 
     @contextmanager
     def incident(self, *alerts: str) -> Iterator["Incident"]:
-        """None of the alerts may fire before the block. In it, each must fire. After it, each must clear."""
+        """Yield an `Incident`, and assert that the named alerts fire during the `with` block and clear afterwards.
+
+        None of the alerts may be firing beforehand. The block must cause the fault, wait for the alerts by calling
+        `Incident.runbook`, and repair the fault.
+        """
         assert not [name for name in alerts if self.prometheus.firing(name)], "an alert fires before its incident"
         yield (incident := Incident(self, alerts))
         assert incident.raised, "the story has not waited for the alerts"
@@ -214,7 +232,7 @@ class Week:
 
 
 class Incident:
-    """See `Week.incident`."""
+    """A deliberate failure in progress, with the alerts that it must raise. `Week.incident` creates it."""
 
     def __init__(self, week: Week, alerts: tuple[str, ...]) -> None:
         self._week, self._alerts = week, alerts
@@ -222,7 +240,7 @@ class Incident:
         self.raised: list[Alert] = []
 
     def runbook(self, node: Machine | None = None) -> Runbook:
-        """Wait until all alerts fire, for this node if one is given, and return the runbook of the first."""
+        """Wait until all of the incident's alerts fire, for `node` if it is given, and return the first's runbook."""
         prometheus, fired = self._week.prometheus, {}
 
         def all_fire() -> bool:
@@ -243,6 +261,6 @@ class Incident:
 
 
 def new_root_key() -> dict[str, Any]:
-    """An entry for the keys file."""
+    """Return a credentials file entry for a root key with a new random id, secret and bearer token."""
     key = {"access_key_id": f"AKIA{secrets.token_hex(6).upper()}", "secret": secrets.token_urlsafe()}
     return key | {"name": "operator", "root": True, "token": secrets.token_urlsafe()}

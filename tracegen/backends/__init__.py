@@ -1,1 +1,4 @@
-"""The backends: where a cluster runs. `tracegen/core/cluster.py` is the interface that runs and nemeses use."""
+"""The backends, which run a cluster's nodes as processes, in containers or in the simulator.
+
+Runs and nemeses (fault injectors) use a backend through the interface in `tracegen/core/cluster.py`.
+"""

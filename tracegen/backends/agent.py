@@ -1,8 +1,11 @@
-"""What the harness does on a node's machine: it filters packets, probes links, and fills, copies and corrupts the disk.
+"""Commands that run on a node's machine to filter packets, probe links, and fill, copy or corrupt the disk.
 
-The harness calls these functions directly, or sends commands to `python3 agent.py` in a machine's container. So
-this file needs only Python's standard library. Each command is a line of JSON, and so is its response:
-{"result": value} or {"error": "reason"}. The commands of one connection are executed in order.
+The harness either calls these functions directly, or sends commands to `python3 agent.py` in a machine's container.
+This file must therefore import only Python's standard library. A `disk` argument is the path of a node's data
+directory.
+
+Each command is a line of JSON, such as {"do": "wipe", "with": ["/data"]}. So is its response: {"result": value} or
+{"error": "reason"}. The commands of one connection are executed in order.
 """
 
 import asyncio
@@ -25,44 +28,53 @@ from typing import Any
 
 AGENT_PORT = 29_417
 ECHO_PORT = 29_418
-"""For probes, if the harness does not know the nodes' protocol. A node shares its machine's ports, so both are rare."""
+"""The port of the echo server, which answers link probes if the harness does not know the nodes' protocol.
+
+A node shares its machine's ports, so this port and `AGENT_PORT` are numbers that are rarely used.
+"""
 CHUNK_BYTES = 65536
 ROWS_MAX = 12
-"""The number of rows in which one call flips a bit."""
+"""The maximum number of rows of one database in which `corrupt_table_rows` flips a bit."""
 PIECE_BYTES = 24
 PAGE_BYTES = 4096
 INDEXES = ("fresh_tombstones", "quarantined", "unfinalized", "unshipped")
 
 
 def filter_packets(rules: list[str]) -> None:
-    """Replace all filter rules by these."""
+    """Replace all rules of iptables' filter table. Each rule is a line in the format of `iptables-restore`."""
     _iptables_restore("filter", rules)
 
 
 def count_packets(peers: list[str]) -> None:
-    """Start to count the packets from these addresses, before any filter."""
+    """Start to count the packets that arrive from these IP addresses, including packets that a filter then drops."""
     of_tcp = [f"-A PREROUTING -s {peer} -p tcp" for peer in peers]
     of_probes = [f"-A PREROUTING -p tcp --{end} {ECHO_PORT} -j ACCEPT" for end in ("sport", "dport")]
     _iptables_restore("mangle", [*of_tcp, *of_probes, *(f"-A PREROUTING -s {peer}" for peer in peers)])
 
 
 def passed_bytes(peer: str) -> int:
-    """The number of bytes received by TCP from this address since counting began."""
+    """Return the number of bytes received by TCP from an IP address since `count_packets` was called."""
     return next(int(words[1]) for words in _counters("mangle", "PREROUTING") if peer in words)
 
 
 def node_packets(peer: str) -> int:
-    """The number of packets of any protocol from this address since counting began, without those of echo probes."""
+    """Return the number of packets received from an IP address since `count_packets` was called.
+
+    Packets of every protocol are counted, except those of the harness's echo probes.
+    """
     return [int(words[0]) for words in _counters("mangle", "PREROUTING") if peer in words][-1]
 
 
 def dropped_packets(chain: str, peer: str) -> int:
-    """The number of packets from (INPUT) or to (OUTPUT) this address that the current rules have stopped."""
+    """Return the number of packets from or to an IP address that the current filter rules have stopped.
+
+    `chain` is "INPUT" for packets from the peer, and "OUTPUT" for packets to the peer.
+    """
     return sum(int(words[0]) for words in _counters("filter", chain) if peer in words)
 
 
 def fill(disk: str, free_bytes: int) -> int:
-    """Fill the disk until this much space is free. Returns the free space in bytes."""
+    """Grow a filler file in the directory `disk` until at most `free_bytes` are free. Return the bytes left free."""
     with _filler(disk).open("ab") as filler:
         size_bytes = filler.tell()
         while (excess := _free_bytes(disk) - free_bytes) > 0:
@@ -77,13 +89,17 @@ def fill(disk: str, free_bytes: int) -> int:
 
 
 def unfill(disk: str) -> int:
-    """Remove the file that fills the disk. Returns the free space in bytes."""
+    """Remove the filler file that `fill` created, if there is one, and return the disk's free space in bytes."""
     _filler(disk).unlink(missing_ok=True)
     return _free_bytes(disk)
 
 
 def refusal(disk: str, size_bytes: int) -> str:
-    """Write a file of this size and remove it. Returns the disk's error, or "" if it succeeds."""
+    """Test whether the disk accepts a write, by writing, syncing and removing a file of the given size.
+
+    Returns:
+        The text of the error, such as "No space left on device", or "" if the write succeeded.
+    """
     file = Path(disk) / "probe-of-the-harness"
     try:
         with file.open("wb") as probe:
@@ -98,7 +114,7 @@ def refusal(disk: str, size_bytes: int) -> str:
 
 
 def wipe(disk: str) -> int:
-    """Replace the disk by an empty one. Returns how many files it had."""
+    """Delete everything in the directory `disk`, and return the number of files that it contained."""
     found = _files(disk)
     for one in list(Path(disk).iterdir()):
         if one.is_dir() and not one.is_symlink():
@@ -109,14 +125,18 @@ def wipe(disk: str) -> int:
 
 
 def back_up(disk: str, copy: str) -> int:
-    """Copy the disk, replacing any earlier copy. Returns the number of files."""
+    """Copy the directory `disk` to the directory `copy`, replacing any earlier copy. Return the number of files."""
     shutil.rmtree(copy, ignore_errors=True)
     _copy(disk, copy)
     return len(_files(copy))
 
 
 def restore(disk: str, copy: str) -> int:
-    """Restore the disk from its copy. Returns how many files differed, or were only on one side."""
+    """Replace the contents of the directory `disk` with those of `copy`, which `back_up` made.
+
+    Returns:
+        The number of files that differed between the two directories, or existed in only one.
+    """
     before, after = _files(disk), _files(copy)
     changed = sum(not filecmp.cmp(disk / file, copy / file, shallow=False) for file in before & after)
     wipe(disk)
@@ -125,10 +145,19 @@ def restore(disk: str, copy: str) -> int:
 
 
 def damage_file(disk: str, copy: str, how: str, patterns: list[str], seed: str) -> str:
-    """Apply bit_flip, truncate or rollback to one of the files that match. Returns what was done; "" if none fits.
+    """Damage one randomly chosen file in a node's data directory, and sync the damage.
 
-    Zeros at a file's end do not count as content, as they are mostly preallocated. A rollback needs a file that
-    differs from its `copy`.
+    Args:
+        disk: The data directory.
+        copy: The directory with an earlier copy of the disk. Only a rollback uses it.
+        how: "bit_flip", "truncate" or "rollback". The first two need a file with content. Trailing zeros do not count
+            as content, because they are usually preallocated space. A rollback restores the copy of a file that has
+            changed.
+        patterns: Glob patterns, relative to `disk`, of the files that may be chosen.
+        seed: The seed for choosing the file and the position.
+
+    Returns:
+        The file's name with a description of the damage, or "" if there is no suitable file.
     """
     draw, names = random.Random(seed), sorted(_matching(disk, patterns))
     if how == "rollback":
@@ -160,14 +189,14 @@ def damage_file(disk: str, copy: str, how: str, patterns: list[str], seed: str) 
 
 
 def _matching(directory: str, patterns: list[str]) -> set[Path]:
-    """The regular files that match, by relative names, without those that a link or `..` leads to."""
+    """Return the relative paths of the regular files that match a pattern, except those behind a symlink or `..`."""
     root = Path(directory).resolve()
     found = (file for each in patterns for file in root.glob(f"{each}/*" if each.endswith("**") else each))
     return {file.relative_to(root) for file in found if file.is_file() and file.resolve() == file}
 
 
 def _common_bytes(one: int, other: int) -> int:
-    """The length of the common prefix of two open files."""
+    """Return the length in bytes of the common prefix of two files, given by their descriptors."""
     offset = 0
     while (chunk := os.pread(one, CHUNK_BYTES, offset)) == (counterpart := os.pread(other, CHUNK_BYTES, offset)):
         if not chunk:
@@ -177,7 +206,7 @@ def _common_bytes(one: int, other: int) -> int:
 
 
 def _used_bytes(path: Path) -> int:
-    """The size of a file without the zeros at its end."""
+    """Return the size of a file without its trailing zero bytes."""
     with path.open("rb") as file:
         for offset in reversed(range(0, path.stat().st_size, CHUNK_BYTES)):
             chunk = os.pread(file.fileno(), CHUNK_BYTES, offset)
@@ -187,11 +216,17 @@ def _used_bytes(path: Path) -> int:
 
 
 def corrupt_table_rows(disk: str, seed: str, table: str) -> int:
-    """Flip a bit in some rows of a table, in each database on this disk. Returns how many.
+    """Flip random bits in one table of each `registers.db` database below the directory `disk`.
 
-    With those of registers, a bit flips in each listed index; with any other `table`, one in its root page.
-    The bits are flipped in the file itself, as a disk would do it: SQLite would write whole pages. The indexes that
-    list all paths are spared: if those and the rows were damaged, the node would have lost its disk.
+    If `table` is "registers", one bit flips in each of up to `ROWS_MAX` rows, and one in the root page of each index in
+    `INDEXES`. The indexes that list all paths are spared, because damage to both them and the rows amounts to a lost
+    disk. For any other name, one bit flips in that table's root page. A suffix "_root" is ignored, so "registers_root"
+    selects the root page of the registers.
+
+    The bits are flipped directly in the file, as a failing disk would do it. SQLite would write whole pages.
+
+    Returns:
+        The number of damaged rows if `table` is "registers", and otherwise the number of damaged root pages.
     """
     draw = random.Random(seed)
     count = 0
@@ -218,7 +253,7 @@ def corrupt_table_rows(disk: str, seed: str, table: str) -> int:
 
 
 def _seal(content: bytearray) -> None:
-    """Add the checksum of each page, as SQLite's extension cksumvfs does: plain SQLite has written none."""
+    """Write the checksum of each database page in place, as the cksumvfs extension does and plain SQLite does not."""
     for end in range(PAGE_BYTES, len(content) + 1, PAGE_BYTES):
         first = second = 0
         words = struct.unpack_from(f"<{PAGE_BYTES // 4 - 2}I", content, end - PAGE_BYTES)
@@ -229,7 +264,7 @@ def _seal(content: bytearray) -> None:
 
 
 def _pieces(connection: sqlite3.Connection, draw: random.Random) -> Iterator[bytes]:
-    """The first bytes of the head or the body of up to ROWS_MAX rows."""
+    """Yield the first bytes of the head or the body of up to `ROWS_MAX` random rows, to locate them in the file."""
     rows = connection.execute("SELECT head, body FROM registers WHERE head IS NOT NULL ORDER BY path").fetchall()
     for head, body in draw.sample(rows, min(ROWS_MAX, len(rows))):
         found = body if body and draw.random() < 0.7 else head
@@ -237,7 +272,12 @@ def _pieces(connection: sqlite3.Connection, draw: random.Random) -> Iterator[byt
 
 
 async def probe(host: str, port: int, target: str, timeout_s: float) -> list[Any]:
-    """Send `GET target`. Returns answered, broken or stalled, and the time it took in milliseconds."""
+    """Test a link by sending an HTTP GET request for the path `target`.
+
+    Returns:
+        A list of the outcome and the elapsed time in milliseconds. The outcome is "answered" if any bytes came back,
+        "broken" if the connection failed or was closed first, and "stalled" after a timeout.
+    """
     clock = asyncio.get_running_loop().time
     start_s = clock()
     result = "stalled"
@@ -270,7 +310,7 @@ def _iptables_restore(table: str, rules: list[str]) -> None:
 
 
 def _counters(table: str, chain: str) -> list[list[str]]:
-    """The fields of each rule: packets, bytes, target, and the rest."""
+    """Return each line of an iptables chain's listing as words: packets, bytes, target, and the rest of the rule."""
     command = ["iptables", "-t", table, "-nvxL", chain]
     lines = subprocess.run(command, capture_output=True, text=True, check=True).stdout.splitlines()
     return [line.split() for line in lines]
@@ -281,7 +321,7 @@ def _files(directory: str) -> set[Path]:
 
 
 def _copy(source: str, target: str) -> None:
-    """Copy a directory's content. The owners stay, as the node may be another user."""
+    """Copy a directory's contents. As root, preserve the files' owners, because the node may run as another user."""
     shutil.copytree(source, target, symlinks=True, dirs_exist_ok=True)
     for file in Path(source).rglob("*") if os.getuid() == 0 else ():
         original, copied = file.lstat(), target / file.relative_to(source)
@@ -316,7 +356,7 @@ async def _echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
 
 
 async def main() -> None:
-    """Serve until killed."""
+    """Run the command server and the echo server until the process is killed."""
     async with await asyncio.start_server(_echo, "0.0.0.0", ECHO_PORT):
         server = await asyncio.start_server(_serve, "0.0.0.0", AGENT_PORT)
         await server.serve_forever()

@@ -1,7 +1,7 @@
-"""Calls functions in a separate process, of which each thread has one.
+"""Function calls in a worker process. Each calling thread has its own worker.
 
-A simulation needs a process of its own, as it controls garbage collection and the running event loop. multiprocessing
-cannot be used: Dask workers with a nanny must not start processes with it.
+A simulation needs a process of its own, because it controls garbage collection and the running event loop.
+`multiprocessing` cannot be used, because Dask workers with a nanny must not start processes with it.
 """
 
 import gc
@@ -17,18 +17,18 @@ from typing import Any, Final
 from tracegen.core.errors import HarnessError
 
 END_S: Final = 10.0
-"""How long a process may take to end after its pipe is closed."""
+"""The time that a worker process has to exit after its pipe is closed, before it is killed."""
 
 
 class ChildDied(HarnessError):
-    """The process ended during a call."""
+    """A worker process ended while it was executing a call."""
 
 
 class Child:
-    """A process that executes calls, one at a time, until its parent is gone."""
+    """A worker process that executes function calls, one at a time, until its parent closes the pipe or exits."""
 
     def __init__(self, first: str) -> None:
-        """`first` is a line of Python that it runs before anything else."""
+        """Start the worker process. `first` is a line of Python that the worker runs before anything else."""
         self.first = first
         self._pipe, theirs = Pipe()
         command = f"{first}; from {__name__} import serve; serve({theirs.fileno()})"
@@ -38,7 +38,13 @@ class Child:
         theirs.close()
 
     def call(self, function: Callable[..., Any], *arguments: object) -> Any:
-        """Call the function in the process: returns or raises what it does. Raises ChildDied if the process dies."""
+        """Call a function in the worker process, and return its result or raise its exception.
+
+        The function, its arguments and its result must be picklable.
+
+        Raises:
+            ChildDied: The worker ended during the call.
+        """
         try:
             self._pipe.send((function, arguments))
             is_returned, returned = self._pipe.recv()
@@ -53,7 +59,11 @@ class Child:
         return self._process.poll() is None
 
     def end(self) -> str:
-        """Close the pipe and wait for the process. Returns how it ended."""
+        """Close the pipe and wait for the worker to exit. Kill the worker if it takes longer than `END_S`.
+
+        Returns:
+            The words that complete "the process died", such as "of SIGKILL" or "with exit code 1".
+        """
         self._pipe.close()
         try:
             code = self._process.wait(END_S)
@@ -67,7 +77,14 @@ _of_thread = threading.local()
 
 
 def call_in_child(function: Callable[..., Any], *arguments: object, first: str = "pass") -> Any:
-    """Call the function in this thread's process. That is replaced if it has died, or began with another `first`."""
+    """Call a function in the current thread's worker process, and return its result or raise its exception.
+
+    `first` is a line of Python that the worker runs when it starts. The worker is reused between calls, unless it has
+    died or was started with a different line.
+
+    Raises:
+        ChildDied: The worker ended during the call.
+    """
     child: Child | None = getattr(_of_thread, "child", None)
     if child is None or child.first != first or not child.is_alive:
         if child is not None:
@@ -77,7 +94,7 @@ def call_in_child(function: Callable[..., Any], *arguments: object, first: str =
 
 
 def serve(descriptor: int) -> None:
-    """Runs in the process: execute the calls from this end of the pipe, until the other end is closed."""
+    """Run a worker's main loop: execute the calls that arrive on a pipe, until the parent closes its end."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is for the parent
     pipe: Connection[Any, Any] = Connection(descriptor)
     gc.freeze()

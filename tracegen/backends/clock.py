@@ -1,4 +1,4 @@
-"""Changes a node's wall clock: libfaketime adds the offset in a file, and leaves the monotonic clock alone."""
+"""Clock skew for real nodes: libfaketime adds an offset to the wall clock, but not to the monotonic clock."""
 
 from pathlib import Path
 from typing import Final
@@ -9,7 +9,15 @@ LIBRARIES: Final = ("lib*/faketime/libfaketimeMT.so.1", "l*/*/faketime/libfaketi
 
 
 class NodeClock:
-    """One node's clock, with its offset in `file`. Without a `library`, that of this machine is used."""
+    """The adjustable wall clock of one node. The node must be started with the variables in `environment`.
+
+    Args:
+        file: The file in which the clock's offset is stored for libfaketime.
+        library: The path of libfaketime, or None to use the library that is installed on this machine.
+
+    Raises:
+        HarnessError: No library is given, and none is installed.
+    """
 
     def __init__(self, file: Path, library: str | None) -> None:
         self._file = file
@@ -24,6 +32,7 @@ class NodeClock:
         self.set_skew_ms(0.0)
 
     def set_skew_ms(self, skew_ms: float) -> None:
+        """Set how far the node's wall clock is ahead of the real time. A negative skew puts the clock behind."""
         new = self._file.with_suffix(".new")
         new.write_text(f"{skew_ms / 1000:+.3f}\n", encoding="utf-8")
         new.replace(self._file)

@@ -1,4 +1,4 @@
-"""A cluster of real nodes of any system: what the process backend and the Docker backend have in common.
+"""The code that the process backend and the Docker backend share to run real nodes of any system.
 
 The harness uses only a node's command line, files, ports and signals. Nodes die with the harness, however it ends.
 """
@@ -44,17 +44,25 @@ from tracegen.core.system import Address, Membership, Node, System
 POLL_S: Final = 0.05
 STOP_TIMEOUT_S: Final = 15.0
 CLEAN_EXIT_TIMEOUT_S: Final = 60.0
-"""Longer, because it is a problem of the run if a system that `exits_cleanly` has to be killed."""
+"""The time that a node has to exit before it is killed, if its system sets `exits_cleanly`.
+
+This is longer than `STOP_TIMEOUT_S`, because having to kill such a node is reported as a problem of the run.
+"""
 T = TypeVar("T")
 
 
 class NodeRunner(Protocol):
-    """Runs one node, as processes or as a container."""
+    """The interface for starting, pausing and stopping one node, which runs as processes or as a container."""
 
-    async def start(self, command: Sequence[str], environment: Mapping[str, str]) -> None: ...
+    async def start(self, command: Sequence[str], environment: Mapping[str, str]) -> None:
+        """Start the node, without waiting until it is ready. The node may be started again after `end`."""
 
     async def end(self, number: signal.Signals, timeout_s: float) -> int:
-        """Send this signal, and kill the node if that is not enough. Returns the exit code, negative for a signal."""
+        """Send a signal to the node and wait for it to exit. Kill the node if it still runs after `timeout_s`.
+
+        Returns:
+            The exit code, or the negated number of the signal that ended the node.
+        """
 
     def pause(self) -> None: ...
 
@@ -63,11 +71,22 @@ class NodeRunner(Protocol):
     def state(self) -> NodeState: ...
 
     def exit_code(self) -> int | None:
-        """That of a node that has ended by itself; its log is complete after the call."""
+        """Return the exit code of a node that has ended by itself, negative if a signal ended it.
+
+        The implementation must ensure that the node's log file is complete when this method returns.
+        """
 
 
 class RealCluster(PluginCluster):
-    """It is equipped with the capabilities that the run `needs`. `keep` keeps the nodes' data when it stops."""
+    """The base class of clusters whose nodes are real programs, as opposed to simulated ones.
+
+    Args:
+        system: The plug-in that describes how to run the nodes.
+        run_paths: The layout of the run's directory.
+        needs: The capabilities that the run's faults require. FUSE disks and adjustable clocks are set up only if they
+            are needed.
+        keep: Whether to keep the nodes' data directories when the cluster stops.
+    """
 
     lacks: ClassVar[Collection[Capability]]
     _FUSE_PROVIDES: ClassVar = {Capability.VOLATILE_DISK, Capability.FILLABLE_DISK, Capability.SLOW_DISK}
@@ -78,7 +97,7 @@ class RealCluster(PluginCluster):
         super().__init__(system.node_names, system.helpers)
         self.system = system
         self._names = (*self.members, *system.spare_nodes)
-        """All that get addresses and directories."""
+        """The names of all members and spare nodes, each of which gets addresses and directories."""
         system.membership = Membership(self.nodes, self.nodes)
         self.gateway = HOST
         """The IP address at which nodes reach the harness's proxies."""
@@ -91,7 +110,7 @@ class RealCluster(PluginCluster):
         self._origin: ControlledOrigin | None = None
         self._runners: dict[str, NodeRunner] = {}
         self._locks = defaultdict[str, asyncio.Lock](asyncio.Lock)
-        """Overlapping faults must not start or end a node at the same time."""
+        """A lock for each node, so that overlapping faults cannot start or stop the node at the same time."""
         self._started: set[str] = set()
         """The nodes that the harness has started, and not yet ended."""
         self._may_die: set[str] = set()
@@ -102,13 +121,13 @@ class RealCluster(PluginCluster):
 
     @abstractmethod
     async def _open(self) -> dict[str, dict[str, Address]]:
-        """Acquire what the backend needs. Returns where each node listens, by port name."""
+        """Acquire the backend's resources, and return the addresses to listen on, by node name and then port name."""
 
     async def _equip(self, node: Node) -> None:
         """Add the node's runner to `_runners`."""
 
     def _identify(self, source: Address, proxy: Address) -> str | None:
-        """The node that has connected from the first address to the second; None if it was not a node."""
+        """Return the name of the node that has connected from `source` to `proxy`, or None if it was not a node."""
         return None
 
     @property
@@ -145,7 +164,7 @@ class RealCluster(PluginCluster):
         self.system.membership = replace(self.system.membership, in_service=self.nodes)
 
     def reinstate(self, node: str) -> None:
-        """Put a node or a spare into service."""
+        """Add a retired node or a spare node to the list of nodes in service, without starting it."""
         self._nodes = tuple(name for name in self._names if name == node or name in self._nodes)
         self.system.membership = replace(self.system.membership, in_service=self.nodes)
 
@@ -153,7 +172,15 @@ class RealCluster(PluginCluster):
         return HttpConnection(*self.system.cluster[node].address)
 
     async def start_node(self, node: str) -> None:
-        """It is correct for a `damaged` node not to start. It is then taken out of service, with a note."""
+        """Start a stopped node, and wait until it is ready.
+
+        A node whose files a fault has damaged is allowed to refuse to start. It is then taken out of service, and the
+        run continues with a note, provided that another node is left.
+
+        Raises:
+            HitByAnotherFault: The node is already running, or another fault stopped it during startup.
+            HarnessError: The node exited, or was not ready in time.
+        """
         described = self.system.cluster[node]
         async with self._locks[node]:
             if self.state(node) != "gone":
@@ -182,7 +209,7 @@ class RealCluster(PluginCluster):
         return await self._signal(node, signal.SIGKILL)
 
     async def halt(self, node: str) -> None:
-        """Kill what is left of a node, which may have ended by itself."""
+        """Kill any remaining processes of a node. Unlike `kill`, this also accepts a node that has already ended."""
         async with self._locks[node]:
             if node in self._started:
                 await self._end(node, signal.SIGKILL)
@@ -340,7 +367,7 @@ class RealCluster(PluginCluster):
         return code
 
     async def _stop_node(self, node: str) -> str:
-        """Returns the problem, if there is one."""
+        """Stop a node at the end of the run. Return a message if it had to exit cleanly but did not, or else ""."""
         if not self.system.exits_cleanly or node in (*self._helpers, *self._may_die, *self.damaged):
             await self._end(node, signal.SIGKILL)
             return ""
@@ -387,7 +414,10 @@ class RealCluster(PluginCluster):
 
 
 class RemoteCluster(RealCluster):
-    """The nodes of `System.running_at`, which the harness neither starts nor breaks."""
+    """A cluster that already runs at the addresses in `System.running_at`.
+
+    The harness neither starts its nodes nor injects faults into them.
+    """
 
     async def _open(self) -> dict[str, dict[str, Address]]:
         return {node: {self.system.ports[0]: self._address(node)} for node in self._names}
@@ -411,7 +441,7 @@ class RemoteCluster(RealCluster):
 
 
 def _owner(system: System) -> tuple[int, int] | None:
-    """The ids of the nodes' user and group, unless they are the harness's."""
+    """Return the user id and group id under which nodes run, or None if they run as the harness's own user."""
     if system.user is None or os.getuid() != 0:
         return None
     if system.user.isdecimal():

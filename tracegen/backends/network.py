@@ -1,10 +1,11 @@
-"""The proxies between the nodes of any system, which send their bytes over the wires of `proxy.py`.
+"""The TCP proxies that route traffic between the nodes of any system over the breakable wires of `proxy.py`.
 
-Most systems advertise one address to all peers, so there is one proxy for each port of a node. It finds out which node
-has opened a connection. Other connections, such as those of clients that were redirected to it, pass unharmed.
+Most systems advertise one address to all peers, so each port of a node has one proxy, which finds out which node has
+opened a connection. Faults do not affect other connections, such as those of clients that were redirected there.
 
-There is also one proxy for each link. If the system has a `probe_path`, it leads to the target node, and both the
-source node and the probes use it. Otherwise it leads to an echo server, as the harness does not know the protocol.
+Each link also has its own proxy. If the system has a `probe_path`, this proxy leads to the target node, and both the
+source node and the probes use it. Otherwise it leads to an echo server, because the harness does not know the system's
+protocol.
 """
 
 import asyncio
@@ -20,11 +21,21 @@ from tracegen.core.system import Address
 
 OUTSIDE: Final = ""
 ECHO_TIMEOUT_S: Final = 10.0
-"""For a probe that nothing holds back: a busy machine must not look like a broken link."""
+"""The timeout of an echo probe on a link that is not stalled.
+
+The timeout is long so that a busy machine does not look like a broken link.
+"""
 
 
 class ProxyNetwork:
-    """`identify` returns the node that has connected from the first address to the second, if it was one."""
+    """The TCP proxies between a cluster's nodes, through which the harness injects network faults.
+
+    Args:
+        names: The names of the nodes.
+        identify: Given a connection's source address and the proxy's address, returns the name of the node that opened
+            the connection, or None if it was not a node.
+        probe_path: An HTTP path that nodes answer, for probing links. If it is None, probes go to an echo server.
+    """
 
     def __init__(
         self, names: Sequence[str], identify: Callable[[Address, Address], str | None], probe_path: str | None
@@ -40,7 +51,11 @@ class ProxyNetwork:
     async def open(
         self, addresses: Mapping[str, Mapping[str, Address]], host: str, *, same_ports: bool = False
     ) -> None:
-        """Start all proxies on `host`, for nodes that listen at these addresses."""
+        """Start all proxies on the IP address `host`, and record their addresses in `advertised`.
+
+        `addresses` says where the nodes listen, by node name and then port name. If `same_ports` is true, the proxy of
+        each port uses the same port number as the node.
+        """
         for node, ports in addresses.items():
             for port, address in ports.items():
                 routed = partial(Routed, partial(self._route, node), address)
@@ -61,14 +76,21 @@ class ProxyNetwork:
             wire.drop_connections()
 
     def routes(self, node: str) -> dict[str, Address]:
-        """See `Node.routes`."""
+        """Return the proxy address through which a node reaches each peer, by the peer's name.
+
+        The result is empty if the system has no `probe_path`.
+        """
         return {b: Address(*proxy.address) for (a, b), proxy in self._proxies.items() if a == node and self._probe_path}
 
     def is_bypassed(self, links: Collection[Link]) -> bool:
+        """Return whether no node has connected through the proxies on any of these links, so faults would miss.
+
+        The result is always false if the system has a `probe_path`.
+        """
         return not self._probe_path and self._used.isdisjoint(links)
 
     async def probe(self, source: str, target: str, timeout_s: float) -> ProbeResult:
-        """Send a request over a link, and wait for the response."""
+        """Send a test request over a link, and return its outcome (answered, broken or stalled) and its duration."""
         is_stalled = self.wires[source, target].is_stalled or self.wires[target, source].is_stalled
         timeout_s = timeout_s if self._probe_path or is_stalled else ECHO_TIMEOUT_S
         return ProbeResult(
@@ -76,7 +98,7 @@ class ProxyNetwork:
         )
 
     async def is_reset(self, source: str, target: str, timeout_s: float) -> bool:
-        """Open a connection, send nothing, and return whether it is reset within this time."""
+        """Open an idle connection over a link, and return whether it is reset or closed within the timeout."""
         reader, writer = await asyncio.open_connection(*self._proxies[source, target].address)
         try:
             async with asyncio.timeout(timeout_s):

@@ -25,10 +25,13 @@ class StoreRequest(NamedTuple):
 
 
 class Flaw(NamedTuple):
-    """`rewrite` returns the request that the store executes in place of the one that it has received.
+    """A deviation of a store from S3, modelled by rewriting requests before a correct store executes them.
 
-    If `only_if_missing` is true, the store does so only where a correct store would respond with 404. If
-    `endangers_shipments` is true, a late request could destroy a newer object, so the exclusive modes are unsafe.
+    Attributes:
+        rewrite: Returns the request that the store executes in place of the one that it received.
+        only_if_missing: Whether the rewrite applies only where a correct store would respond with 404.
+        endangers_shipments: Whether a late request could destroy a newer object. This makes the exclusive origin modes,
+            in which the cluster is the store's only writer, unsafe.
     """
 
     rewrite: Callable[[StoreRequest], StoreRequest]
@@ -36,7 +39,10 @@ class Flaw(NamedTuple):
     endangers_shipments: bool = False
 
     def attempts(self, request: StoreRequest) -> list[StoreRequest]:
-        """Return the requests to send to a correct store in turn, until one gets another status than 404."""
+        """Return the requests that make a correct store respond to `request` as the flawed store would.
+
+        The caller must send them in order, and stop at the first status other than 404.
+        """
         rewritten = self.rewrite(request)
         return [request, rewritten] if self.only_if_missing and rewritten != request else [rewritten]
 

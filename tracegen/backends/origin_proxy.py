@@ -21,10 +21,10 @@ from tracegen.backends.proxy import HOST, reset
 from tracegen.core.cluster import OriginRoute, Response
 
 REQUEST_BYTES_MAX: Final = 128 * 1024 * 1024
-"""Far more than a node sends at once: it uploads in parts."""
+"""The largest request body that the proxy accepts. Nodes stay far below this, because they upload in parts."""
 RESPONSE_S: Final = 60.0
 FASTEST_LATE: Final = 0.3
-"""A late request is delayed by at least this share of `late_s`."""
+"""The minimum delay of a late request, as a fraction of the fault's `late_s`."""
 WRITES: Final = ("PUT", "POST", "DELETE")
 _OF_A_HOP: Final = ("connection", "keep-alive", "expect", "transfer-encoding", "content-length")
 
@@ -32,7 +32,7 @@ Fate = Literal["cut request", "cut response", "throttle", "lose", "late"]
 
 
 class Request:
-    """A request from a node, as received."""
+    """An HTTP request from a node to its origin, as the proxy received it."""
 
     def __init__(self) -> None:
         self.method = ""
@@ -42,7 +42,10 @@ class Request:
 
     @property
     def is_write(self) -> bool:
-        """Does it change what others can read? Starting, filling or aborting a multipart upload does not."""
+        """Whether the request changes what others can read.
+
+        Starting a multipart upload, uploading a part and aborting an upload do not count as writes.
+        """
         query = self.target.partition(b"?")[2]
         is_of_a_part = query.startswith(b"uploads") or b"partNumber=" in query
         is_abort = self.method == "DELETE" and b"uploadId=" in query
@@ -62,7 +65,7 @@ class Request:
 
     @property
     def signed_at(self) -> datetime | None:
-        """When its sender signed it, to the second."""
+        """The time at which the request was signed, to the second, or None without a valid `x-amz-date` header."""
         date = next((value for name, value in self.headers if name.lower() == b"x-amz-date"), b"")
         try:
             return datetime.strptime(date.decode("latin-1"), "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
@@ -77,11 +80,20 @@ class Request:
 
 
 class OriginProxy:
-    """Listens at the address that a node has for its origin: `address`, set by `open`.
+    """An HTTP proxy that injects faults into one node's requests to its origin, the S3 store behind the cluster.
 
-    `origin` is the real address. Requests signed more than `request_lifetime_s` ago are refused, as S3 does after 15
-    minutes. `late` counts the requests that are held back now. `on_response` is called with the node, the key, the
-    request's headers and the response, whenever the origin itself has answered.
+    Args:
+        node: The node's name.
+        origin: The host and port of the real origin.
+        way: The faults that currently apply, and the counts of their effects.
+        request_lifetime_s: The age of a signature after which a request is refused, as by S3 after 15 minutes.
+        seed: The seed for choosing the requests that faults affect.
+
+    Attributes:
+        address: The host and port that the node must use as its origin. `open` sets it.
+        late: The number of requests that are currently held back.
+        on_response: Called whenever the real origin has answered, with the node's name, the object's key, the request's
+            headers and the response.
     """
 
     def __init__(
@@ -100,7 +112,7 @@ class OriginProxy:
         self._working: set[asyncio.Task[None]] = set()
 
     async def open(self, host: str = HOST) -> None:
-        """Listen on this address of the harness's machine."""
+        """Start to listen on a free port of the local IP address `host`, and set `address`."""
         self._server = await asyncio.get_running_loop().create_server(lambda: _Client(self), host, 0)
         self.address = self._server.sockets[0].getsockname()[:2]
 
@@ -114,7 +126,10 @@ class OriginProxy:
         await asyncio.gather(*self._working, return_exceptions=True)
 
     def break_connections(self, *, only_silent: bool = False) -> None:
-        """Reset the node's connections, or only those that wait for a response that will never come."""
+        """Reset the node's connections to the proxy.
+
+        If `only_silent` is true, reset only the connections that wait for a response that will never come.
+        """
         for client in tuple(self._clients):
             if client.is_silent or not only_silent:
                 client.end()
@@ -127,7 +142,7 @@ class OriginProxy:
             client.end()
 
     def is_refusing(self) -> bool:
-        """Does an outage reset the connection at this point?"""
+        """Return whether an injected outage currently resets connections. If so, count one effect of the outage."""
         is_refusing = self.way.faults.outage == "refuses"
         self.way.done["outage"] += is_refusing
         return is_refusing
@@ -136,7 +151,7 @@ class OriginProxy:
         self._clients.discard(client)
 
     def take(self, request: Request, client: "_Client") -> None:
-        """Start to process a request, subject to the current faults."""
+        """Start a background task that forwards a request and answers the client, subject to the current faults."""
         task = asyncio.get_running_loop().create_task(self._execute(request, client))
         self._working.add(task)
         task.add_done_callback(self._working.discard)
@@ -213,7 +228,7 @@ class OriginProxy:
         return None
 
     def _is_kept_away(self, client: "_Client") -> bool:
-        """Does an outage stop the request or its response here?"""
+        """Return whether there is an outage. If so, reset the client's connection or leave it without a response."""
         outage = self.way.faults.outage
         if outage is not None:
             self.way.done["outage"] += 1
@@ -224,7 +239,10 @@ class OriginProxy:
         return outage is not None
 
     async def _ask(self, request: Request) -> bytes:
-        """Forward the request to the origin. Returns the response's bytes, for a connection that stays open."""
+        """Forward a request to the origin, and return the bytes of the response without its `Connection` header.
+
+        An expired request gets a 403 response instead, and an unreachable origin causes a 500 response.
+        """
         signed_at = request.signed_at
         if signed_at is not None and (datetime.now(UTC) - signed_at).total_seconds() > self._lifetime_s:
             self.way.done["refused as old"] += 1
@@ -269,7 +287,10 @@ def _encode(request: Request, response: Response) -> bytes:
 
 
 class _Client(asyncio.Protocol):
-    """One connection from the node, with one request at a time. `is_silent`: its response will never come."""
+    """A connection from the node to the proxy, which carries one request at a time.
+
+    `is_silent` is true if a fault has dropped the response for which the node is waiting.
+    """
 
     def __init__(self, proxy: OriginProxy) -> None:
         self.is_silent = False

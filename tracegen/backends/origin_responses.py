@@ -12,18 +12,24 @@ from typing import Final
 from tracegen.core.cluster import OriginRoute, Response
 
 READ_BYTES_MAX: Final = 32 * 1024 * 1024
-"""More than the largest document that a node accepts, together with what the buffers of a connection hold."""
+"""The number of bytes of an endless response after which the node is considered to have read too much.
+
+This exceeds the largest document that a node accepts plus what the buffers of a connection hold.
+"""
 OVERREAD: Final = "overread"
-"""The counter in `OriginRoute.done` of the endless responses of which the node has read READ_BYTES_MAX."""
+"""The key in `OriginRoute.done` that counts endless responses of which the node has read `READ_BYTES_MAX`."""
 _PADDING: Final = b" " * (256 * 1024)
 
 
 class EndlessResponse(Response):
-    """A response whose `body` is followed by `padding` for as long as the node reads."""
+    """An origin's response whose body is followed by spaces while the node reads, to test the node's size limits."""
 
 
 def padding(route: OriginRoute) -> Iterator[bytes]:
-    """Yield the rest of an endless response. After READ_BYTES_MAX, count an OVERREAD; the caller then disconnects."""
+    """Yield the chunks of spaces that follow the body of an endless response, up to `READ_BYTES_MAX` in total.
+
+    If all chunks are consumed, the route's `OVERREAD` counter is incremented, and the caller must disconnect.
+    """
     for _ in range(READ_BYTES_MAX // len(_PADDING)):
         yield _PADDING
     route.done[OVERREAD] += 1
@@ -76,9 +82,17 @@ ENDLESS_DOCUMENTS: Final[tuple[Response, ...]] = (
 def draw_response(
     route: OriginRoute, rng: random.Random, method: str, key: str, stored: bytes | None
 ) -> Response | None:
-    """Return the response that a fault of this route gives to a request, or None if the request is to be executed.
+    """Decide at random whether a fault answers a request in place of the origin, and count the fault if so.
 
-    `key` is "" in a request for the bucket. `stored` is the body of a PutObject, and None for other operations.
+    Args:
+        route: The faults between one node and its origin, with their probabilities and counters.
+        rng: The source of randomness.
+        method: The request's HTTP method.
+        key: The object's key, or "" in a request for the bucket.
+        stored: The body of a PutObject, or None for any other operation.
+
+    Returns:
+        The faulty response, or None if the origin should execute the request.
     """
 
     def is_hit(fault: str) -> bool:

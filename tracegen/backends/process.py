@@ -1,4 +1,7 @@
-"""The process backend: each node is a tree of processes on this machine. Linux only, as it reads /proc; no root."""
+"""The process backend, which runs each node as a tree of processes on this machine.
+
+The backend works only on Linux, because it reads /proc. It does not need root.
+"""
 
 import asyncio
 import os
@@ -22,7 +25,7 @@ from tracegen.core.system import Address, Node
 STOPPED_S: Final = 1.0
 POLL_S: Final = 0.01
 OTHER_HOST: Final = "127.0.0.2"
-"""Where nodes listen if their proxies have the same port numbers."""
+"""The loopback address on which nodes listen if their proxies must use the same port numbers."""
 
 
 # See sock_diag(7). Reading /proc/net/tcp instead would take milliseconds for each connection.
@@ -36,7 +39,10 @@ _RESPONSE_BYTES: Final = 4096
 
 
 class ProcessCluster(RealCluster):
-    """All nodes have the same IP address, so a connection is attributed to the process that holds its socket."""
+    """A cluster whose nodes are processes on this machine.
+
+    All nodes have the same IP address, so the proxies attribute a connection to the process that holds its socket.
+    """
 
     lacks = (Capability.MEMORY, Capability.PACKET_FILTER, Capability.SIMULATION)
 
@@ -61,7 +67,16 @@ class ProcessCluster(RealCluster):
 
 
 class ProcessTree:
-    """A `NodeRunner`. Signals reach all descendants: a command may be a script, and workers may start own sessions."""
+    """A `NodeRunner` that runs a node as a local process and its descendants.
+
+    Pausing and killing reach all descendants, because the command may be a script, and workers may start their own
+    sessions.
+
+    Args:
+        log: The file to which the node's output is appended.
+        home: The working directory, or None for the harness's own.
+        owner: The user id and group id to run as, or None for the harness's own.
+    """
 
     def __init__(self, log: Path, home: Path | None = None, owner: tuple[int, int] | None = None) -> None:
         self._log = log
@@ -70,7 +85,7 @@ class ProcessTree:
         self._root: asyncio.subprocess.Process | None = None
         self._is_ended = True
         self._known: dict[int, _Status] = {}
-        """The members at the last scan. They remain members if their parent ends."""
+        """The node's processes at the last scan, by pid. A process still belongs to the node after its parent ends."""
 
     async def start(self, command: Sequence[str], environment: Mapping[str, str]) -> None:
         if not command:
@@ -116,12 +131,15 @@ class ProcessTree:
 
     @property
     def pid(self) -> int:
-        """That of its first process."""
+        """The process id of the node's main process. The node must have been started."""
         assert self._root is not None
         return self._root.pid
 
     def has_socket(self, inode: int, *, descendants: bool) -> bool:
-        """Does the first process have this socket open? With `descendants`, which takes longer: does any?"""
+        """Return whether the node's main process has the socket with this inode open.
+
+        If `descendants` is true, search all processes of the node, which takes longer.
+        """
         if self._root is None or self._is_ended:
             return False
         return any(has_socket(pid, inode) for pid in (self._members() if descendants else (self._root.pid,)))
@@ -137,7 +155,7 @@ class ProcessTree:
         return members
 
     def _members(self) -> set[int]:
-        """The processes of the node's session, and their descendants."""
+        """Return the pids of the processes in the node's session, and of their descendants."""
         if self._root is None or self._is_ended:
             return set()
         pids = [int(entry.name) for entry in Path("/proc").iterdir() if entry.name.isdigit()]
@@ -163,7 +181,7 @@ class _Status(NamedTuple):
 
 
 def _status(pid: int) -> _Status | None:
-    """None for a process that has ended. See proc(5)."""
+    """Return a process's status from /proc/PID/stat (see proc(5)), or None if the process has ended."""
     try:
         with open(f"/proc/{pid}/stat", "rb", buffering=0) as file:
             letter, parent, _group, session, *_, started = file.read().rpartition(b")")[2].split()[:20]
@@ -173,7 +191,7 @@ def _status(pid: int) -> _Status | None:
 
 
 def socket_inode(local: tuple[str, int], remote: tuple[str, int]) -> int | None:
-    """The inode of the socket that connects these IPv4 addresses; None if no process has it open."""
+    """Return the inode of the TCP socket between two IPv4 (host, port) pairs, or None if no process has it open."""
     request = (
         struct.pack("=BBxxI", socket.AF_INET, socket.IPPROTO_TCP, _ANY)
         + struct.pack("!HH16s16s", local[1], remote[1], socket.inet_aton(local[0]), socket.inet_aton(remote[0]))
@@ -188,7 +206,7 @@ def socket_inode(local: tuple[str, int], remote: tuple[str, int]) -> int | None:
 
 
 def has_socket(pid: int, inode: int) -> bool:
-    """Does this process have the socket open? False also if it has ended, or belongs to another user."""
+    """Return whether a process has a socket open. The result is false if it has ended or cannot be inspected."""
     wanted = f"socket:[{inode}]"
     with suppress(OSError), os.scandir(f"/proc/{pid}/fd") as descriptors:
         for descriptor in descriptors:

@@ -21,7 +21,7 @@ _RESET: Final = struct.pack("ii", 1, 0)  # SO_LINGER: close with a reset
 
 
 def reset(transport: asyncio.BaseTransport) -> None:
-    """Close a connection with a TCP reset, as from a machine that does not know it."""
+    """Abort a connection with a TCP reset, as a machine does that has no record of the connection."""
     sock = transport.get_extra_info("socket")
     if sock is not None and not transport.is_closing():
         try:
@@ -32,7 +32,7 @@ def reset(transport: asyncio.BaseTransport) -> None:
 
 
 class LoopbackWire:
-    """The link from `source` to `target`; see `Wire`."""
+    """A `Wire` that can cut, stall or delay the bytes that the proxies carry from node `source` to node `target`."""
 
     def __init__(self, source: str, target: str) -> None:
         self.source = source
@@ -78,14 +78,17 @@ class LoopbackWire:
 
 
 class _Last(enum.Enum):
-    """What can follow a pipe's bytes. It is delayed and held back as they are."""
+    """The marker that ends a pipe's stream. Delays and stalls affect the marker in the same way as bytes."""
 
     END = "the source sends no more"
     RESET = "the source's connection broke"
 
 
 class _Pipe:
-    """One direction of a proxied connection: chunks in order, none before it is due or while the wire stalls."""
+    """The queue for one direction of a proxied connection.
+
+    Chunks are forwarded in order, but never before their delay has passed or while the wire is stalled.
+    """
 
     def __init__(self, wire: LoopbackWire, proxied: "_Proxied") -> None:
         self._wire = wire
@@ -174,7 +177,7 @@ def _size_bytes(chunk: bytes | _Last) -> int:
 
 
 class _End(asyncio.Protocol):
-    """One end of a proxied connection: its input goes to `outgoing`, and `incoming` writes to it."""
+    """The protocol for one socket of a proxied connection. It feeds `outgoing`, and is written to by `incoming`."""
 
     def __init__(self, proxied: "_Proxied", outgoing: _Pipe, incoming: _Pipe) -> None:
         self._proxied = proxied
@@ -220,7 +223,7 @@ class _Proxied:
         there.dialled.add(self)
 
     def accepted(self) -> asyncio.Protocol:
-        """The protocol for the end of the connecting node."""
+        """Return the asyncio protocol for the socket that the proxy has accepted from the connecting node."""
         return _End(self, self._forward, self._backward)
 
     def joined(self, transport: asyncio.Transport) -> None:
@@ -231,7 +234,10 @@ class _Proxied:
             self._connecting = asyncio.get_running_loop().create_task(self._connect())
 
     def broken(self, outgoing: _Pipe) -> None:
-        """One end is lost. The reset travels over the wire, so the other end does not see it during a stall."""
+        """Handle the loss of one socket by sending a reset through its outgoing pipe.
+
+        The reset travels over the wire like data, so the other end does not see it during a stall.
+        """
         if outgoing.sink is None:
             self.reset()
         else:
@@ -268,7 +274,11 @@ class _Proxied:
 
 
 class Proxy:
-    """Listens where `source` connects to reach `target`. `open` sets `address`."""
+    """A TCP proxy that forwards one node's connections to the host and port `target`.
+
+    Bytes to the target pass through the wire `there`, and responses through the wire `back`. The wires inject the
+    faults.
+    """
 
     def __init__(self, there: LoopbackWire, back: LoopbackWire, target: tuple[str, int]) -> None:
         self._there = there
@@ -278,7 +288,7 @@ class Proxy:
         self.address = ("", 0)
 
     async def open(self, host: str = HOST) -> None:
-        """Listen on this local address."""
+        """Start to listen on a free port of the local IP address `host`, and set `address`."""
         self._server = await asyncio.get_running_loop().create_server(
             lambda: _Proxied(self._there, self._back, self._target).accepted(), host, 0
         )
@@ -291,7 +301,11 @@ class Proxy:
 
 
 class Routed(asyncio.Protocol):
-    """A connection to a proxy that all sources share. `route` chooses its wires, there and back, once it is made."""
+    """The protocol of a proxy that forwards the connections of all nodes to the host and port `target`.
+
+    `route` is called with each new connection. It returns the two wires whose faults apply: the wire towards the
+    target, and the wire back.
+    """
 
     def __init__(
         self, route: Callable[[asyncio.BaseTransport], tuple[LoopbackWire, LoopbackWire]], target: tuple[str, int]

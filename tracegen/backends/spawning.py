@@ -31,9 +31,19 @@ async def spawn(
     cwd: Path | None = None,
     owner: tuple[int, int] | None = None,
 ) -> asyncio.subprocess.Process:
-    """Start a process that ends with the harness, with additional environment variables, as this user and group.
+    """Start a process that is killed when the harness ends.
 
-    It runs in its own session, so that Ctrl-C reaches only the harness, which then stops its nodes.
+    The process runs in its own session, so that Ctrl-C reaches only the harness, which then stops its nodes.
+
+    Args:
+        command: The program and its arguments.
+        log: The file that receives the standard output and the standard error.
+        variables: Environment variables to add to the harness's own.
+        cwd: The working directory, or None for the harness's own.
+        owner: The user id and group id to run as, or None for the harness's own.
+
+    Raises:
+        HarnessError: The program cannot be started.
     """
     try:
         return await asyncio.create_subprocess_exec(
@@ -54,17 +64,23 @@ async def spawn(
 
 
 def die_with_parent() -> None:
-    """For use in a child: the kernel kills it when the thread that started it ends, even after SIGKILL. Linux only."""
+    """Ask the kernel to kill the calling process when the thread that started it ends, even by SIGKILL.
+
+    Call this in the child, for example as `preexec_fn`. It has no effect on systems other than Linux.
+    """
     if sys.platform == "linux":
         _LIBC.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
 def free_ports(count: int) -> list[int]:
-    """Finds free ports below the kernel's range for outgoing connections.
+    """Return `count` free TCP ports of the loopback address, below the kernel's range of ephemeral ports.
 
-    A killed node must find its port free when it restarts; an ephemeral port could have been taken by a connection.
-    On Linux, the last RESERVED_PORTS_MAX ports returned are not returned again, to any process, while this one lives.
-    Raises HarnessError if too few are free.
+    A killed node must find its port free when it restarts, and an outgoing connection could have taken an ephemeral
+    port. On Linux, the most recent `RESERVED_PORTS_MAX` ports stay reserved while this process lives, so this function
+    does not return them again in any process.
+
+    Raises:
+        HarnessError: Too few ports are free.
     """
     try:
         first_ephemeral = int(Path("/proc/sys/net/ipv4/ip_local_port_range").read_text().split()[0])
@@ -88,7 +104,10 @@ def free_ports(count: int) -> list[int]:
 
 
 def _reserve(port: int) -> bool:
-    """Hold an abstract Unix socket named after the port; False if one exists. The kernel frees it when we end."""
+    """Reserve a port among all harness processes, and return False if it is already reserved.
+
+    The reservation is an abstract Unix socket named after the port, which the kernel frees when this process ends.
+    """
     if sys.platform != "linux":
         return True
     with socket.socket(socket.AF_UNIX) as reservation:

@@ -1,6 +1,7 @@
-"""What clients do: one generator for each model of `checker.history`. docs/verify/histories.md lists their operations.
+"""The built-in workloads, each named after the model in `checker.history` that checks it.
 
-All values are unique integers, which lets a model tell which write a read has seen.
+docs/verify/histories.md lists their operations. Written values are unique integers, which lets a model tell which write
+a read has seen.
 """
 
 import time
@@ -17,16 +18,23 @@ BALANCE: Final = 20
 TRANSACTION_STEPS_MAX: Final = 4
 LEASES: Final = ("lock1", "lock2", "lock3", "lock4")
 OVERSLEEP_S: Final = 4.0
-"""How long the holder of a lease sometimes stalls, as in a garbage collection. Give leases less than this."""
+"""The time for which a lease's holder sometimes stalls, as in a garbage collection. Make leases shorter."""
 OVERSLEEP_FIRST: Final = 5
 OVERSLEEP_EVERY: Final = 50
-"""A client stalls at these of its grants. If they were drawn, a short run might have no stall, and test no fencing."""
+"""The number of grants between a client's stalls, of which the first is at grant `OVERSLEEP_FIRST`.
+
+Stalls are not random, because a short run might then have none, and would not test fencing.
+"""
 
 
 def chosen_generator(system: System, name: str) -> Generator:
-    """The system's workload of this name, or its first. `append:serializable` is `append` with a variant of its model.
+    """Return the workload with this name from `System.workloads`, or the first one if the name is "".
 
-    Raises HarnessError if the system has no such workload.
+    A name such as "append:serializable" is the workload "append" with a variant of its model. Without an exact match,
+    "append" selects the system's first such variant.
+
+    Raises:
+        HarnessError: The system has no such workload, or lists a built-in one that does not exist.
     """
     offered = [_built_in(each) if isinstance(each, str) else each for each in system.workloads]
     exact = [each for each in offered if name in ("", each.name)]

@@ -17,14 +17,19 @@ from tracegen.core.cluster import Response
 from tracegen.core.errors import Lost, NotSent
 
 PAUSE_S: Final = 0.2
-"""How long a slow body pauses after its first half."""
+"""The length of the pause in the middle of a body that is sent with the delivery "slow"."""
 
 
 class HttpConnection:
-    """A `Connection`, which connects when it has to.
+    """A persistent HTTP/1.1 connection that connects on demand, and never repeats a request.
 
-    With `is_wary`, the server is not trusted: it gets little time to accept and little memory for a response. Nor is a
-    connection reused after a refused upload, as the server may take the unread body for the next request.
+    It implements `Connection`, and carries one request at a time.
+
+    Args:
+        tls: The TLS context, or None for plain HTTP.
+        is_wary: Whether to distrust the server. Connecting is then limited to `CONNECT_S`, and a response to
+            `RESPONSE_BYTES_MAX`. The connection is also closed after a refused upload, because the server may take the
+            unread body for the next request.
     """
 
     CONNECT_S: Final = 5.0
@@ -47,7 +52,21 @@ class HttpConnection:
         deadline_s: float,
         delivery: str = "",
     ) -> Response:
-        """The `delivery` "slow" pauses in mid-body, "cut" hangs up there, and "unheard" hangs up after the body."""
+        """Send one request, connecting first if necessary, and return the response, whatever its status.
+
+        Args:
+            target: The path and the query, already URL-encoded.
+            headers: The (name, value) pairs. `host` is added unless it is given in lower case.
+            body: The body, for which `content-length` is added, or None for no body.
+            deadline_s: The number of seconds for the whole request, including the time to connect.
+            delivery: A deliberate disturbance. "slow" pauses in the middle of the body, "cut" closes the connection
+                there, and "unheard" closes it after the body. Any other value sends the request normally.
+
+        Raises:
+            NotSent: There was no connection, so the server certainly never got the request.
+            Lost: No complete, valid response came in time. The server may have executed the request, or may do so
+                later.
+        """
         end_s = asyncio.get_running_loop().time() + deadline_s
         stream = await self._connected(min(deadline_s, self.CONNECT_S) if self._is_wary else deadline_s)
         reader = stream.reader = _Reader(method == "HEAD", self.RESPONSE_BYTES_MAX if self._is_wary else math.inf)
@@ -67,6 +86,7 @@ class HttpConnection:
         return Response(reader.status, reader.headers, b"".join(reader.body))
 
     def close(self) -> None:
+        """Abort the TCP connection, if there is one. A later request connects again."""
         if self._stream is not None:
             self._stream.close()
 
@@ -92,7 +112,7 @@ class HttpConnection:
 
 
 class _Stream(asyncio.Protocol):
-    """One TCP connection. Bytes that no request waits for end it."""
+    """A TCP connection that feeds received bytes to the current request, and closes if there is none."""
 
     _transport: asyncio.Transport
     reader: "_Reader | None" = None
@@ -128,7 +148,11 @@ class _Stream(asyncio.Protocol):
 
 
 class _Reader:
-    """Parses one response. One that only the connection's end delimits is never complete: it may have been cut."""
+    """The parser of one HTTP response.
+
+    A response that only the end of the connection delimits never counts as complete, because it may have been cut
+    short.
+    """
 
     def __init__(self, is_head: bool, bytes_max: float) -> None:
         self.status = 0
@@ -141,7 +165,7 @@ class _Reader:
         self._parser = httptools.HttpResponseParser(self)
 
     def feed(self, received: bytes) -> bool:
-        """False if the bytes are not part of a valid response."""
+        """Parse received bytes, and return whether the response is still valid and within the size limit."""
         self._bytes_left -= len(received)
         try:
             self._parser.feed_data(received)

@@ -26,14 +26,21 @@ CLIENTS_PER_NODE: Final = 2
 POLL_S: Final = 0.02
 KEYS_AT_A_TIME: Final = 3
 USES_PER_KEY: Final = 60
-"""Keys are retired, so that values stay small and no later write hides the loss of an earlier one."""
+"""The number of key draws, by all clients together, after which a new key replaces the oldest active one.
+
+Keys are retired, so that values stay small and no later write hides the loss of an earlier one.
+"""
 BACK_OFF_S: Final = 0.1
 STOP_S: Final = 10.0
 ERROR_CHARACTERS: Final = 300
 
 
 class ClientWorkload(Workload):
-    """The generator's first operations, its steps during the load, and then its last operations at each node."""
+    """The workload that runs a `Generator` through a plug-in's `Client`s, with one thread for each client.
+
+    It calls the generator's `first` once, repeats `step` in every client during the load, and finally calls `last` for
+    each node. All operations are recorded in the history.
+    """
 
     def __init__(self, system: System, generator: Generator, scenario: Scenario, context: RunContext) -> None:
         self.system = system
@@ -41,7 +48,7 @@ class ClientWorkload(Workload):
         self.seed = scenario.seed
         self.context = context
         self.operations: dict[int | str, Operation] = {}
-        """By id. An operation is here as unknown from before it is sent."""
+        """All operations so far, by id. Each is entered with an unknown outcome before it is sent."""
         self.keys: dict[str, None] = {}
         self.prefix = f"{secrets.token_hex(4)}-" if system.running_at else ""  # earlier runs have left keys
         self.ids, self.values, self.key_uses = itertools.count(1), itertools.count(1), itertools.count()
@@ -91,7 +98,13 @@ class ClientWorkload(Workload):
                 self.context.recorder.record(operation, is_write=False)
 
     def record(self, operation: Operation) -> None:
-        """From a client's thread, before an operation is sent and when it has ended. Raises HarnessError."""
+        """Record an operation. A client's thread calls this before sending it, and again when it has ended.
+
+        The operation is written to the history once it has a `return_us`, or as unknown when the run ends.
+
+        Raises:
+            HarnessError: The run is over.
+        """
         is_write = operation.outcome == "ok" and self.generator.is_write(operation)
         with self._lock:
             if self._is_closed:
@@ -103,7 +116,7 @@ class ClientWorkload(Workload):
                 self._loop.call_soon_threadsafe(self.context.recorder.write_begins, operation.node)
 
     def inadequacies(self) -> list[str]:
-        """A line for each function that was tried and never ended ok, with its most frequent error."""
+        """Return a message for each function that was tried but never succeeded, with its most frequent error."""
         operations = list(self.operations.values())
         lines = []
         for function in sorted({each.function for each in operations}):
@@ -126,7 +139,7 @@ class ClientWorkload(Workload):
 
 
 class _Session:
-    """A `ClientSession`. It pauses for `think_s` on average before an operation."""
+    """The implementation of `ClientSession`, which pauses for `think_s` on average before each operation."""
 
     def __init__(self, load: ClientWorkload, name: str, number: int, think_s: float) -> None:
         self.draw = random.Random(f"{load.seed}/{name}")
@@ -202,7 +215,7 @@ class _Session:
 
 
 def _as_json(value: object) -> Any:
-    """A copy, as it will be read from the history's file."""
+    """Return a copy of a value as it would be read back from JSON. Raise `HarnessError` if it cannot be encoded."""
     try:
         return json.loads(json.dumps(value, allow_nan=False))
     except (TypeError, ValueError) as error:

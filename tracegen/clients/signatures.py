@@ -28,7 +28,7 @@ CHUNK_BYTES: Final = 30_000
 
 
 class AccessKey(NamedTuple):
-    """Credentials. `session_token` is None for a permanent key."""
+    """The AWS credentials with which requests are signed. `session_token` is None for a permanent key."""
 
     id: str
     secret: str
@@ -47,10 +47,14 @@ def sign_request(
     service: str = "s3",
     in_query: bool = False,
 ) -> tuple[str, dict[str, str]]:
-    """Return the target and the headers of a request with Signature Version 4. Header names come back in lower case.
+    """Sign a request with Signature Version 4, and return its (target, headers), with lower-case header names.
 
-    `headers` must include `host`. `now_s` is in seconds since 1970, and `payload` is the value of the header
-    x-amz-content-sha256. If `in_query` is true, the result is a presigned URL that is valid for PRESIGNED_S.
+    Args:
+        target: The path and the query, already URL-encoded.
+        headers: The headers to sign, which must include `host`.
+        now_s: The time of signing, in seconds since 1970.
+        payload: The value of the header x-amz-content-sha256. It is ignored for a presigned URL.
+        in_query: Whether to put the signature in the query, making a presigned URL that is valid for `PRESIGNED_S`.
     """
     types = auth.AwsSignatureType
     config = auth.AwsSigningConfig(
@@ -71,12 +75,18 @@ def sign_request(
 
 
 def scope(timestamp: str) -> str:
-    """What a signature of version 4 at this time is valid for."""
+    """Return the credential scope of Signature Version 4 for S3 at this time.
+
+    For example, "20250102T030405Z" gives "20250102/us-east-1/s3/aws4_request".
+    """
     return f"{timestamp[:8]}/{REGION}/s3/aws4_request"
 
 
 def version_4(secret: str, timestamp: str, text: str) -> str:
-    """The signature of a text."""
+    """Return the Signature Version 4 of a string to sign, in hex, for S3 in us-east-1.
+
+    `secret` is the secret access key, and `timestamp` has the form "20250102T030405Z".
+    """
     key = f"AWS4{secret}".encode()
     for part in (*scope(timestamp).split("/"), text):
         key = hmac.digest(key, part.encode(), "sha256")
@@ -84,12 +94,15 @@ def version_4(secret: str, timestamp: str, text: str) -> str:
 
 
 def version_2(secret: str, text: str) -> str:
-    """The signature of a text."""
+    """Return the Signature Version 2 of a string to sign: its HMAC-SHA1 under the secret key, in base64."""
     return base64.b64encode(hmac.digest(secret.encode(), text.encode(), "sha1")).decode()
 
 
 def text_of_version_2(method: str, target: str, headers: Mapping[str, str], date: str) -> str:
-    """What is signed of a request."""
+    """Return a request's string to sign for Signature Version 2.
+
+    `target` is the path with its query, header names must be in lower case, and `date` is the text of the date line.
+    """
     path, _, query = target.partition("?")
     selecting = ("versionId=", "partNumber=", "uploadId=", "select-type=", "response-")
     arguments = [unquote(each) for each in query.split("&") if "=" not in each or each.startswith(selecting)]
@@ -99,7 +112,13 @@ def text_of_version_2(method: str, target: str, headers: Mapping[str, str], date
 
 
 def chunks(secret: str, signed: Mapping[str, str], body: bytes, trailer: str) -> bytes:
-    """A body in the encoding aws-chunked, for a request with these `signed` headers."""
+    """Return a body in the aws-chunked encoding, with signed chunks if x-amz-content-sha256 calls for them.
+
+    Args:
+        secret: The secret access key.
+        signed: The request's headers as `sign_request` returned them. Their signature seeds that of the first chunk.
+        trailer: A trailing header as "name:value", such as a checksum, or "" for none.
+    """
     timestamp, previous, lines = signed["x-amz-date"], signed["authorization"][-64:], []
     is_signed = ALGORITHM in signed["x-amz-content-sha256"]
 

@@ -19,7 +19,14 @@ _NOT_PLUGINS: Final = (sysconfig.get_path("stdlib"), *_HARNESS, "<")
 
 
 async def call(function: Callable[..., T], *arguments: object, timeout_s: float | None = CALL_S) -> T:
-    """Run a function in a thread that is abandoned if it hangs. Raises HarnessError for whatever goes wrong."""
+    """Run a blocking function with these arguments in a new thread, and return its result.
+
+    On a timeout or a cancellation the thread is abandoned, and may continue to run. If `timeout_s` is None, there is no
+    time limit.
+
+    Raises:
+        HarnessError: The function raised any exception, or did not return in time. The original type is not preserved.
+    """
     name = getattr(function, "__name__", "the plug-in")
     result: Future[T] = Future()
     result.set_running_or_notify_cancel()
@@ -41,7 +48,10 @@ async def call(function: Callable[..., T], *arguments: object, timeout_s: float 
 
 
 def describe(error: BaseException) -> str:
-    """An exception in one line, with the place in the plug-in that it came from."""
+    """Return an exception's type and message, with the line of the plug-in that it came from, if any.
+
+    For example: "ConnectionError: refused (system.py:42)".
+    """
     frames = [(frame.f_code.co_filename, line) for frame, line in traceback.walk_tb(error.__traceback__)]
     plugin = next((file for file, _ in frames if not file.startswith(_NOT_PLUGINS)), None)
     places = [f" ({Path(file).name}:{line})" for file, line in frames if file == plugin]
@@ -49,7 +59,13 @@ def describe(error: BaseException) -> str:
 
 
 def run_interruptibly(work: Awaitable[T]) -> T:
-    """Like `asyncio.run`, but each signal cancels the work. Then raises HarnessError, with the cancellation's notes."""
+    """Run an awaitable in a new event loop and return its result, cancelling it on a signal such as Ctrl-C.
+
+    Each further signal cancels the work again, which can cut its cleanup short.
+
+    Raises:
+        HarnessError: The work was interrupted. The message includes any notes on the `CancelledError`.
+    """
 
     async def main() -> T:
         task = asyncio.ensure_future(work)
@@ -65,7 +81,12 @@ def run_interruptibly(work: Awaitable[T]) -> T:
 
 
 async def together(work: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
-    """Run coroutines concurrently. If one raises HarnessError, the others are cancelled, and it is raised."""
+    """Run coroutines concurrently, and return their results in order. If one fails, cancel the others.
+
+    Raises:
+        HarnessError: The first failure, if all failures are of this type.
+        ExceptionGroup: Some coroutine raised another exception.
+    """
     try:
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(each) for each in work]

@@ -18,7 +18,7 @@ import msgspec
 from tracegen.core.errors import HitByAnotherFault
 
 Link = tuple[str, str]
-"""An ordered pair of nodes, for the bytes that the first sends to the second."""
+"""A directed link between two nodes, as (sender's name, receiver's name)."""
 NodeState = Literal["running", "paused", "gone"]
 
 
@@ -43,43 +43,57 @@ class ProbeResult:
 
 
 class Connection(Protocol):
-    """A client's persistent connection to one node; one request at a time."""
+    """A client's persistent HTTP connection to one node. It carries one request at a time."""
 
     async def request(
         self, method: str, target: str, headers: Sequence[tuple[str, str]], body: bytes | None, deadline_s: float
     ) -> Response:
-        """Raises NotSent if the request certainly never reached the node, and Lost if it may have."""
+        """Send one HTTP request, without retries, and return the response, whatever its status.
+
+        Args:
+            target: The path and the query, already URL-encoded.
+            headers: The headers, as (name, value) pairs.
+            body: The body, or None for a request without one.
+            deadline_s: The number of seconds that the whole request may take.
+
+        Raises:
+            NotSent: The request certainly never reached the node.
+            Lost: No complete response came. The node may have executed the request, or may do so later.
+        """
         ...
 
     def close(self) -> None: ...
 
 
 class Wire(Protocol):
-    """The link from one node to another, which the harness controls."""
+    """The controls with which faults break and repair the directed link from a source node to a target node."""
 
     @property
     def passed_bytes(self) -> int:
-        """The number of bytes from the first node that the second has received so far."""
+        """The number of bytes that have passed from the source node to the target node so far."""
         ...
 
     def open(self) -> None:
         """Repair the link: bytes flow without delay, and those that a stall held back arrive now."""
 
     def cut(self) -> None:
-        """Reset all connections that the first node opens to the second, existing and new ones."""
+        """Reset all existing and new connections from the source node to the target, until `open` is called."""
 
     def stall(self) -> None:
-        """Hold back all bytes from the first node to the second, whichever opened the connection, without an error."""
+        """Silently hold back all bytes from the source node to the target, until `open` is called.
+
+        This applies whichever node opened the connection.
+        """
 
     def delay(self, delay_s: float, jitter_s: float, seed: str) -> None:
-        """Delay the bytes from the first node to the second, and keep their order."""
+        """Delay the link's bytes by `delay_s`, with random jitter drawn from `seed`, and keep their order."""
 
     def drop_connections(self) -> int:
-        """Reset the open connections from the first node to the second. Returns how many there were."""
+        """Reset the currently open connections from the source node to the target, and return their number."""
 
 
 Outage = Literal["refuses", "silent"]
-"""What a request gets during an outage: a reset connection, or no response at all."""
+"""The kind of an origin's outage: "refuses" resets connections, and "silent" never responds."""
 
 
 @dataclass
@@ -119,22 +133,29 @@ class RouteFaults:
     alter: float = 0.0
 
     def refuses(self, key: str) -> bool:
-        """Is access to this key denied? The same for every node and at any time; never for the cluster's state."""
+        """Return whether this key is among the share of keys (`refuse`) to which the origin denies access.
+
+        A hash of the key decides, so a given share selects the same keys for every node and at any time. The keys of
+        the cluster's own state are never denied.
+        """
         return bool(key) and ".amberio/site/" not in key and zlib.crc32(key.encode()) < self.refuse * 2**32
 
 
 @dataclass
 class OriginRoute:
-    """One node's route to the origin, which the harness controls. `done` counts the effects of faults, by name."""
+    """The connection from one node to the origin, on which the harness injects faults.
+
+    Change `faults` to inject or heal them. `done` counts the requests that each fault has hit, by the fault's name.
+    """
 
     faults: RouteFaults = field(default_factory=RouteFaults)
     done: Counter[str] = field(default_factory=Counter)
     flaw: str = "none"
-    """How the store deviates from S3 throughout the run; a name from `tracegen.backends.origin_flaws`."""
+    """The store's deviation from S3 throughout the run, as a name from `tracegen.backends.origin_flaws`."""
 
 
 class OriginEntry(msgspec.Struct, frozen=True):
-    """An object in the origin. `generation` comes from its metadata; None if there is no number."""
+    """A summary of an object at the origin. `generation` is read from its metadata, or None if that has none."""
 
     size_bytes: int
     sha256: str
@@ -149,19 +170,23 @@ class ExistingObject(msgspec.Struct, frozen=True):
     body: bytes
     content_type: str
     headers: dict[str, str] = {}
-    """Further headers of its PUT, with names in lower case. An origin in a directory does not keep them."""
+    """Additional headers of the object's PUT, with lower-case names. An origin in a directory drops them."""
 
 
 class OriginChange(msgspec.Struct, frozen=True):
-    """A line of origin.ndjson, in order of arrival: a write that created, replaced or deleted an object, or failed to.
+    """A write or delete that reached the origin, successful or not. origin.ndjson has these in order of arrival.
 
-    Objects from before the cluster have no line.
+    Objects that existed before the cluster have no such record.
 
-    `at_s` is the time of arrival on the clock of the run's event loop. `sent_at_s` is when it was sent, on the same
-    clock; 0 if unknown. `etag` depends only on the bytes; None means that the object is gone. `condition` is the
-    precondition of the request: none, absent, or etag_is with `condition_etag`. If it did not hold, `is_refused` is
-    set, and nothing changed. `ship` names the event that sent the write; deletions do not carry it.
-    `is_foreign`: the harness has written it, as another writer; with a generation, it has put back what was there.
+    Attributes:
+        at_s: The time of arrival, on the clock of the run's event loop.
+        etag: The object's ETag, which depends only on its bytes, or None if the object is gone.
+        condition: The request's precondition: "none", "absent", or "etag_is" with `condition_etag`.
+        ship: The id of the trace event that sent the write. Deletions do not carry one.
+        is_refused: Whether the precondition failed, so that nothing changed.
+        sent_at_s: The time of sending, on the same clock, or 0 if it is unknown.
+        is_foreign: Whether the harness made the write, acting as another writer. If such a write has a generation, it
+            restored the cluster's object.
     """
 
     at_s: float
@@ -182,28 +207,29 @@ class OriginChange(msgspec.Struct, frozen=True):
 
 
 class ControlledOrigin(Protocol):
-    """The origin of one run."""
+    """The S3 store behind a cluster, which the harness can inspect, and break for each node separately."""
 
     @property
     def late(self) -> int:
         """The number of requests that are held back and will still arrive."""
         ...
 
-    def route(self, node: str) -> OriginRoute: ...
+    def route(self, node: str) -> OriginRoute:
+        """Return this node's route to the origin. Changing the route's `faults` injects or heals them."""
 
     def end_hanging_requests(self, node: str) -> None:
-        """A fault is over: break the connections on which the node waits for a response that will never come."""
+        """Break the connections on which the node awaits a response that will never come. Call it as a fault ends."""
 
     async def probe_route(self, node: str, timeout_s: float) -> ProbeResult:
-        """Send a small list request, as the node would."""
+        """Send a small list request over the node's route, and report whether it was answered, broken or stalled."""
         ...
 
     async def contents(self) -> dict[str, OriginEntry]:
-        """All objects by key, as any S3 client can read them."""
+        """Return a summary of every object at the origin, by key, as any S3 client would see it."""
         ...
 
     def changes(self) -> Sequence[OriginChange]:
-        """All writes that have arrived so far, including refused ones."""
+        """Return all writes that have reached the origin so far, including refused ones, in order of arrival."""
         ...
 
 
@@ -212,63 +238,80 @@ class OriginWithOtherWriters(Protocol):
     """An origin in which the harness can write behind the nodes' backs."""
 
     def write_foreign(self, share: float) -> int:
-        """Put another writer's object under this share of the keys that were ever written; returns how many."""
+        """Put another writer's object at a share (0 to 1) of all keys ever written, and return the number of keys."""
         ...
 
     def revert_foreign(self) -> None:
-        """Put back what those objects have replaced."""
+        """Restore what `write_foreign` has replaced."""
 
 
 class Upgrades(Protocol):
-    """The releases that a cluster's nodes run, and the version of the formats that they use."""
+    """The interface through which faults switch nodes between two releases, and finalize an upgrade."""
 
     def install(self, node: str, *, is_previous: bool) -> None:
-        """From its next start on, the node runs the previous release, or the current one."""
+        """Make the node run the previous release, or else the current one, from its next start on."""
 
     async def release(self, node: str) -> str:
-        """What a node reports of its release, once it serves; it differs between the two. Raises HarnessError."""
+        """Wait until the node serves, and return the release that it reports. The two releases must differ in this.
+
+        Raises:
+            HarnessError: The node did not report its release.
+        """
         ...
 
     async def version(self, node: str) -> int:
-        """The version of the formats that a running node uses. Raises HarnessError."""
+        """Return the version number of the formats that a running node uses (the cluster version).
+
+        Raises:
+            HarnessError: The node did not report its version.
+        """
         ...
 
     async def finalize(self, node: str) -> int:
-        """Ask a node to raise that version; returns the new one. Raises HarnessError with the reason of a refusal."""
+        """Ask a node to finalize the upgrade, and return the new version number of the cluster's formats.
+
+        Raises:
+            HarnessError: The node refused. The message gives its reason.
+        """
         ...
 
     def refuses_formats(self, output: str) -> bool:
-        """Does this output of the previous release say that its data is too new?"""
+        """Return whether the output of a failed start shows that the previous release found its data too new."""
         ...
 
 
 class Cluster(Protocol):
-    """One cluster for one run."""
+    """The nodes of one run, with the operations that start, stop and break them. Each backend implements this.
+
+    Nodes are identified by name. An implementation must bound each of its waits, and raise `HarnessError` if an
+    operation fails, with the node's last log lines if there are any.
+    """
 
     @property
     def nodes(self) -> tuple[str, ...]: ...
 
     @property
     def origin(self) -> ControlledOrigin | None:
-        """The origin behind the cluster, if there is one that the harness can break and inspect."""
+        """The S3 store behind the cluster, or None if there is none that the harness can break and inspect."""
         ...
 
     async def start(self, existing: Sequence[ExistingObject] = ()) -> None:
-        """Start all nodes, and wait until they are ready. `existing` are in the origin before."""
+        """Put the `existing` objects into the origin, start all nodes, and wait until they are ready."""
 
     async def stop(self) -> list[str]:
-        """Stop everything, gracefully if possible. Returns one line for each node that did not exit cleanly."""
+        """Stop everything, gracefully if possible, and return a message for each node that did not exit cleanly."""
 
-    def connection(self, node: str) -> Connection: ...
+    def connection(self, node: str) -> Connection:
+        """Return a new client connection to this node. The caller must close it."""
 
     async def start_node(self, node: str) -> None:
         """Start a node that is not running, and wait until it is ready."""
 
     async def kill(self, node: str) -> int:
-        """Kill a node (SIGKILL). Returns its exit code."""
+        """Kill a node with SIGKILL, and return its exit code, which is negative for a signal."""
 
     async def lose_disk(self, node: str) -> int:
-        """Replace the disks of a stopped node by empty ones. Returns the number of files lost."""
+        """Replace the disks of a stopped node by empty ones, and return the number of files lost."""
         ...
 
     async def copy_disk(self, node: str) -> None:
@@ -276,41 +319,51 @@ class Cluster(Protocol):
         ...
 
     async def restore_disk(self, node: str) -> int:
-        """Restore the disks of a stopped node from the last copy. Returns how many files differed."""
+        """Restore a stopped node's disks from its last `copy_disk`, and return the number of files that differed."""
         ...
 
     async def corrupt_table_rows(self, node: str, seed: str, table: str) -> int:
-        """Flip a bit in some rows of this table, in a stopped node's databases. Returns the number of bits."""
+        """Flip a bit in some rows of a table in a stopped node's databases, and return the number of bits flipped.
+
+        `seed` determines the choice. `table` is a value of `FaultSpec.table`.
+        """
         ...
 
     async def terminate(self, node: str) -> int:
-        """Ask a node to drain and stop (SIGTERM), and wait. Returns its exit code."""
+        """Ask a node to drain and stop, normally with SIGTERM. Wait for its exit, and return its exit code."""
 
-    def pause(self, node: str) -> None: ...
+    def pause(self, node: str) -> None:
+        """Freeze a node, as SIGSTOP does, until `resume` is called. Its connections stay open."""
 
     def resume(self, node: str) -> None: ...
 
     def state(self, node: str) -> NodeState:
-        """The current state, as the operating system or the engine reports it."""
+        """Return whether the node is "running", "paused" or "gone", as the operating system or engine reports it."""
         ...
 
-    def wire(self, source: str, target: str) -> Wire: ...
+    def wire(self, source: str, target: str) -> Wire:
+        """Return the controls of the directed link from `source` to `target`."""
 
-    async def probe_link(self, source: str, target: str, timeout_s: float) -> ProbeResult: ...
+    async def probe_link(self, source: str, target: str, timeout_s: float) -> ProbeResult:
+        """Send a request to `target` as `source` would, and report whether it was answered, broken or stalled."""
 
     async def is_link_reset(self, source: str, target: str, timeout_s: float) -> bool:
-        """Open a connection as the first node would, send nothing, and return whether it is reset within this time."""
+        """Connect to `target` as `source` would, send nothing, and return whether a reset comes within the timeout."""
         ...
 
     def unexpected_deaths(self) -> list[str]:
-        """One line for each node that ended without being asked to, with its last log lines."""
+        """Return a message for each node that ended without being asked to, with its last log lines."""
         ...
 
-    def versions(self) -> dict[str, str]: ...
+    def versions(self) -> dict[str, str]:
+        """Return descriptions of the run's software for reports, such as `{"python": "3.11.2"}`."""
 
 
 class PluginCluster(Cluster):
-    """A plug-in's real nodes, in real time. Besides the `nodes` in service, its `members` include helpers."""
+    """The base class of clusters that run a plug-in's real nodes in real time, as opposed to a simulation.
+
+    `nodes` are the nodes that currently serve clients. `members` are those and the plug-in's helpers, such as monitors.
+    """
 
     def __init__(self, nodes: Sequence[str], helpers: Sequence[str]) -> None:
         self._nodes = tuple(nodes)
@@ -318,7 +371,7 @@ class PluginCluster(Cluster):
         self.damaged: set[str] = set()
         """The nodes in whose files a fault has left corruption. They may refuse to run, or to answer."""
         self.notes: dict[str, None] = {}
-        """The lines, in order, on damaged nodes that did so."""
+        """The verdict's notes about damaged nodes that failed to run or to answer, as an ordered set."""
 
     @property
     def nodes(self) -> tuple[str, ...]:
@@ -334,20 +387,24 @@ class PluginCluster(Cluster):
 
     @abstractmethod
     def is_bypassed(self, links: Collection[Link]) -> bool:
-        """Has no node ever used these links, so that breaking them shows nothing?"""
+        """Return whether no node has ever used any of these links, so that breaking them tests nothing."""
 
     def lost_packets(self, links: Collection[Link]) -> int | None:
-        """How many packets the current filter rules of these links have stopped; None if links have no filters."""
+        """Return the number of packets that these links' current filter rules have stopped, or None without filters."""
         return None
 
     def open_links(self, nodes: Collection[str]) -> None:
-        """Open all links from and to these nodes."""
+        """Repair all links from and to these nodes."""
         for source, target in itertools.permutations(self.members, 2):
             if source in nodes or target in nodes:
                 self.wire(source, target).open()
 
     async def repair(self, nodes: Collection[str] | None = None) -> None:
-        """Resume or start these members, by default all. Raises HarnessError."""
+        """Resume the paused and start the stopped members among `nodes`, or among all members if it is None.
+
+        Raises:
+            HarnessError: A node does not start.
+        """
         states = {node: self.state(node) for node in self.members if nodes is None or node in nodes}
         for node, state in states.items():
             if state == "paused":
@@ -356,9 +413,12 @@ class PluginCluster(Cluster):
 
 
 async def all_started(starts: Iterable[Awaitable[None]]) -> None:
-    """Wait for all starts, even if some fail. A node that another fault has hit meanwhile is left to that fault.
+    """Await the starts of several nodes concurrently, and raise the first failure only after all have ended.
 
-    Raises HarnessError if a node does not start.
+    `HitByAnotherFault` is ignored, because that other fault will start the node.
+
+    Raises:
+        HarnessError: A node does not start.
     """
     for end in await asyncio.gather(*starts, return_exceptions=True):
         if isinstance(end, BaseException) and not isinstance(end, HitByAnotherFault):

@@ -12,7 +12,7 @@ Item = TypeVar("Item")
 
 
 def ddmin(items: Sequence[Item], fails: Callable[[Sequence[Item]], bool]) -> tuple[Item, ...]:
-    """A subsequence of `items` that fails, but no longer does if any single item is removed (1-minimal).
+    """Return a subsequence of `items` that fails, but no longer does if any single item is removed (1-minimal).
 
     `items` as a whole are assumed to fail. `fails` must be deterministic. To stop early, let it return False for
     everything: the best result so far is returned.
@@ -44,7 +44,10 @@ def _split(items: tuple[Item, ...], chunks: int) -> list[tuple[Item, ...]]:
 
 
 def _complements(parts: Sequence[tuple[Item, ...]]) -> list[tuple[Item, ...]]:
-    """For each part, everything but that part. The last part is removed first, as late items are often irrelevant."""
+    """Return, for each part, the items of all other parts.
+
+    The last part is left out first, because late items are often irrelevant.
+    """
     return [
         tuple(item for other, part in enumerate(parts) if other != left_out for item in part)
         for left_out in reversed(range(len(parts)))

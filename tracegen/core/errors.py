@@ -25,7 +25,7 @@ class RunAborted(HarnessError):
 
 
 class NoEffect(HarnessError):
-    """Raised by a fault, such as a system's own, if it did not take effect."""
+    """A fault did not take effect. A plug-in's own fault raises this, with the reason as its message."""
 
 
 class ScenarioError(HarnessError):
@@ -42,7 +42,12 @@ class Lost(Exception):
 
 @contextmanager
 def importing(extra: str, scenario: str) -> Iterator[None]:
-    """Turns a failed import into a HarnessError that names the extra which the scenario needs."""
+    """Turn a `ModuleNotFoundError` inside the context into a `HarnessError` that says what to install.
+
+    Args:
+        extra: The optional dependency group that has the module, as in `pip install 'amberio[extra]'`.
+        scenario: The name of whatever needs the module, for the message.
+    """
     try:
         yield
     except ModuleNotFoundError as error:
@@ -50,7 +55,11 @@ def importing(extra: str, scenario: str) -> Iterator[None]:
 
 
 def redacted(text: str, options: Mapping[str, str]) -> str:
-    """The text without passwords in URLs and connection strings, and the values of options that look like secrets."""
+    """Return the text with secrets replaced by "***".
+
+    Secrets are the passwords in URLs and connection strings, and the values of those `options` whose names contain
+    "password", "secret", "token" or "api_key". Such values are also found in their JSON, Python and URL encodings.
+    """
     secrets = [str(value) for name, value in options.items() if value and _SECRET_NAME.search(name)]
     encoded = {form for each in secrets for form in (each, json.dumps(each)[1:-1], repr(each)[1:-1], quote(each, ""))}
     for secret in sorted(encoded, key=len, reverse=True):

@@ -1,4 +1,4 @@
-"""A fault as a scenario specifies it, and the interface of the nemesis that injects it. `tracegen.faults` has them."""
+"""A fault as a scenario specifies it, and the base class of the nemeses in `tracegen.faults` that inject faults."""
 
 import asyncio
 import enum
@@ -12,7 +12,7 @@ from tracegen.core.cluster import Cluster, Link, PluginCluster, all_started
 DAY_MS: Final = 24 * 3600 * 1000.0
 POLL_S: Final = 0.02
 PROBE_TIMEOUT_S: Final = 0.3
-"""How long a probe waits on a stalled link."""
+"""The time after which a probe without a response reports its link as stalled."""
 ANY_EVENT: Final = "any_event"
 MOMENTS: Final = ("at_once", "mid_write", "mid_step", ANY_EVENT)
 """The values of `FaultSpec.when` besides the names of trace events."""
@@ -34,7 +34,10 @@ def _one_of(default: str, *others: str) -> str:
 
 @dataclass(frozen=True)
 class FaultSpec:
-    """An entry of `[[faults]]`: `times` injections, `every_s` apart, each shifted by up to `jitter_s` either way.
+    """A fault as an entry of a scenario's `[[faults]]` describes it: its kind, targets, times and parameters.
+
+    `nemesis` names the kind. The fault begins `at_s` seconds into the load, and lasts for `for_s`. It is injected
+    `times` times, `every_s` apart, and each start is shifted by up to `jitter_s` either way.
 
     The fields after `every_s` are parameters. Each nemesis declares which of them it takes.
     """
@@ -44,39 +47,56 @@ class FaultSpec:
     for_s: float
     jitter_s: float = 0.0
     target: str = "random"
-    """A node, several ("n1+n2"), random, next (the nodes in rotation), minority, all, or `System.coordinator`."""
+    """The nodes to hit: a name, several names ("n1+n2"), "random", "next", "minority", "all" or "coordinator".
+
+    "next" takes the nodes in turn, and "coordinator" is the result of `System.coordinator`, by default the leader.
+    """
     times: int = 1
     every_s: float = 0.0
 
     how: str = _one_of("reset", "stall")
-    """Whether connections are broken, or bytes are held back without notice."""
+    """The way in which a link fails: "reset" breaks connections, and "stall" silently holds bytes back."""
     direction: str = _one_of("out", "in")
+    """The traffic that a one-way fault hits: "out" is what the targets send, and "in" what they receive."""
     shape: str = _one_of(*NODES_FOR)
-    """`split` separates the targets from the others. With `bridge`, the targets reach both halves of the others, which
-    do not reach each other. In a `ring` of all nodes, each reaches only its two neighbours."""
+    """The shape of a partition: "split", "bridge" or "ring".
+
+    A split separates the targets from the other nodes. In a bridge, the targets reach both halves of the others, which
+    do not reach each other. In a ring of all nodes, each reaches only its two neighbours.
+    """
     delay_ms: float = _between(1.0, 10_000.0, default=100.0)
     delay_jitter_ms: float = _between(0.0, 10_000.0, default=20.0)
     period_s: float = _between(0.05, 60.0, default=0.4)
     when: str = _one_of(*MOMENTS)
-    """`mid_write` waits until a client's write to the target is in progress. `mid_step` waits up to a second for a
-    randomly chosen place in the server's code. The name of a trace event, such as `Ship`, waits until a target logs it,
-    and `any_event` draws the event. Only the first two values work outside the simulator."""
+    """The trigger that the fault waits for once its time has come. "at_once" waits for nothing.
+
+    "mid_write" waits until a client's write to the target is in progress. "mid_step" waits up to a second for a
+    randomly chosen place in the server's code. The name of a trace event, such as "Ship", waits until a target logs it,
+    and "any_event" draws the event. Only "at_once" and "mid_write" work outside the simulator.
+    """
     free_bytes: int = _between(0, 2**40, default=20_000)
     """The space left on a full disk, or the memory left."""
     skew_ms: float = _between(-DAY_MS, DAY_MS, default=60_000.0)
     drop_share: float = _between(0.0, 1.0, default=0.05)
-    """This and the next three are shares of the frames, or packets, on a link."""
+    """The share of a link's frames or packets that are dropped, from 0 to 1.
+
+    The next three fields are the shares of frames that are duplicated, reordered and altered.
+    """
     double_share: float = _between(0.0, 1.0, default=0.1)
     overtake_share: float = _between(0.0, 1.0, default=0.1)
     alter_share: float = _between(0.0, 1.0, default=0.0)
     share: float = _between(0.01, 1.0, default=0.5)
     """The share of requests to the origin that are hit, or of keys that it refuses."""
     late_s: float = _between(0.05, 60.0, default=2.0)
-    """How long after it was sent a late request to the origin may arrive."""
+    """The maximum time between the sending of a late request and its arrival at the origin."""
     slows: str = _one_of("all", "syncs")
     """The operations that take longer on a slow disk."""
     table: str = _one_of("registers", "registers_root", "events", "log")
-    """Where bits flip: in rows, their root page, events not yet in the trace, or (only simulated) SQLite's log."""
+    """The part of a node's database in which `corrupt_rows` flips bits.
+
+    "registers" means the rows, "registers_root" their root page, "events" the events that are not yet in the trace, and
+    "log" SQLite's log, which works only in the simulator.
+    """
     files: str = field(default="", metadata={"is_glob": True})
     """The files of which one is damaged: a glob pattern in the data directory. By default, `System.data_files`."""
 
@@ -97,7 +117,7 @@ class FaultSpec:
 
 
 class Capability(enum.Enum):
-    """What a nemesis needs of a backend. A cluster is equipped only for the faults of its run."""
+    """A feature that a backend must provide for some fault. A cluster gets only those that its run needs."""
 
     BASIC = "signals, data directories, and links that can be cut"
     PROXIES = "proxies between the nodes"
@@ -116,7 +136,7 @@ class Capability(enum.Enum):
 
 
 class Effect(NamedTuple):
-    """What a probe saw while the fault lasted."""
+    """The result of probing a fault: whether it took effect, and the evidence in words, for the report."""
 
     took_effect: bool
     detail: str
@@ -124,39 +144,47 @@ class Effect(NamedTuple):
 
 @dataclass(kw_only=True)
 class Nemesis(Generic[C]):
-    """A subclass declares and implements one kind of fault; an instance is one injection of it.
+    """The base class of fault injectors. A subclass is one kind of fault, and an instance is one injection.
 
-    `C` has the methods that a cluster with the capability `needs` offers. The fault lasts until `end_s` on the event
-    loop's clock, and then for as long as `is_extended` returns true.
+    A subclass sets `name`, `predicate` and any other class attributes that apply, and implements `hold`. The runner
+    calls `inject`, then `hold` at least once, and finally `heal`. A `HarnessError` from `inject` or `hold` is recorded
+    as a fault without effect. The type `C` is a cluster with the methods of the capability in `needs`.
+
+    Attributes:
+        nodes: The targets.
+        links: The directed links to break, if `breaks_links` is true.
+        end_s: The fault's planned end, on the event loop's clock.
+        seed: The seed for the injection's random choices.
+        is_extended: A function that returns true for as long as the fault must continue beyond `end_s`.
     """
 
     name: ClassVar[str]
     predicate: ClassVar[str]
-    """Completes a sentence about its targets, such as "n1 is killed"."""
+    """The words that follow a target's name in reports, such as "is killed" in "n1 is killed"."""
     needs: ClassVar[Capability] = Capability.BASIC
     parameters: ClassVar[tuple[str, ...]] = ()
-    """The fields of `FaultSpec` that it reads."""
+    """The names of the parameters in `FaultSpec` that this fault reads. A scenario may set no others for it."""
     defaults: ClassVar[Mapping[str, str]] = {}
-    """Where its defaults in a scenario file differ from those of `FaultSpec`."""
+    """The default values of this fault's parameters in a scenario file, where they differ from `FaultSpec`'s."""
     breaks_links: ClassVar[bool] = False
-    """Whether it hits the links between its targets and the other nodes, rather than the targets themselves."""
+    """Whether the fault hits the links between its targets and other nodes, and not the targets themselves."""
     may_hit_all: ClassVar[bool] = False
     is_one_shot: ClassVar[bool] = False
-    """It acts once, so if that had no effect, holding it for longer does not help."""
+    """Whether the fault acts only once, so that `hold` is not repeated if it had no effect."""
     needs_data: ClassVar[bool] = False
-    """It has no effect until clients have written enough."""
+    """Whether the fault can take effect only after clients have written enough data."""
     needs_layout: ClassVar[bool] = False
-    """It looks for certain files in the data directory, so it has no effect on most systems."""
+    """Whether the fault looks for particular files in the data directory, and so has no effect on most systems."""
     loses_copies: ClassVar[bool] = False
-    """It destroys a node's copies: if two such faults hit different nodes, there may be no other copy."""
+    """Whether the fault destroys a node's data, so that two such faults on different nodes may leave no copy."""
     stops_nodes: ClassVar[bool] = False
-    """Its targets do not run for a while."""
+    """Whether the fault stops or pauses its targets for a while."""
     needs_peers: ClassVar[bool] = True
-    """If it breaks links, its evidence needs every node on them to run."""
+    """Whether a fault that breaks links can prove its effect only while all nodes on those links are running."""
     needs_writes: ClassVar[bool] = False
-    """Its evidence needs its targets to write while it lasts."""
+    """Whether the fault can prove its effect only if its targets write while it lasts."""
     is_exclusive: ClassVar[bool] = False
-    """A rotation combines it with no other fault."""
+    """Whether a rotation must run this fault alone, without overlapping faults."""
 
     cluster: C
     spec: FaultSpec
@@ -170,11 +198,19 @@ class Nemesis(Generic[C]):
         """Begin the fault."""
 
     async def hold(self) -> Effect:
-        """Probe that the fault takes effect, and let it last. Unless `is_one_shot`, it may be called again."""
+        """Keep the fault active until its end, and return the evidence of whether it took effect.
+
+        An implementation probes the cluster, and usually calls `wait_out`. Unless `is_one_shot` is true, the runner may
+        call this again with a later `end_s`.
+        """
         raise NotImplementedError
 
     async def heal(self) -> None:
-        """End the fault. It is called even if `inject` or `hold` has failed half-way."""
+        """Undo the fault. The runner calls this even if `inject` or `hold` has failed half-way.
+
+        Raises:
+            HarnessError: The repair failed, for example because a node does not start.
+        """
 
     @property
     def now_s(self) -> float:
@@ -187,13 +223,17 @@ class Nemesis(Generic[C]):
             await asyncio.sleep(POLL_S)
 
     async def count_until_end(self, counter: Callable[[str], int]) -> dict[str, int]:
-        """Sleep until the fault's end. Returns by how much the counter of each target has grown."""
+        """Sleep until the fault's end, and return by how much `counter(node)` has grown for each target."""
         before = {node: counter(node) for node in self.nodes}
         await self.wait_out()
         return {node: counter(node) - before[node] for node in self.nodes}
 
     async def start_stopped(self) -> None:
-        """Start the stopped targets concurrently, as one may need another to become ready. Raises HarnessError."""
+        """Start the stopped targets concurrently, because one may need another to become ready.
+
+        Raises:
+            HarnessError: A node does not start.
+        """
         stopped = [node for node in self.nodes if self.cluster.state(node) == "gone"]
         if isinstance(self.cluster, PluginCluster):  # not those that are out of service
             stopped = [node for node in stopped if node in self.cluster.members]
@@ -201,12 +241,15 @@ class Nemesis(Generic[C]):
 
 
 def is_data_glob(pattern: str) -> bool:
-    """Is this a valid glob pattern that names nothing outside the directory in which it is applied?"""
+    """Return whether this is a valid glob pattern that stays within the directory in which it is applied."""
     path = PurePosixPath(pattern)
     is_valid = bool(path.parts) and "\0" not in pattern and all(part == "**" or "**" not in part for part in path.parts)
     return is_valid and not path.is_absolute() and ".." not in path.parts
 
 
 def per_node(template: str, values: Mapping[str, object]) -> str:
-    """The detail of an effect: each node's name, followed by the template with its value."""
+    """Format a value for each node, and join the results for the detail of an `Effect`.
+
+    For example, `per_node("lost {}", {"n1": 2, "n2": 0})` returns "n1 lost 2, n2 lost 0".
+    """
     return ", ".join(f"{node} {template.format(value)}" for node, value in values.items())

@@ -10,7 +10,16 @@ from collections.abc import Mapping, Sequence
 
 
 class TableReader:
-    """One table of a file. `where` is its dotted name, "" for the file itself. All tables share the list `errors`."""
+    """A validating reader for one table of a TOML file, which collects errors instead of raising them.
+
+    A getter returns its default if the key is missing. For an invalid value it records an error and returns a usable
+    substitute, so that reading can continue. Call `finish` after the last getter to detect unknown keys.
+
+    Args:
+        where: The table's dotted name for messages, or "" for the top level of the file.
+        errors: The list to which messages are appended. Readers of inner tables share it; the caller checks it at the
+            end.
+    """
 
     def __init__(self, table: Mapping[str, object], where: str, errors: list[str]) -> None:
         self._table = table
@@ -19,6 +28,7 @@ class TableReader:
         self._known: list[str] = []
 
     def error(self, key: str, wrong: str, right: str) -> None:
+        """Record an error about a key. `wrong` states the problem ("is 0"), and `right` the remedy ("use 1 to 9")."""
         self._errors.append(f"{self.name(key)} {wrong}; {right}")
 
     @property
@@ -26,12 +36,14 @@ class TableReader:
         return tuple(self._table)
 
     def name(self, key: str) -> str:
+        """Return the key's full dotted name, such as "clients.count"."""
         return f"{self._where}.{key}" if self._where else key
 
     def has(self, key: str) -> bool:
         return key in self._table
 
     def number(self, key: str, default: float, low: float, high: float) -> float:
+        """Return the key's value or the default. Record an error unless it is a number from `low` to `high`."""
         value = self._take(key, default)
         if isinstance(value, bool) or not isinstance(value, int | float) or not low <= value <= high:
             self.error(key, f"is {value!r}", f"use a number from {low:g} to {high:g}")
@@ -39,6 +51,7 @@ class TableReader:
         return float(value)
 
     def integer(self, key: str, default: int, low: int, high: int) -> int:
+        """Return the key's value or the default. Record an error unless it is an integer from `low` to `high`."""
         value = self._take(key, default)
         if isinstance(value, bool) or not isinstance(value, int) or not low <= value <= high:
             self.error(key, f"is {value!r}", f"use a whole number from {low} to {high}")
@@ -46,13 +59,17 @@ class TableReader:
         return value
 
     def flag(self, key: str, default: bool) -> bool:
+        """Return the key's value or the default. Record an error unless it is a boolean."""
         value = self._take(key, default)
         if not isinstance(value, bool):
             self.error(key, f"is {value!r}", "use true or false")
         return value is True
 
     def text(self, key: str, default: str | None = None) -> str:
-        """A non-empty string; required if there is no default."""
+        """Return the key's value or the default. Record an error unless it is a non-blank string.
+
+        The key is required if `default` is None.
+        """
         value = self._take(key, default)
         if value is None:
             self._errors.append(f"{self.name(key)} is missing; give a string")
@@ -63,7 +80,10 @@ class TableReader:
         return value
 
     def choice(self, key: str, default: str | None, allowed: Sequence[str]) -> str:
-        """One of the allowed words; required if there is no default."""
+        """Return the key's value or the default. Record an error unless it is one of the `allowed` words.
+
+        The key is required if `default` is None.
+        """
         value = self._take(key, default)
         if isinstance(value, str) and value in allowed:
             return value
@@ -72,7 +92,10 @@ class TableReader:
         return default or allowed[0]
 
     def choices(self, key: str, allowed: Sequence[str], most: int) -> list[str]:
-        """A list of allowed words; empty if the key is missing."""
+        """Return the key's list of at most `most` words from `allowed`, or [] if the key is missing.
+
+        For any other value, record an error and return [].
+        """
         value = self._take(key, [])
         if isinstance(value, list) and len(value) <= most and all(word in allowed for word in value):
             return value
@@ -80,14 +103,20 @@ class TableReader:
         return []
 
     def matching(self, key: str, pattern: re.Pattern[str], means: str) -> str:
-        """A string that matches the whole pattern; required. `means` describes the pattern to users."""
+        """Return a required string, and record an error unless all of it matches the pattern.
+
+        `means` describes the pattern in the error message.
+        """
         value = self.text(key)
         if value and not pattern.fullmatch(value):
             self.error(key, f"is {value!r}", f"use {means}")
         return value
 
     def knob(self, key: str) -> str | int | float | bool:
-        """A value that is passed on to the server: a string, a number or a boolean."""
+        """Return a required string, number or boolean, to be passed on to the server as a setting.
+
+        For any other value, record an error and return "".
+        """
         value = self._take(key, None)
         if isinstance(value, str | int | float):
             return value
@@ -95,7 +124,10 @@ class TableReader:
         return ""
 
     def pair(self, key: str, default: tuple[int, int], low: int, high: int) -> tuple[int, int]:
-        """Two integers, the first not above the second."""
+        """Return the key's two integers `[first, last]`, or the default if the key is missing.
+
+        Unless `low <= first <= last <= high`, record an error and return the default.
+        """
         value = self._take(key, list(default))
         if isinstance(value, list) and len(value) == 2 and all(type(number) is int for number in value):
             first, last = value
@@ -105,7 +137,11 @@ class TableReader:
         return default
 
     def weights(self, key: str, allowed: Sequence[str], default: Mapping[str, float]) -> dict[str, float]:
-        """A table of positive weights, with names from `allowed`; missing names weigh nothing."""
+        """Return the key's table of non-negative weights by name, or the default if the key is missing.
+
+        Record an error if a name is not in `allowed`, or if no weight is positive. Names that the table omits have no
+        weight, and are not in the result.
+        """
         inner = self.table(key)
         if not self.has(key):
             return dict(default)
@@ -117,7 +153,7 @@ class TableReader:
         return found
 
     def table(self, key: str) -> "TableReader":
-        """The inner table of this name; an empty one if it is missing."""
+        """Return a reader for the inner table at this key. A missing table is read as empty."""
         value = self._take(key, {})
         if not isinstance(value, dict):
             self.error(key, f"is {value!r}", f"use a table: [{self.name(key)}]")
@@ -125,7 +161,7 @@ class TableReader:
         return TableReader(value, self.name(key), self._errors)
 
     def tables(self, key: str) -> list["TableReader"]:
-        """The array of tables of this name; empty if it is missing."""
+        """Return a reader for each entry of the array of tables `[[key]]`, or [] if the key is missing."""
         value = self._take(key, [])
         if not isinstance(value, list) or not all(isinstance(entry, dict) for entry in value):
             self.error(key, f"is {value!r}", f"use tables: [[{self.name(key)}]]")
@@ -133,7 +169,7 @@ class TableReader:
         return [TableReader(entry, f"{self.name(key)}[{at}]", self._errors) for at, entry in enumerate(value)]
 
     def finish(self, also_known: Sequence[str] = ()) -> None:
-        """Record an error for each unknown key, and suggest the closest known one."""
+        """Record an error for each key that was not read and is not in `also_known`, suggesting the closest name."""
         known = [*self._known, *also_known]
         for key in self._table:
             if key not in known:

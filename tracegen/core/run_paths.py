@@ -9,12 +9,12 @@ LOG_LINES: Final = 12
 LINE_CHARACTERS: Final = 500
 
 IN_MEMORY: Final = Path("/dev/shm") if Path("/dev/shm").is_dir() else None
-"""Where to put temporary directories that are written a lot."""
+"""The in-memory parent for temporary directories that are written often, or None if the machine has none."""
 
 
 @dataclass(frozen=True)
 class RunPaths:
-    """The files of one run."""
+    """The paths of the files and subdirectories in one run's directory, `root`. They need not exist yet."""
 
     root: Path
 
@@ -28,12 +28,12 @@ class RunPaths:
 
     @property
     def backing_stores(self) -> Path:
-        """The durable content of disks that can lose power; they are mounted below `disks`."""
+        """The directory with the durable content of disks that can lose power. They are mounted below `disks`."""
         return self.root / "backing_stores"
 
     @property
     def copies(self) -> Path:
-        """Copies of nodes' disks, to be restored later."""
+        """The directory for the snapshots of nodes' disks that faults restore later."""
         return self.root / "copies"
 
     @property
@@ -42,12 +42,12 @@ class RunPaths:
 
     @property
     def scenario(self) -> Path:
-        """The scenario and seed of the run, also if the scenario was drawn."""
+        """The file with the run's scenario and seed, which is written even for a randomly drawn scenario."""
         return self.root / "scenario.toml"
 
     @property
     def changes(self) -> Path:
-        """The mutants' changes to the nodes' source, if there were any (`mutants/`)."""
+        """The file with the deliberate changes that mutants (`mutants/`) made to the nodes' source, if any."""
         return self.root / "changes.json"
 
     @property
@@ -56,22 +56,22 @@ class RunPaths:
 
     @property
     def log_sizes(self) -> Path:
-        """How the nodes' logs grew over time (`tracegen/runner/logs.py`)."""
+        """The file with the sizes of the nodes' logs over time (`tracegen/runner/logs.py`)."""
         return self.root / "log_sizes.json"
 
     @property
     def origin(self) -> Path:
-        """The origin, if it is a directory on this machine."""
+        """The directory that serves as the origin, if the run's origin is a directory on this machine."""
         return self.root / "origin"
 
     @property
     def origin_changes(self) -> Path:
-        """The history of an S3 origin's objects, in order (`tracegen/core/cluster.py`)."""
+        """The file with the writes that reached an S3 origin, one `OriginChange` on each line, in order."""
         return self.root / "origin.ndjson"
 
     @property
     def cache_trace(self) -> Path:
-        """The events of all nodes' caches, in order."""
+        """The file with the events of all nodes' caches, in order."""
         return self.root / "cache.ndjson"
 
     @property
@@ -84,29 +84,33 @@ class RunPaths:
 
     @property
     def shrunk(self) -> Path:
-        """The result of shrinking the run: a smaller scenario that fails in the same way."""
+        """The file that shrinking writes: a smaller scenario that fails in the same way as this run."""
         return self.root / "shrunk.toml"
 
     def home(self, node: str) -> Path:
-        """A node's working directory, with its configuration."""
+        """Return a node's working directory, which holds its configuration."""
         return self.root / "config" / node
 
     def log(self, node: str) -> Path:
         return self.root / "logs" / f"{node}.log"
 
     def make(self) -> None:
+        """Create the run's directory with its subdirectories for traces, disks, configuration and logs."""
         for directory in ("traces", "disks", "config", "logs"):
             (self.root / directory).mkdir(parents=True, exist_ok=True)
 
 
 def new_run(runs: Path, name: str) -> RunPaths:
-    """A new run directory: `name`, or `name` with the first free number."""
+    """Return the paths of the first unused directory in `runs` among `name`, `name-2`, `name-3` and so on.
+
+    The directory is not created.
+    """
     candidates = (runs / (name if number == 1 else f"{name}-{number}") for number in itertools.count(1))
     return RunPaths(next(candidate for candidate in candidates if not candidate.exists()))
 
 
 def last_lines(log: Path) -> str:
-    """The last lines of a log, indented, to append to a message."""
+    """Return the end of a log as indented lines to append to a message, or "" if the log cannot be read."""
     try:
         lines = log.read_text(encoding="utf-8", errors="replace").splitlines()
     except OSError:

@@ -17,7 +17,15 @@ OVERLAP_MAX: Final = 10
 
 @dataclass(frozen=True)
 class ClientLoad:
-    """The table `[clients]`: the load that a plug-in's own `Client`s apply. Empty values leave the choice to it."""
+    """A scenario's table `[clients]`, which describes the load that a plug-in's `Client`s apply.
+
+    Attributes:
+        workload: A name from `System.workloads`, or "" for the first.
+        model: The model that checks the history, or "" for the workload's own.
+        count: The number of clients, or 0 for two at each node.
+        rate_per_s: The number of operations per second that all clients together would reach if responses took no time.
+        check_timeout_s: The time that the model gets to check the history.
+    """
 
     workload: str = ""
     model: str = ""
@@ -25,11 +33,11 @@ class ClientLoad:
     rate_per_s: float = 200.0
     check_timeout_s: float = 120.0
     operations_per_fault: int = 0
-    """A planned fault lasts until this many operations have ended during it; by default, 50."""
+    """The number of operations that must end during a planned fault before it is healed. 0 means 50."""
 
     @classmethod
     def read(cls, reader: TableReader) -> Self:
-        """The reader collects errors."""
+        """Read the table `[clients]`. Invalid values and unknown keys are recorded in the reader, and not raised."""
         load = cls(
             workload=reader.text("workload") if reader.has("workload") else "",
             model=reader.text("model") if reader.has("model") else "",
@@ -44,9 +52,13 @@ class ClientLoad:
 
 @dataclass(frozen=True)
 class Rotation:
-    """The table `[rotation]`: these faults take turns, each for about `for_s`, once the system has recovered.
+    """A scenario's table `[rotation]`: faults that take turns, each once the system has recovered from the last.
 
-    `files` is the `FaultSpec.files` of each. Up to `overlap` faults are active at once.
+    Attributes:
+        faults: The names of the faults, as in `System.faults`.
+        for_s: The approximate duration of each fault.
+        files: The glob pattern of the files that faults may damage, or "" for `System.data_files`.
+        overlap: The maximum number of faults that are active at once.
     """
 
     faults: tuple[str, ...] = ()
@@ -57,9 +69,15 @@ class Rotation:
 
 @dataclass(frozen=True)
 class Scenario:
-    """It has either `faults`, which are planned for certain times and may overlap, or a `rotation`.
+    """The description of a run: its system, load, faults, duration and seed.
 
-    `system` is a plug-in's name or path, and `options` override its defaults. `nodes` are those that it then has.
+    Attributes:
+        faults: The faults that are planned for certain times, and may overlap.
+        rotation: The faults that take turns. A scenario cannot have both this and `faults`.
+        system: The name or path of the plug-in.
+        options: The values that override the plug-in's default options.
+        nodes: The names of the nodes that the system has with these options.
+        path: The file from which the scenario was read, if any.
     """
 
     name: str
@@ -78,12 +96,12 @@ class Scenario:
 
     @property
     def is_scripted(self) -> bool:
-        """Is each operation listed with its time? Then faults cannot wait for more load."""
+        """Whether the scenario lists each operation with its time, so that faults cannot wait for more load."""
         return False
 
     @property
     def origin_lifetime_s(self) -> float | None:
-        """How long a request to the system's S3 origin stays valid; None if there is no such origin."""
+        """The time for which a request to the system's S3 origin stays valid, or None if there is no such origin."""
         return None
 
     def event_kinds(self) -> tuple[str, ...]:
@@ -91,13 +109,23 @@ class Scenario:
         return ()
 
     def workload_needs(self) -> Mapping[str, Capability] | None:
-        """If its workload injects the faults, and ends the load: what that needs of a backend, and for what."""
+        """Return the capabilities that a workload needs to inject its own faults, or None for an ordinary workload.
+
+        Each key names the purpose for error messages, as in `{"delays": Capability.PROXIES}`. If the result is not
+        None, the runner injects no faults, and the load lasts until the workload ends.
+        """
         return None
 
     def tables(self) -> dict[str, object]:
-        """The keys and tables of its file that describe cluster and load."""
+        """Return the TOML keys and tables that describe the cluster and the load, for writing the scenario's file.
+
+        A subclass overrides this to write what its `System.read_scenario` reads.
+        """
         return {"clients": {name: value for name, value in asdict(self.clients).items() if value}}
 
     def unsupported_on(self, backend: str) -> Iterator[str]:
-        """What it needs that the backend lacks, besides the capabilities of its faults."""
+        """Yield a description of each feature of the scenario that the named backend does not support.
+
+        The capabilities that faults need are checked elsewhere. By default, nothing is yielded.
+        """
         yield from ()

@@ -30,11 +30,19 @@ MEMBERSHIP_HOOKS: Final = ("remove_node", "add_node", "members")
 
 
 class Refused(Exception):
-    """Raised by `invoke` if the operation certainly had no effect, and never will. If in doubt, raise anything else."""
+    """The exception that `Client.invoke` raises if an operation certainly had no effect, and never will.
+
+    The operation is recorded as "failed". If in doubt, as after a timeout, let the driver's exception propagate
+    instead: an unknown outcome is always safe, but a wrong `Refused` makes a correct system look broken.
+    """
 
 
 def program(name: str, package: str) -> str:
-    """The path of a program on the PATH or in /usr/sbin. Raises HarnessError, which names its `package`."""
+    """Return the path of the executable `name`, searching the PATH and then /usr/sbin.
+
+    Raises:
+        HarnessError: The program was not found. The message tells the user to install `package`.
+    """
     if found := shutil.which(name) or shutil.which(name, path="/usr/sbin"):
         return found
     raise HarnessError(f"{name} is not on the PATH; install the package {package}")
@@ -52,35 +60,48 @@ class Address(NamedTuple):
 
 @dataclass(frozen=True)
 class Node:
-    """What the harness provides for one node. Paths are absolute, and the same inside a container."""
+    """The name, addresses and directories that the harness assigns to one node, and passes to the plug-in.
+
+    Paths are absolute, and are the same inside a container.
+    """
 
     name: str
     number: int
-    """Counted from 1."""
+    """The node's number in the cluster, counted from 1. Helpers and spare nodes follow the ordinary nodes."""
     listen: Mapping[str, Address]
-    """By port name: where the node must listen. Clients connect here."""
+    """The address at which the node must listen, for each name in `System.ports`. Clients connect here."""
     advertised: Mapping[str, Address]
-    """By port name: where other nodes must connect. It is a proxy, unless packet filters break the links."""
+    """The address to which other nodes must connect, for each name in `System.ports`.
+
+    It is a proxy through which the harness injects network faults, unless the run uses packet filters.
+    """
     routes: Mapping[str, Address]
-    """By peer, if the system has a `probe_path`: an address of its first port for this node alone, if it needs one."""
+    """The address at which this node alone must reach each peer's first port, by the peer's name.
+
+    There are entries only if the system has a `probe_path`, and its links go through proxies.
+    """
     data: Path
-    """Its data directory, empty at first. Disk faults hit this one."""
+    """The node's data directory, which is empty at first. Disk faults act on this directory."""
     home: Path
-    """Its working directory, for configuration files. No fault touches it."""
+    """The node's working directory, for configuration files. Disk faults do not touch it."""
     log: Path
-    """Receives its standard output and standard error."""
+    """The file that receives the node's standard output and standard error."""
     traces: Path
     """The directory, shared by all nodes, for the `*.ndjson` files of events that `System.manifest` describes."""
 
     @property
     def address(self) -> Address:
-        """Where it listens on the first of its ports."""
+        """The address at which the node listens on the first port in `System.ports`."""
         return next(iter(self.listen.values()))
 
 
 @dataclass(frozen=True)
 class Call:
-    """A client operation. docs/verify/histories.md lists the argument and result of each function."""
+    """An operation that the harness asks a `Client` to execute, such as `Call("write", "k1", 7)`.
+
+    docs/verify/histories.md lists the argument and the result of each function. `key` is "" for a transaction, which
+    names its keys in `argument`.
+    """
 
     function: str
     key: str = ""
@@ -88,44 +109,86 @@ class Call:
 
 
 class Client:
-    """One client, used by one thread. After an unknown outcome it is closed, and replaced by a new one."""
+    """The base class of a plug-in's client, which executes operations against the system under test.
+
+    A subclass implements `invoke`, and usually `close`. Each instance is used by one thread, for one operation at a
+    time. After an unknown outcome, the harness closes it and gets a new one from `System.client`.
+    """
 
     served_by: str | None = None
-    """A client that has chosen a node other than the one it was given may name it here, for the history."""
+    """The name of the node that the client really uses, or None for the node that it was created for.
+
+    The harness reads this before each operation, and records it in the history.
+    """
 
     def invoke(self, call: Call) -> Any:
-        """Execute an operation once, without retries, and with a time-out of a second or two.
+        """Execute one operation against the system, and return its result as a JSON value.
 
-        Returning means *ok*, and the result must be JSON. Raising Refused means *refused*. After any other exception
-        the outcome is *unknown*: the operation may take effect at any later time, or never.
+        Send the request only once, with the driver's retries turned off, and with a timeout of a second or two.
+        Integers that were written must be returned as integers. The way in which the method ends decides the recorded
+        outcome:
+
+        - Returning means "ok": the operation has taken effect. A negative answer, such as a failed comparison or an
+          empty queue, is a result, too.
+        - Raising `Refused` means "failed": the operation had no effect, and never will.
+        - Any other exception means "unknown": the operation may take effect at any later time, or never.
+
+        `HarnessError`, `NotImplementedError`, `NameError` and `ImportError` are the exceptions to the last rule. They
+        count as mistakes in the plug-in, and end the run.
         """
         raise NotImplementedError
 
     def close(self) -> None:
-        """Release its connections."""
+        """Release the client's connections. The harness ignores exceptions, and does not use the client again."""
 
 
 class ClientSession(Protocol):
-    """One client as a generator sees it."""
+    """The interface through which a `Generator`'s functions act as one client. The harness implements it.
+
+    A session belongs to one thread. It connects, paces its operations, and records them in the history.
+    """
 
     draw: random.Random
+    """The random generator for this client's choices, seeded from the run's seed and the client's name."""
     memory: dict[str, Any]
-    """Whatever this client wants to keep from one step to the next."""
+    """A dictionary, initially empty, in which the generator may keep this client's state between steps."""
 
     def invoke(self, function: str, key: str = "", argument: Any = None) -> Operation:
-        """Execute an operation, and return it as it is recorded, with `outcome` and `result`."""
+        """Execute an operation once through the plug-in's `Client`, and return it as recorded in the history.
+
+        A failure of the system raises nothing: the operation's `outcome` is then "failed" or "unknown" instead of "ok",
+        and its `result` is None.
+
+        Raises:
+            HarnessError: The argument or the result is not a JSON value, or the run is over.
+        """
 
     def insist(self, function: str, key: str = "", argument: Any = None, *, is_repeatable: bool = True) -> Operation:
-        """Repeat an operation until it is ok; after an unknown outcome only if `is_repeatable`. Raises HarnessError."""
+        """Invoke an operation repeatedly until it succeeds, and return the successful attempt.
+
+        Every attempt is recorded. Use this while no fault is active, as in `Generator.first` and `Generator.last`.
+
+        Args:
+            is_repeatable: Whether to try again after an unknown outcome. Pass False if the operation must not take
+                effect twice.
+
+        Raises:
+            HarnessError: No attempt succeeded within `System.ready_s`, or an unknown outcome was not repeatable.
+        """
 
     def unique(self) -> int:
-        """An integer that no client has had before."""
+        """Return a positive integer that no client has been given before in this run, for use as a written value."""
 
     def key(self, name: str = "") -> str:
-        """One of the few keys that all clients contend for at the moment, or the run's key of this name."""
+        """Return a key to operate on, and add it to `used_keys`.
+
+        Without a name, the key is drawn from the few that all clients currently contend for; new keys replace those as
+        the run proceeds. With a name, all clients get the same key throughout the run. For a system that was already
+        running, keys have a random prefix that separates runs.
+        """
 
     def used_keys(self) -> list[str]:
-        """All keys that any client has had."""
+        """Return every key that the method `key` has given to any client so far, for example for final reads."""
 
 
 def _nothing(session: ClientSession) -> None:
@@ -138,10 +201,18 @@ def _changes(operation: Operation) -> bool:
 
 @dataclass(frozen=True)
 class Generator:
-    """Each client repeats `step`. `first` runs once before that, and `last` at each node after all faults are repaired.
+    """A workload for a plug-in's clients: the functions that issue operations, and the model that checks them.
 
-    `model` is the name of a model, or a Python file relative to the plug-in. `is_write` says whether an ok operation
-    changed anything: the next fault waits for such an operation.
+    List it in `System.workloads` to use it.
+
+    Attributes:
+        name: The name by which a run selects the workload.
+        model: The name of a model, or the path of a Python file relative to the plug-in.
+        step: The function that each client calls repeatedly, in its own thread, while faults are injected.
+        last: The function that is called once for each node after all faults are repaired, usually to read every key.
+        first: The function that is called once, at the first node, before the load begins.
+        is_write: A predicate that says whether a successful operation changed anything. The next fault waits for such
+            an operation. By default, an operation counts if it has an argument and did not return False.
     """
 
     name: str
@@ -157,93 +228,135 @@ class ContainerOptions:
     """Further settings of the nodes' containers."""
 
     machine_image: str | None = None
-    """An image with python3 and iptables for the nodes' machines; by default the harness builds one, if it needs it.
+    """An image with python3 and iptables for the helper containers that act as the nodes' machines.
 
-    With this one, a disk that may fill up is a volume in memory instead of a FUSE mount.
+    By default the harness builds one when it needs it. If an image is given, a disk that may fill up is a volume in
+    memory instead of a FUSE mount.
     """
     replaces_entry_point: bool = False
-    """`System.command` is the whole command, and starts in the node's home."""
+    """Whether `System.command` replaces the image's entry point. The command then starts in `Node.home`."""
     capabilities: Sequence[str] | None = None
     """The only Linux capabilities that a node has; by default, Docker's."""
     faketime: str | None = None
     """The path of libfaketime in the image; by default, this machine's is mounted."""
     read_only: Sequence[Path] = ()
+    """Additional paths of the host that are mounted read-only in the containers."""
     writable: Sequence[Path] = ()
-    """Further paths of this machine that nodes see."""
+    """Additional paths of the host that are mounted writable in the containers."""
 
 
 @dataclass(frozen=True)
 class Membership:
-    """The cluster as the harness has changed it so far, by node names."""
+    """The names of the nodes that currently belong to the cluster, after the harness's removals and additions."""
 
     members: tuple[str, ...] = ()
     """The nodes that are configured as members, including one that is being removed or added."""
     in_service: tuple[str, ...] = ()
-    """Those that serve clients. Send requests about other nodes to these."""
+    """The nodes that currently serve clients. Send requests to add or remove other nodes to one of these."""
     added: frozenset[str] = frozenset()
-    """Those that have been added during the run. With an empty data directory, they must join the cluster."""
+    """The nodes added during the run. With an empty data directory, they must join the cluster, not found one."""
 
 
 class System:
-    """A system under test. Derive from it; most systems need only `command` and `client`."""
+    """The base class of a plug-in, which tells the harness how to start and use a system under test.
+
+    A subclass overrides class attributes and methods; most systems need only `command` and `client`. For each start of
+    a node, the harness calls `prepare`, `command` and `environment`, and then polls `is_ready`. Once all nodes are
+    ready, it calls `set_up` and `version`, and creates clients with `client`. These methods run in threads and may
+    block, and calls for different nodes may be concurrent. See docs/verify/systems.md.
+    """
 
     nodes: Sequence[str] = ("n1", "n2", "n3")
-    """The nodes that serve clients, and that faults hit."""
+    """The names of the nodes that serve clients, and that faults hit."""
     helpers: Sequence[str] = ()
-    """Further processes, such as monitors. Built-in faults spare them; in a partition they are with the majority."""
+    """The names of additional processes, such as monitors, which are started like nodes but get no clients.
+
+    Built-in faults do not target them. In a partition they stay with the majority.
+    """
     spare_nodes: Sequence[str] = ()
     """Nodes that do not run at first. The fault `membership` may add one in place of a node that it has removed."""
     ports: Sequence[str] = ("client",)
     """The names of each node's TCP ports. The harness chooses the numbers."""
     same_ports: bool = False
-    """For processes that cannot advertise a port other than their own: `listen` and `advertised` then differ only in
-    the host, which is another loopback address."""
+    """Whether each proxy must have its node's port number, for systems that cannot advertise another port.
+
+    `Node.listen` and `Node.advertised` then differ only in the host, which is another loopback address.
+    """
     workloads: Sequence[str | Generator] = ("register",)
-    """What its clients can do: names from `clients.generators`, or its own generators. The first is the default."""
+    """The workloads that the system's clients support, of which the first is the default.
+
+    Each is a `Generator`, or the name of a built-in one in `tracegen.clients.generators`, such as "register".
+    """
     faults: Sequence[str] = ("kill", "pause")
-    """The faults that it claims to tolerate: names from `faults.registry.PRESETS`, or from `own_faults`."""
+    """The faults that the system claims to tolerate: names from `faults.registry.PRESETS` or `own_faults`."""
     data_files: Sequence[str] = ("**/*",)
     """The files that `bit_flip`, `truncate` and `rollback` choose from: glob patterns relative to `Node.data`."""
     options: Mapping[str, str] = {}
-    """Its settings with their defaults, which `--set NAME=VALUE` overrides."""
+    """The plug-in's settings with their defaults. On an instance, `--set NAME=VALUE` has been applied."""
     manifest: str | Path | None = None
-    """A manifest, relative to the plug-in. With one, `checker verify` also checks the nodes' events."""
+    """The path, relative to the plug-in, of a manifest that maps the nodes' events to a TLA+ specification.
+
+    If it is set, `checker verify` checks the events in addition to the check of the clients' history.
+    """
 
     image: str | None = None
-    """With an image, each node is a container with its own IP address."""
+    """The Docker image in which each node runs, with its own IP address, or None to run nodes as processes."""
     fixed_ports: Mapping[str, int] = {}
-    """The numbers of the ports that the image does not let the harness choose."""
+    """The port numbers that the image dictates, by port name. The harness chooses all others."""
     volume: str | None = None
-    """Where the image expects its data directory, if that is not configurable."""
+    """The path in the container at which to mount `Node.data`, if the image dictates its data directory."""
     container: ContainerOptions = ContainerOptions()
     running_at: Mapping[str, str] = {}
-    """For a system that is already running: its nodes, with the `host:port` of each. Only its own faults can hit it."""
+    """The `host:port` of each node, by name, if the system is already running.
+
+    The harness then starts no nodes, and can inject only the faults in `own_faults`.
+    """
 
     user: str | None = None
-    """If the harness is root, nodes run as this local user or numeric id, who owns their directories."""
+    """The local user or numeric id that runs the nodes and owns their directories, if the harness is root."""
     starts_in_order: bool = False
-    """At the first start, each node waits until the one before it is ready. Helpers come last."""
+    """Whether nodes first start one at a time, each once the previous one is ready. Helpers come last."""
     starts_before_add: bool = False
-    """A new member must be ready before `add_node` is called. By default it is started afterwards."""
+    """Whether a new member is started and ready before `add_node` is called. By default it starts afterwards."""
     stop_signal: signal.Signals = signal.SIGTERM
-    """Asks a node to stop gracefully."""
+    """The signal that asks a node to stop gracefully."""
     ready_s: float = 60.0
-    """How long a node may take to start, and the system to serve clients again after a fault."""
+    """The time that a node may take to start, and that the system may take to serve clients after a fault."""
 
     exits_cleanly: bool = False
-    """Its nodes always start, never end by themselves, and exit with 0 when asked to stop; else a run is refused."""
+    """Whether nodes promise always to start, never to exit unasked, and to exit with 0 when asked to stop.
+
+    If true, a run in which a node breaks this promise is refused.
+    """
     probe_path: str | None = None
-    """An HTTP path that nodes serve on their first port. Links are then probed end to end; nodes must use `routes`."""
+    """An HTTP path that nodes serve on their first port, with which the harness probes links end to end.
+
+    If it is set, nodes must reach their peers through `Node.routes`.
+    """
     simulator: str | None = None
-    """For the backend sim: "module:function", which calls the runner's `execute` with a simulated cluster."""
+    """The "module:function" that runs a scenario on the backend "sim", or None if there is no simulator.
+
+    The function takes (system, scenario, run paths, notify), calls the runner's `execute` with a simulated cluster, and
+    returns the `RunReport`.
+    """
 
     cluster: Mapping[str, Node] = {}
     """All nodes, helpers and spares by name. The harness sets it before it prepares the first one."""
     membership: Membership = Membership()
-    """The harness keeps it up to date."""
+    """The cluster's current members. The harness updates this as it removes and adds nodes."""
 
     def __init__(self, name: str, folder: Path, options: Mapping[str, str]) -> None:
-        """`folder` contains the plug-in. An override may set the attributes above according to `self.options`."""
+        """Create the plug-in, and merge the user's options into `self.options`.
+
+        An override should call this first. It may then set attributes such as `nodes` according to the options.
+
+        Args:
+            folder: The directory that contains the plug-in.
+            options: The values that override the defaults in the class's `options`.
+
+        Raises:
+            HarnessError: An option is not declared in the class's `options`.
+        """
         if unknown := sorted(options.keys() - self.options.keys()):
             raise HarnessError(f"{name} has no option {unknown[0]!r}; it has {', '.join(self.options) or 'none'}")
         self.name = name
@@ -251,96 +364,166 @@ class System:
         self.options = {**self.options, **options}
         self.overrides = dict(options)
         self.source = name
-        """The name or path by which a scenario file finds it."""
+        """The name or path by which a scenario file refers to this plug-in."""
 
     @property
     def node_names(self) -> tuple[str, ...]:
+        """The names of the initial nodes: the keys of `running_at` if that is set, and otherwise `nodes`."""
         return tuple(self.running_at or self.nodes)
 
     def prepare(self, node: Node) -> None:
-        """Called before each start of a node: write its configuration, or initialise an empty data directory."""
+        """Prepare a node for a start, for example by writing its configuration. By default, do nothing.
+
+        The harness calls this before every start, including restarts, so initialise `node.data` only if it is empty.
+        """
 
     def command(self, node: Node) -> Sequence[object]:
-        """The command that runs a node in the foreground. With an image: the arguments of its entry point, if any."""
+        """Return the command that runs a node in the foreground, as a list or tuple of arguments.
+
+        The harness calls this before every start, and converts each argument with `str`. The node must listen at
+        `node.listen`, keep its data in `node.data`, and reach its peers at their `advertised` addresses. If `image` is
+        set, return only the arguments for the image's entry point, if any.
+        """
         return ()
 
     def environment(self, node: Node) -> Mapping[str, str]:
-        """Additional environment variables."""
+        """Return the additional environment variables for a node's process. This is called before every start."""
         return {}
 
     def is_ready(self, node: Node) -> bool:
-        """Polled after each start; an exception means no. By default: does its first port accept connections?"""
+        """Return whether a node that was just started is ready to serve.
+
+        The harness polls this for up to `ready_s`, and treats an exception as False. By default, a node is ready when
+        its first port accepts connections. The first start must not depend on `set_up`, which runs afterwards.
+        """
         socket.create_connection(node.address, CONNECT_S).close()
         return True
 
     def set_up(self) -> None:
-        """Called once, when all nodes are ready: join them, or create tables and buckets."""
+        """Initialise the cluster, for example by joining its nodes or creating tables. By default, do nothing.
+
+        The harness calls this once, when all nodes are ready and before any client runs. An exception ends the run.
+        """
 
     def client(self, node: Node) -> Client:
-        """A new client for this node. It may connect to other nodes, too."""
+        """Return a new `Client` for this node. The client may connect to other nodes, too.
+
+        The harness calls this in each client's thread, before its first operation and after each unknown outcome. If
+        connecting raises an exception, nothing was sent, so the pending operation is recorded as "failed".
+        """
         raise NotImplementedError("the plug-in has no method `client`")
 
     def leader(self) -> str | None:
-        """The name of the current leader, if there is one. Every other fault on a single node then hits it."""
+        """Return the name of the current leader, or None if there is none, which is the default.
+
+        When faults take turns, every second fault of a kind that hits a single node is aimed at the leader. So are
+        faults with the target "coordinator".
+        """
         return None
 
     def wall_clock_s(self, node: Node) -> float | None:
-        """The time that the node reports, in seconds since 1970: the evidence for clock faults."""
+        """Ask a node for its wall-clock time, and return it in seconds since 1970.
+
+        Clock faults need this to prove their effect. The default, None, means that the plug-in cannot report the time.
+        """
         return None
 
     def remove_node(self, node: Node) -> None:
-        """Ask the cluster to remove a member, which may be running. After an exception it is called again."""
+        """Ask the cluster to remove this member, which may still be running. The fault `membership` needs this.
+
+        After an exception, the harness calls the method again for up to `ready_s`. Once `members` no longer lists the
+        node, the harness kills it and empties its data directory.
+        """
         raise NotImplementedError
 
     def add_node(self, node: Node) -> None:
-        """Ask the cluster to add a node whose data directory is empty. After an exception it is called again."""
+        """Ask the cluster to add this node, whose data directory is empty. The fault `membership` needs this.
+
+        After an exception, the harness calls the method again for up to `ready_s`. The harness starts the node
+        afterwards, or beforehand if `starts_before_add` is true.
+        """
         raise NotImplementedError
 
     def members(self) -> Collection[str]:
-        """The names of the members, as a node in service reports them: the evidence for the fault `membership`."""
+        """Ask a node in service for the cluster's members, and return their names as in `Node.name`.
+
+        The fault `membership` polls this to confirm each change. The result must include all of
+        `membership.in_service`.
+        """
         raise NotImplementedError
 
     @property
     def has_membership_hooks(self) -> bool:
+        """Whether the plug-in implements all of `remove_node`, `add_node` and `members`."""
         return all(getattr(type(self), name) is not getattr(System, name) for name in MEMBERSHIP_HOOKS)
 
     def version(self) -> str | None:
-        """The version of the system, for reports. Called once, after `set_up`."""
+        """Return the system's version for reports, or None to omit it.
+
+        The harness calls this once, after `set_up`. An exception does not end the run.
+        """
         return None
 
     def event(self, node: Node, line: str) -> Mapping[str, object] | None:
-        """The event in a line of the node's log, if there is one. Not needed if nodes write to `node.traces`."""
+        """Convert one line of a node's log to a trace event (a JSON object), or return None if it has no event.
+
+        If `manifest` is set, the harness calls this after the run for each complete line, without its newline. Nodes
+        that write their events to `node.traces` do not need it.
+        """
         return None
 
     def own_faults(self) -> Mapping[str, Callable[[Control], str]]:
-        """Its own faults by name. Each returns its evidence or raises NoEffect; the harness then heals its targets."""
+        """Return the plug-in's own faults, as functions by name. `faults` and scenarios may use these names.
+
+        Each function gets a `Control`, injects its fault, and returns a non-empty description of the evidence that it
+        took effect. Otherwise it raises `NoEffect`. The harness then reconnects and restarts the nodes that the fault
+        hit. An own fault replaces a built-in fault of the same name.
+        """
         return {}
 
     # The rest is for systems with scenario tables, workloads or checkers of their own.
 
     def read_scenario(self, reader: TableReader, scenario: Scenario) -> Scenario:
-        """Add a file's tables about cluster and load to the scenario. The reader collects errors."""
+        """Read a scenario file's tables about the cluster and the load, and return the scenario with them added.
+
+        The default reads `[clients]`, and applies `bound`. An override may return a subclass of `Scenario`.
+
+        Args:
+            reader: The top level of the file. Record errors there instead of raising them.
+            scenario: The common settings, such as the name, duration and seed. Faults are read afterwards.
+        """
         return self.bound(replace(scenario, clients=ClientLoad.read(reader.table("clients"))))
 
     def bound(self, scenario: Scenario) -> Scenario:
-        """The scenario for this system, with its options and nodes."""
+        """Return a copy of the scenario with this system's name or path, overridden options and nodes filled in."""
         return replace(scenario, system=self.source, options=self.overrides, nodes=self.node_names)
 
     def own_suite(self, scenario: Scenario) -> Suite | None:
-        """The workloads and checkers of a scenario, in place of its `Client`s and their model."""
+        """Return custom workloads and checkers for a scenario, or None to use `client` and the workload's model."""
         return None
 
     def configure(self, scenario: Scenario, backend: str, run_paths: RunPaths, notify: Notify) -> None:
-        """Called before a cluster is made. It may set the attributes above, or build an image."""
+        """Adapt the plug-in to a run before its cluster is created, as by setting attributes or building an image.
+
+        The call has no time limit. `backend` is a name such as "process" or "docker", and `notify` shows a line of
+        progress.
+        """
 
     def running_origin(
         self, cluster: PluginCluster, existing: Sequence[ExistingObject]
     ) -> AbstractAsyncContextManager[ControlledOrigin | None]:
-        """The S3 origin behind its nodes, if any, with these objects. It outlives the nodes."""
+        """Return an async context manager that runs the S3 store behind the nodes, holding the `existing` objects.
+
+        The harness enters it before the nodes start, and leaves it after they have stopped. The default provides None,
+        for a system without an origin.
+        """
         return nullcontext()
 
     def upgrades(self, cluster: Cluster) -> Upgrades:
-        """What the faults `upgrade`, `downgrade`, `late_downgrade` and `finalize` act on."""
+        """Return the `Upgrades` through which faults change the releases of this cluster's nodes.
+
+        Override this to support the faults `upgrade`, `downgrade`, `late_downgrade` and `finalize`.
+        """
         raise NotImplementedError
 
     @property
@@ -348,7 +531,11 @@ class System:
         return type(self).upgrades is not System.upgrades
 
     async def coordinator(self, scenario: Scenario, cluster: Cluster, timeout_s: float) -> str:
-        """The node that a fault with the target "coordinator" hits: by default, the leader. Raises HarnessError."""
+        """Return the name of the node that a fault with the target "coordinator" hits: by default, the leader.
+
+        Raises:
+            HarnessError: `leader` failed, or named no node that is in service.
+        """
         leader = await call(self.leader)
         if leader is None or leader not in cluster.nodes:
             raise HarnessError(f"{self.name} names no leader among its nodes")

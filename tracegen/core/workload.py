@@ -18,7 +18,10 @@ POLL_S: Final = 0.05
 
 @dataclass(frozen=True)
 class RunContext:
-    """What the workloads and faults of one run share. `faults` are those that have been injected and healed."""
+    """The objects that all workloads and faults of one run share.
+
+    `notify` shows a line of progress. `faults` lists the faults that have been injected and healed so far.
+    """
 
     cluster: Cluster
     recorder: Recorder
@@ -27,7 +30,11 @@ class RunContext:
     faults: list[Fault] = field(default_factory=list)
 
     async def await_write(self, timeout_s: float) -> None:
-        """Wait until one more write is acknowledged, and restart nodes that crash meanwhile. Raises HarnessError."""
+        """Wait until one more write is acknowledged. Meanwhile, restart or resume real nodes that are not running.
+
+        Raises:
+            HarnessError: No write was acknowledged within `timeout_s`, or a node does not start.
+        """
         clock = asyncio.get_running_loop().time
         before, end_s = self.recorder.writes_acknowledged, clock() + timeout_s
         while self.recorder.writes_acknowledged == before:
@@ -43,71 +50,90 @@ class LoadPhase(Protocol):
     """The part of a run in which faults are injected. On real nodes it may fall behind its plan."""
 
     def is_load_extended(self) -> bool:
-        """Must the load continue, whether or not the scenario's duration has passed?"""
+        """Return whether the load must continue, even if the scenario's duration has passed."""
 
     async def until(self, planned_s: float) -> None:
         """Wait until the run has reached this time of its plan, in seconds since the load began."""
 
 
 class Workload:
-    """One activity of a run. The runner calls these methods in this order; override those that you need.
+    """The base class of an activity that uses the cluster during a run. Override the methods that you need.
 
-    Each is called for all workloads in turn, except that they `run` concurrently, and `stop` in reverse order. Methods
-    that return lines report problems, for which the run is refused. Raising HarnessError ends the run early.
+    The runner calls `existing`, `set_up`, `run`, `stop`, `final`, `tear_down` and `post_mortem`, in this order. Each is
+    called for all workloads in turn, except that `run` is concurrent, and that `stop` and `tear_down` go in reverse
+    order.
+
+    `stop`, `final` and `post_mortem` return a message for each problem that they find, and any problem refuses the run.
+    Raising `HarnessError` ends the run early, and such a run is never accepted.
     """
 
     def existing(self) -> Sequence[ExistingObject]:
-        """The objects that the origin must hold before the cluster starts."""
+        """Return the objects that the origin (the S3 store behind the cluster) must hold before the nodes start."""
         return ()
 
     async def set_up(self) -> None:
-        """Prepare, once the nodes are ready and before any fault."""
+        """Prepare the workload. This is called once the nodes are ready, and before any fault."""
 
     async def run(self, phase: LoadPhase) -> None:
-        """Apply load while faults are injected."""
+        """Apply load while faults are injected, and return when the load is over.
+
+        The load should last for the scenario's duration, and then for as long as `phase.is_load_extended()` is true.
+        """
 
     async def until_recovered(self) -> None:
-        """On real nodes, when no fault is active: wait until the cluster is ready for the next one."""
+        """Wait until the cluster is ready for the next fault.
+
+        This is called only on real nodes, concurrently with `run`, and while no fault is active.
+        """
 
     def has_enough_load(self) -> bool:
-        """On real nodes, the load is extended until this is true."""
+        """Return whether the workload has done enough. On real nodes, the load is extended while this is false."""
         return True
 
     async def stop(self) -> list[str]:
-        """All faults are healed: end whatever `set_up` has started in the background."""
+        """End the background work that `set_up` started, and return a message for each problem that it found.
+
+        All faults have been healed when this is called.
+        """
         return []
 
     async def final(self) -> list[str]:
-        """Examine the idle cluster, as by reading everything back."""
+        """Examine the healed, idle cluster, as by reading everything back, and return a message for each problem."""
         return []
 
     async def tear_down(self) -> None:
-        """Clean up before the nodes stop. It is called even if the run fails or is interrupted."""
+        """Clean up before the nodes stop. Once `set_up` has begun, this runs even after a failure or interruption."""
 
     def post_mortem(self) -> list[str]:
-        """Examine the files that the stopped nodes have left."""
+        """Examine the files that the stopped nodes have left, and return a message for each problem."""
         return []
 
     def inadequacies(self) -> list[str]:
-        """Why the run is inadequate, although nothing may be wrong."""
+        """Return the reasons why the run tested too little, for example because no read succeeded.
+
+        Any reason prevents the run from being accepted, but does not refuse it.
+        """
         return []
 
     def left_unchecked(self) -> Sequence[str]:
-        """What its checks had to leave out. The verdict notes it."""
+        """Return notes on what the workload's checks had to skip. The verdict shows them, but is not changed."""
         return ()
 
     def report_fields(self) -> Mapping[str, object]:
-        """Its fields of run.json."""
+        """Return the values that this workload contributes to run.json, by the name of a `RunReport` field."""
         return {}
 
 
 Checker = Callable[[RunPaths], Awaitable[Verdict]]
-"""Checks a finished run. The run's verdict has the checks of all its checkers."""
+"""An async function that checks a finished run's directory. The verdicts of all checkers are combined."""
 
 
 @dataclass(frozen=True)
 class Suite:
-    """What is done to a system, and how the result is checked."""
+    """The workloads that exercise a system, and the checkers that examine the finished run.
+
+    `workloads` creates the workloads for one run, before the cluster starts. There must be at least one checker.
+    """
 
     workloads: Callable[[RunContext], Sequence[Workload]]
     checkers: Sequence[Checker]

@@ -11,10 +11,10 @@ class WithClocks(Cluster, Protocol):
     """A cluster whose nodes' wall clocks can be set wrong."""
 
     def set_skew_ms(self, node: str, skew_ms: float) -> None:
-        """Set the error of a node's wall clock."""
+        """Set a node's wall clock `skew_ms` ahead of the true time, or behind it if negative. 0 corrects it."""
 
     async def stamped_skew_ms(self, node: str) -> float | None:
-        """The error of the last time that the node recorded, at that moment; None if it has recorded none."""
+        """Return how far the node's last reported time was ahead of the true time, or None if it reported none."""
 
 
 class _ClockFault(Nemesis[WithClocks]):
@@ -26,7 +26,7 @@ class _ClockFault(Nemesis[WithClocks]):
             self.cluster.set_skew_ms(node, skew_ms)
 
     async def probe(self, least_ms: float) -> Effect:
-        """Are the times that the nodes recorded wrong by at least this much?"""
+        """Report whether every target's clock is seen to be wrong by at least `least_ms`, in either direction."""
         stamped = {node: await self.cluster.stamped_skew_ms(node) for node in self.nodes}
         details = (
             f"{node} {'wrote no time' if skew_ms is None else f'wrote a time that is {skew_ms:+,.0f} ms off'}"
@@ -39,7 +39,7 @@ class _ClockFault(Nemesis[WithClocks]):
 
 
 class ClockJump(_ClockFault):
-    """The clock jumps, and jumps back at the end."""
+    """A fault in which a node's wall clock jumps by `skew_ms`, and jumps back at the end."""
 
     name = "clock_jump"
     predicate = "has its clock jump"
@@ -54,7 +54,7 @@ class ClockJump(_ClockFault):
 
 
 class ClockSkew(_ClockFault):
-    """The clock runs too fast or too slow: it drifts in steps, and is corrected at the end."""
+    """A fault in which a node's wall clock drifts in steps by up to `skew_ms`, and is corrected at the end."""
 
     name = "clock_skew"
     predicate = "has a drifting clock"

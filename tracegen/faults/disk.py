@@ -15,10 +15,10 @@ class FillableDisk(Protocol):
     """A disk that can be filled up."""
 
     def leave_free_space(self, free_bytes: int | None) -> None:
-        """Leave this much free space; None restores all of it."""
+        """Fill the disk so that only `free_bytes` remain free. None gives all the space back."""
 
     def refused(self) -> int:
-        """The number of writes refused so far for lack of space. The call may try a write itself to find out."""
+        """Return the number of writes refused so far for lack of space. The call may try a write to find out."""
 
 
 class SlowableDisk(Protocol):
@@ -31,16 +31,19 @@ class SlowableDisk(Protocol):
 
 
 class SimulatedDisk(Protocol):
-    """`refusals` counts the calls that failed because it was full or failing."""
+    """A disk in the simulator, which can be made to fail, and whose parts (pieces of bodies) can be corrupted.
+
+    `refusals` counts the calls that failed because the disk was full or failing.
+    """
 
     is_failing: bool
     refusals: int
 
     def flip_bit(self) -> str | None:
-        """Flip a bit in a part. Returns its digest, or None if there is no part."""
+        """Flip a bit in one stored part, and return the digest that names it, or None if the disk has no parts."""
 
     def is_corrupt(self, digest: str) -> bool:
-        """Does the content of this part no longer match its name?"""
+        """Return whether the content of the part with this digest no longer matches the digest."""
 
 
 class WithDisks(Cluster, Protocol[D_co]):
@@ -50,7 +53,7 @@ class WithDisks(Cluster, Protocol[D_co]):
 
 
 class WithFailingDisks(WithDisks[SimulatedDisk], Protocol):
-    """A simulated cluster."""
+    """A simulated cluster whose disks can be made to return I/O errors."""
 
     async def await_disk_failure(self, node: str) -> None:
         """Wait until a node that is stopping because its disk has failed has stopped.
@@ -63,10 +66,10 @@ class WithVolatileDisks(Cluster, Protocol):
     """A cluster whose disks can lose power, and can have bad sectors."""
 
     async def cut_power(self, node: str) -> int:
-        """Cut a machine's power, so that its disk loses unsynced data. Returns the number of writes lost."""
+        """Cut a machine's power, so that its disk loses unsynced data, and return the number of writes lost."""
 
     async def make_part_unreadable(self, node: str) -> bool:
-        """Make the newest part on a node's disk unreadable, until it is written again. False if there is none."""
+        """Make the newest part on a node's disk unreadable until it is rewritten. Return False if there is no part."""
 
 
 class PowerCut(NodeOutage[WithVolatileDisks]):
@@ -98,7 +101,10 @@ class DiskLost(NodeOutage[Cluster]):
 
 
 class DiskRestored(NodeOutage[Cluster]):
-    """A disk is backed up when the fault begins, and restored when it ends: the node forgets what happened between."""
+    """A fault that rolls a node's disk back, so that the node forgets what happened while the fault lasted.
+
+    The disk is copied when the fault begins. At the end, the node is killed and restarted from the copy.
+    """
 
     name = "disk_restored"
     predicate = "is killed and has its disk rolled back"
@@ -186,14 +192,14 @@ class DiskError(Nemesis[WithFailingDisks]):
         await all_started(map(self._restart, self.nodes))
 
     async def _restart(self, node: str) -> None:
-        """Start a node that has stopped, unless its disk fails again by now: that fault will start it."""
+        """Restart a node that its disk's failure stopped, unless another fault has made the disk fail again."""
         await self.cluster.await_disk_failure(node)
         if self.cluster.state(node) == "gone" and not self.cluster.disk(node).is_failing:
             await self.cluster.start_node(node)
 
 
 class SlowDisk(Nemesis[WithDisks[SlowableDisk]]):
-    """Each operation on a disk takes longer, one after the other; or only syncs do."""
+    """A fault that delays each operation on a disk, one after another, or only syncs if `slows` is "syncs"."""
 
     name = "slow_disk"
     predicate = "has a slow disk"
@@ -216,16 +222,17 @@ class SlowDisk(Nemesis[WithDisks[SlowableDisk]]):
 
 
 class _PartDamage(Nemesis[C]):
-    """Damages part after part: a node may have none yet, or get newer ones, which are more likely to be read.
+    """The base class of faults that repeatedly damage stored parts, the files that hold pieces of bodies.
 
-    The harness does not repair them. The node must detect the damage, and fetch the parts from other replicas.
+    The damage is repeated because a node may have no parts yet, or may get newer ones, which are more likely to be
+    read. The harness repairs nothing: the node must detect the damage, and fetch the parts from other replicas.
     """
 
     loses_copies = needs_layout = True
     evidence: ClassVar[str]
 
     async def damage(self, node: str) -> bool:
-        """Damage one part. Returns False if there is none."""
+        """Damage one part on the node's disk, and return whether there was one to damage."""
         raise NotImplementedError
 
     async def hold(self) -> Effect:
@@ -241,7 +248,7 @@ class _PartDamage(Nemesis[C]):
 
 
 class BitRot(_PartDamage[WithDisks[SimulatedDisk]]):
-    """Bits flip in parts on a node's disk. No client may get these bytes."""
+    """A fault that flips bits in the stored parts of bodies. The node must never serve the corrupt bytes."""
 
     name = "bit_rot"
     predicate = "has a bit of its disk flipped"

@@ -10,17 +10,22 @@ from tracegen.core.nemesis import Capability, Effect, Nemesis
 
 
 class WithFiles(Cluster, Protocol):
-    """A cluster of real nodes."""
+    """A cluster of real nodes, in whose data directories single files can be damaged."""
 
     async def damage_file(self, node: str, how: str, pattern: str, seed: str) -> str:
-        """Damage one file of a stopped node, among those that match `pattern`, or else `System.data_files`.
+        """Damage one file of a stopped node, and return a description of the file and the damage.
 
-        `how` is the name of a nemesis. Returns what was done to which file. Raises NoEffect if there is no such file.
+        Args:
+            how: The kind of damage: "bit_flip", "truncate" or "rollback".
+            pattern: The glob pattern of the candidate files, or "" for `System.data_files`.
+
+        Raises:
+            NoEffect: No suitable file matches.
         """
 
 
 class _FileDamage(Nemesis[WithFiles]):
-    """Its targets are killed, damaged, and started again at the end."""
+    """The base class of faults that kill their targets, damage a file of each, and restart them at the end."""
 
     needs = Capability.FILES
     parameters = ("files",)
@@ -42,21 +47,24 @@ class _FileDamage(Nemesis[WithFiles]):
 
 
 class BitFlip(_FileDamage):
-    """One bit of a file flips."""
+    """A fault that kills a node, flips one bit in one of its data files, and restarts it."""
 
     name = "bit_flip"
     predicate = "is killed and has a bit of a file flipped"
 
 
 class Truncate(_FileDamage):
-    """A file loses its end."""
+    """A fault that kills a node, cuts off the end of one of its data files, and restarts it."""
 
     name = "truncate"
     predicate = "is killed and has a file truncated"
 
 
 class Rollback(_FileDamage):
-    """At the fault's end, one file gets the content that it had at the beginning, as if the disk had lost writes."""
+    """A fault that rolls one data file back, as if the disk had lost writes.
+
+    At the fault's end the node is killed, and restarted with the content that the file had at the fault's beginning.
+    """
 
     name = "rollback"
     predicate = "is killed and has a file rolled back"

@@ -39,10 +39,16 @@ async def inject(
     timetable: Timetable | None = None,
     own: Callable[..., Nemesis[Any]] | None = None,
 ) -> tuple[Fault, str | None]:
-    """Execute a fault when the timetable says. Returns its line of the history, and the problem if healing failed.
+    """Wait until a planned fault is due, and then inject, probe and heal it.
 
-    `own` takes the place of the registry's nemesis. The fault's `end_us` is when it was fully healed: for a killed
-    node, when it is ready again.
+    Return the fault's record for the history, and a message if healing failed, or else None. A fault that could not be
+    injected is recorded as having no effect. The record's `end_us` is when the fault was fully healed: for a killed
+    node, when it was ready again.
+
+    Args:
+        find_coordinator: A function that names the target, if the plan leaves that to run time.
+        timetable: The source of the fault's start and end. By default the planned times apply, counted from now.
+        own: A factory for a plug-in's own nemesis, which replaces the one in the registry.
     """
     spec, timetable = fault.spec, timetable or Timetable()
     await timetable.until_due(fault)
@@ -90,7 +96,7 @@ async def inject(
 
 @dataclass(kw_only=True)
 class PluginFault(Nemesis[PluginCluster]):
-    """A fault of `System.own_faults`: a blocking function, which chooses its own targets."""
+    """The nemesis that runs a blocking function from `System.own_faults`, and repairs the nodes that it hit."""
 
     is_one_shot = True
 
@@ -125,7 +131,11 @@ class PluginFault(Nemesis[PluginCluster]):
 async def inject_and_heal(
     nemesis: Nemesis[Any], fault: PlannedFault, timetable: Timetable
 ) -> tuple[Effect, str | None]:
-    """Inject, hold for as long as the timetable demands, and heal. Returns the problem, too, if that failed."""
+    """Inject a fault, hold it for as long as the timetable demands, and always heal it.
+
+    Return the fault's effect, and a message if healing failed, or else None. A `HarnessError` before the healing is
+    returned as a lack of effect.
+    """
     problem, start_s = None, nemesis.now_s
     try:
         await nemesis.inject()
@@ -150,7 +160,11 @@ async def inject_and_heal(
 
 
 def _in_service(fault: PlannedFault, cluster: Cluster) -> tuple[str, ...]:
-    """The planned targets. If one is out of service, a symbolic target is drawn again; else raises HarnessError."""
+    """Return the fault's targets. Redraw a symbolic target, such as "random", if a node is out of service.
+
+    Raises:
+        HarnessError: A node that the scenario names explicitly is out of service.
+    """
     absent = [node for node in fault.nodes if node not in cluster.nodes] if isinstance(cluster, PluginCluster) else []
     if not absent or fault.replaces_absent:
         return fault.nodes
@@ -180,7 +194,11 @@ async def _await_event(
 async def _await_trigger(
     fault: PlannedFault, node: str, cluster: Cluster, recorder: Recorder, timetable: Timetable
 ) -> str:
-    """Wait for the moment that `FaultSpec.when` names. Returns a note on it. Raises HarnessError if no write comes."""
+    """Wait for the fault's "mid_write" or "mid_step" trigger, if any, and return a note for the report, or "".
+
+    Raises:
+        HarnessError: The trigger is "mid_write", and no client wrote to the node in time.
+    """
     if fault.spec.when == "mid_step":
         wait_points = cast(WithWaitPoints, cluster).glitching
         with suppress(TimeoutError):

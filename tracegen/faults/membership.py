@@ -16,18 +16,18 @@ POLL_S: Final = 0.2
 
 
 class WithMembership(Cluster, Protocol):
-    """A plug-in's cluster."""
+    """A plug-in's cluster, whose nodes can be taken out of service and put back."""
 
     system: System
 
     def retire(self, node: str) -> None:
-        """Clients and other faults no longer use this node."""
+        """Take a node out of service, so that clients and other faults no longer use it."""
 
     def reinstate(self, node: str) -> None:
-        """Undo `retire`."""
+        """Put a retired or spare node into service, so that clients and faults use it."""
 
     async def halt(self, node: str) -> None:
-        """Kill what is left of a node, which may have ended by itself."""
+        """Kill any remaining processes of a node. Unlike `kill`, this accepts a node that has already exited."""
 
 
 class MembershipChange(Nemesis[WithMembership]):
@@ -101,7 +101,14 @@ class MembershipChange(Nemesis[WithMembership]):
     async def _change(
         self, hook: Callable[[Node], None] | None, node: str, *, is_member: bool, waits_for_members: bool = True
     ) -> str:
-        """Call the hook until it returns, and poll until `members` shows the change. Returns them. Raises NoEffect."""
+        """Request a change of membership, wait until `System.members` shows it, and return the members' names.
+
+        The hook, if any, is called until it succeeds. `is_member` is the state that the node must reach. If
+        `waits_for_members` is false, return "" as soon as the hook has succeeded.
+
+        Raises:
+            NoEffect: The change was not seen within `System.ready_s`.
+        """
         system = self.cluster.system
         end_s, reason = self.now_s + system.ready_s, ""
         while self.now_s < end_s:
@@ -124,7 +131,11 @@ class MembershipChange(Nemesis[WithMembership]):
 
 
 def _members(system: System) -> list[str]:
-    """Raises HarnessError unless they include all nodes in service: a list of other names shows no removal."""
+    """Return the sorted names that `System.members` reports.
+
+    Raises:
+        HarnessError: A node in service is missing. A list of wrong names would otherwise pass for a removal.
+    """
     found = system.members()
     members = [] if isinstance(found, str) else sorted(map(str, found))
     if not set(system.membership.in_service) <= set(members):

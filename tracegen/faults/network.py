@@ -17,34 +17,34 @@ class WithLossyLinks(Cluster, Protocol):
     """A cluster whose links can lose packets."""
 
     def lose(self, source: str, target: str, share: float) -> None:
-        """Drop this share of the packets from the first node to the second, until the wire is opened."""
+        """Drop a share (0 to 1) of the packets from `source` to `target`, until `Wire.open` repairs the link."""
 
 
 class Frames(Protocol):
-    """The link from one node to another, with faults of frames and of single ends of connections."""
+    """The controls of a simulated link that disturb single frames, or leave connections half open."""
 
     @property
     def mangled_frames(self) -> int: ...
 
     @property
     def vanished_bytes(self) -> int:
-        """The number of bytes sent so far to ends that no longer exist."""
+        """The number of bytes lost so far because they were sent on half-open connections."""
 
     def mangle(self, drop: float, double: float, overtake: float, alter: float) -> None:
         """Drop, duplicate, reorder or alter these shares of the frames."""
 
     def halve(self) -> int:
-        """Break one end of each connection from the first node, without notice to the other. Returns how many."""
+        """Silently break one end of each connection that the link's source opened, and return their number."""
 
 
 class WithFrames(Cluster, Protocol):
-    """A simulated cluster."""
+    """A simulated cluster, on whose links faults can disturb single frames."""
 
     def frames(self, source: str, target: str) -> Frames: ...
 
 
 class _LinkFault(Nemesis[C]):
-    """By default it cuts or stalls its links, as `how` says."""
+    """The base class of faults on links. By default it cuts or stalls them, as `FaultSpec.how` says."""
 
     breaks_links = True
 
@@ -61,11 +61,11 @@ class _LinkFault(Nemesis[C]):
             self.cluster.wire(*link).open()
 
     async def probe(self, links: Sequence[Link], timeout_s: float = PROBE_TIMEOUT_S) -> list[ProbeResult]:
-        """Probe these links concurrently. Returns the results in their order."""
+        """Probe these links concurrently, and return the results in the same order."""
         return await asyncio.gather(*(self.cluster.probe_link(*link, timeout_s) for link in links))
 
     async def count_packets_until_end(self) -> int | None:
-        """Sleep until the fault's end. Returns how many packets its filter rules stopped meanwhile, if it has any."""
+        """Sleep until the fault's end, and return how many packets its filters stopped, or None without filters."""
         cluster = self.cluster if isinstance(self.cluster, PluginCluster) else None
         before = cluster.lost_packets(self.links) if cluster else None
         await self.wait_out()
@@ -155,7 +155,7 @@ class Flap(_LinkFault[Cluster]):
 
 
 class Delay(_LinkFault[Cluster]):
-    """Bytes arrive late, but in order."""
+    """A fault that delays the bytes on the targets' links by `delay_ms`, with jitter, and keeps their order."""
 
     name = "delay"
     predicate = "has slow links"
@@ -177,7 +177,7 @@ class Delay(_LinkFault[Cluster]):
 
 
 class Drop(Nemesis[Cluster]):
-    """In each period all connections of the links are reset once. Nodes may reconnect at once."""
+    """A fault that resets all connections on the targets' links every `period_s`. Nodes may reconnect at once."""
 
     name = "drop"
     predicate = "loses its connections again and again"
@@ -200,7 +200,7 @@ class Drop(Nemesis[Cluster]):
 
 
 class PacketLoss(_LinkFault[WithLossyLinks]):
-    """Some packets are dropped at random. TCP retransmits them."""
+    """A fault that drops a random share (`drop_share`) of the packets on links. TCP retransmits them."""
 
     name = "packet_loss"
     predicate = "loses packets"

@@ -23,7 +23,7 @@ class _OriginFault(Nemesis[Cluster]):
         return [self.origin.route(node).faults for node in self.nodes]
 
     async def probe(self, timeout_s: float) -> dict[str, ProbeResult]:
-        """Send a request as each target would."""
+        """Send a request to the origin over each target's route, and return the results by node."""
         results = await asyncio.gather(*(self.origin.probe_route(node, timeout_s) for node in self.nodes))
         return dict(zip(self.nodes, results, strict=True))
 
@@ -33,7 +33,7 @@ class _OriginFault(Nemesis[Cluster]):
 
 
 class OriginDown(_OriginFault):
-    """An outage: `reset` refuses connections, and `stall` never responds."""
+    """A fault that makes the origin unreachable: "reset" refuses connections, and "stall" never responds."""
 
     name = "origin_down"
     predicate = "cannot reach the origin"
@@ -57,7 +57,7 @@ class OriginDown(_OriginFault):
 
 
 class OriginSlow(_OriginFault):
-    """Each request is delayed; in the direction "in", each response."""
+    """A fault that delays each request to the origin by `delay_ms`, or each response if `direction` is "in"."""
 
     name = "origin_slow"
     predicate = "has a slow origin"
@@ -82,11 +82,14 @@ class OriginSlow(_OriginFault):
 
 
 class _RequestFault(_OriginFault):
-    """Hits a share of the requests. It takes effect if it hits any: not every node needs to have sent one."""
+    """The base class of faults that hit a share of the targets' requests to the origin.
+
+    Such a fault has taken effect if it hit any request, even if some targets sent none.
+    """
 
     parameters: ClassVar[tuple[str, ...]] = ("share",)
     setting: ClassVar[str]
-    """Its field of `RouteFaults`."""
+    """The name of the field in `RouteFaults` that this fault sets to its share."""
 
     async def inject(self) -> None:
         for route in self.routes:
@@ -102,7 +105,7 @@ class _RequestFault(_OriginFault):
 
 
 class OriginThrottle(_RequestFault):
-    """Some requests are refused with 503 SlowDown, and have no effect."""
+    """A fault in which the origin refuses some requests with 503 SlowDown, without executing them."""
 
     name = "origin_throttle"
     predicate = "is throttled by the origin"
@@ -110,7 +113,7 @@ class OriginThrottle(_RequestFault):
 
 
 class OriginLostResponse(_RequestFault):
-    """Some requests are executed, but their senders get no response."""
+    """A fault in which the origin executes some requests, but their senders get no response."""
 
     name = "origin_lost_response"
     predicate = "loses responses of the origin"
@@ -122,7 +125,7 @@ class OriginLostResponse(_RequestFault):
 
 
 class OriginCut(_RequestFault):
-    """Connections break in the middle of the body of a request or a response."""
+    """A fault that breaks connections to the origin in the middle of a request's or a response's body."""
 
     name = "origin_cut"
     predicate = "has its transfers to the origin cut"
@@ -130,7 +133,10 @@ class OriginCut(_RequestFault):
 
 
 class OriginLate(_RequestFault):
-    """Some writes are held back, and arrive after writes that were sent later; possibly after the fault is over."""
+    """A fault that holds some writes to the origin back, so that later writes overtake them.
+
+    A held write may arrive after the fault is over.
+    """
 
     name = "origin_late"
     predicate = "has late writes to the origin"
@@ -168,7 +174,7 @@ class OriginDeny(_RequestFault):
 
 
 class OriginMalform(_RequestFault):
-    """The responses to some reads lack fields, have impossible sizes, or never end."""
+    """A fault in which the origin's responses to some reads lack fields, have impossible sizes, or never end."""
 
     name = "origin_malform"
     predicate = "gets malformed responses from the origin"
@@ -176,7 +182,7 @@ class OriginMalform(_RequestFault):
 
 
 class OriginAlter(_RequestFault):
-    """Some writes are confirmed with the ETag of other bytes."""
+    """A fault in which the origin confirms some writes with the ETag of other bytes than those that were sent."""
 
     name = "origin_alter"
     predicate = "has its writes altered by the origin"
@@ -184,7 +190,10 @@ class OriginAlter(_RequestFault):
 
 
 class ForeignWriter(_OriginFault):
-    """Someone else writes some of the keys, and reverts that in the end. Until then, no node may replace them."""
+    """A fault in which another writer overwrites some keys at the origin, and restores them at the end.
+
+    Until then, no node may replace the other writer's objects.
+    """
 
     name = "foreign_writer"
     predicate = "finds another writer's objects in the origin"

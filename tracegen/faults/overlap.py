@@ -9,7 +9,10 @@ from tracegen.faults.schedule import PlannedFault, links
 
 
 def may_overlap(faults: Sequence[PlannedFault], nodes: tuple[str, ...]) -> bool:
-    """May these built-in faults, whose targets are known, all be active at once in a cluster of these nodes?"""
+    """Return whether these faults can all be active at once without spoiling each other's evidence.
+
+    The faults must be built in, and their targets must be known. `nodes` are all nodes of the cluster.
+    """
     kinds = [declaration(fault.spec.nemesis) for fault in faults]
     if any(kind.is_exclusive for kind in kinds):
         return len(faults) == 1
@@ -23,7 +26,7 @@ def may_overlap(faults: Sequence[PlannedFault], nodes: tuple[str, ...]) -> bool:
 
 
 def _shows(fault: PlannedFault, others: Sequence[PlannedFault], nodes: tuple[str, ...]) -> bool:
-    """Can the effect of a fault be seen while the others are active?"""
+    """Return whether the effect of a fault can still be observed while the other faults are active."""
     kind = declaration(fault.spec.nemesis)
     if kind.needs_writes:
         return 2 * sum(len(other.nodes) for other in others) < len(nodes)

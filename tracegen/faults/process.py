@@ -15,36 +15,45 @@ class WithMemory(Cluster, Protocol):
     """A cluster whose nodes' memory can be limited."""
 
     async def limit_memory(self, node: str, free_bytes: int) -> None:
-        """Limit the node to this much more than it uses now."""
+        """Limit the node's memory to its current use plus `free_bytes`."""
 
     async def memory_refusals(self, node: str) -> int:
-        """How often the node has hit its limit, or been killed for it, since it was limited."""
+        """Return how often the node has hit its memory limit, or been killed for it, since `limit_memory`."""
 
     async def unlimit_memory(self, node: str) -> None: ...
 
 
 class WaitPoints(Protocol):
-    """The places in the code where tasks of these `nodes` wait. Each place is drawn once in `period_s`."""
+    """The simulator's hooks at wait points, which are the places in the nodes' code where tasks wait.
+
+    Each wait point is selected about once in `period_s`, however often it is reached.
+    """
 
     async def run(self, nodes: Collection[str], period_s: float, longest_s: float, end_s: float, seed: str) -> int:
-        """Cause glitches of up to `longest_s` until `end_s` on the loop's clock. Returns how many hit a call."""
+        """Delay or fail single calls of these nodes until `end_s`, and return how many such faults hit a call.
+
+        Each fault lasts for up to `longest_s`. `end_s` is on the event loop's clock.
+        """
 
     async def wait_point(self, nodes: Collection[str], period_s: float, seed: str) -> None:
-        """Returns at the instant at which a place is drawn."""
+        """Wait until a task on one of these nodes reaches a randomly selected place in the code where it waits."""
 
 
 class EventTriggers(Protocol):
-    """The events that these `nodes` write to their traces."""
+    """The simulator's hooks that let a fault act at the instant at which a node logs a trace event."""
 
     async def next_event(self, nodes: Collection[str], kind: str, seed: str) -> tuple[str, str]:
-        """Return the node and the kind of the next event of this kind, at its instant. With "", an event is drawn."""
+        """Wait until one of these nodes logs an event of this kind, and return (node, kind) at that instant.
+
+        If `kind` is "", an event is drawn at random.
+        """
 
     async def hold_tasks(self, nodes: Collection[str], spec: FaultSpec, end_s: float, seed: str) -> list[str]:
         """Execute the fault `rivals` until `end_s` on the loop's clock. Return the kind of each event that it hit."""
 
 
 class WithWaitPoints(Cluster, Protocol):
-    """A simulated cluster."""
+    """A simulated cluster, in which faults can be timed to places in the nodes' code and to trace events."""
 
     @property
     def glitching(self) -> WaitPoints: ...
@@ -59,13 +68,14 @@ class NodeOutage(Nemesis[C]):
     parameters: ClassVar[tuple[str, ...]] = ("when",)
     is_one_shot = stops_nodes = True
     evidence: ClassVar[str] = "exit code {}"
-    """Describes the number that `stop` returns."""
+    """The format string that describes the result of `stop` in reports."""
 
     async def stop(self, node: str) -> int:
+        """Stop one target, and return a number as evidence, such as its exit code or the number of files lost."""
         raise NotImplementedError
 
     def is_effective(self, result: int) -> bool:
-        """Does this result of `stop` show that the fault took effect?"""
+        """Return whether this result of `stop` shows that the fault took effect."""
         return result > 0
 
     async def inject(self) -> None:
@@ -76,6 +86,7 @@ class NodeOutage(Nemesis[C]):
         return self.probe()
 
     def probe(self) -> Effect:
+        """Report whether every target is down, and was stopped with a result that shows an effect."""
         found = [(node, result, self.cluster.state(node)) for node, result in self._results.items()]
         return Effect(
             all(state == "gone" and self.is_effective(result) for _, result, state in found),

@@ -23,9 +23,12 @@ NEMESES: Final = {each.name: each for each in _ALL}
 ORIGIN_NEMESES: Final = tuple(each.name for each in _ALL if each.needs is Capability.ORIGIN)
 OF_LINKS: Final = tuple(each.name for each in _ALL if each.breaks_links)
 FOR_PLUGINS: Final = tuple(each.name for each in _ALL if each.needs in (Capability.FILES, Capability.MEMBERSHIP))
-"""Those that act through a plug-in's attributes and methods. Amberio's scenarios have more specific means."""
+"""The names of the faults that act through a plug-in's attributes and methods.
+
+Amberio's scenarios have more specific means.
+"""
 OF_RELEASES: Final = tuple(each.name for each in _ALL if each.needs is Capability.RELEASES)
-"""Those that need the previous release of the system."""
+"""The names of the faults that need the previous release of the system."""
 LOSES_COPIES: Final = frozenset(each.name for each in _ALL if each.loses_copies)
 _PARAMETERS: Final = tuple(each for each in fields(FaultSpec) if each.metadata)
 
@@ -58,12 +61,18 @@ PRESETS: Final = {
 
 
 def declaration(name: str) -> type[Nemesis[Any]]:
-    """The nemesis of this name. A system's own fault has the defaults."""
+    """Return the nemesis class with this name.
+
+    For any other name, such as that of a plug-in's own fault, return the base class `Nemesis` with its defaults.
+    """
     return NEMESES.get(name, Nemesis)
 
 
 def needs_of(scenario: Scenario, own: Collection[str] = ()) -> dict[str, Capability]:
-    """The built-in faults and parameters that a scenario uses, with what each needs. `own` faults need nothing."""
+    """Return the backend capability that each of a scenario's faults and features needs, by its name.
+
+    The plug-in's own faults, which `own` names, need nothing and are left out.
+    """
     rotating = scenario.rotation.faults if scenario.rotation else ()
     names = [PRESETS[name].nemesis for name in rotating if name in PRESETS and name not in own]
     names += [fault.nemesis for fault in scenario.faults if fault.nemesis not in own]
@@ -78,7 +87,10 @@ def needs_of(scenario: Scenario, own: Collection[str] = ()) -> dict[str, Capabil
 
 
 def read_fault(reader: TableReader, scenario: Scenario, own: Collection[str] = ()) -> FaultSpec:
-    """Read one entry of `[[faults]]`, which may name one of the system's `own` faults. The reader collects errors."""
+    """Read and validate one entry of `[[faults]]`. Errors are recorded in the reader, and not raised.
+
+    `own` has the names of the plug-in's own faults, which are allowed besides the built-in ones.
+    """
     name = reader.choice("nemesis", None, (*NEMESES, *own))
     spec = FaultSpec(
         nemesis=name,
@@ -97,7 +109,7 @@ def read_fault(reader: TableReader, scenario: Scenario, own: Collection[str] = (
 
 
 def errors_in(spec: FaultSpec, scenario: Scenario) -> Iterator[tuple[str, str, str]]:
-    """Why a fault does not fit a scenario: the key, what is wrong with it, and the remedy."""
+    """Yield (key, what is wrong, remedy) for each setting of a fault that is invalid in this scenario."""
     nodes, lifetime_s, named = scenario.nodes, scenario.origin_lifetime_s, spec.target.split("+")
     if spec.target not in SYMBOLIC_TARGETS and (not set(named) <= set(nodes) or len(set(named)) < len(named)):
         allowed = ", ".join((*SYMBOLIC_TARGETS, *nodes))
@@ -123,7 +135,7 @@ def errors_in(spec: FaultSpec, scenario: Scenario) -> Iterator[tuple[str, str, s
 
 
 def fault_table(spec: FaultSpec) -> dict[str, object]:
-    """The entry of `[[faults]]` for this fault, without defaults."""
+    """Return a fault as an entry of `[[faults]]` for a scenario file, omitting defaults and unused parameters."""
     nemesis = declaration(spec.nemesis)
     return {
         each.name: getattr(spec, each.name)
@@ -134,7 +146,10 @@ def fault_table(spec: FaultSpec) -> dict[str, object]:
 
 
 def read_glob(reader: TableReader, key: str) -> str:
-    """An optional pattern of files in a data directory; "" if the key is missing. The reader collects errors."""
+    """Return the glob pattern at this key, or "" if the key is missing.
+
+    Record an error in the reader if the pattern is invalid or leaves the data directory.
+    """
     pattern = reader.text(key) if reader.has(key) else ""
     if pattern and not is_data_glob(pattern):
         reader.error(key, f"is {pattern!r}", GLOB_REMEDY)

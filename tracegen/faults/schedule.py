@@ -21,7 +21,10 @@ FOR_S_MIN: Final = 0.1
 
 @dataclass(frozen=True)
 class PlannedFault:
-    """One injection. `nodes` is empty if the target is known only at run time (the coordinator)."""
+    """A single planned injection of a fault, with its targets, times and random seed.
+
+    `nodes` is empty if the target is known only at run time, as the coordinator is.
+    """
 
     name: str
     spec: FaultSpec
@@ -31,11 +34,11 @@ class PlannedFault:
     end_s: float
     seed: str
     replaces_absent: bool = False
-    """Its target is out of service on purpose: it is a change of membership that replaces that node."""
+    """Whether this is a change of membership that deliberately targets a node out of service, to replace it."""
 
 
 def plan(scenario: Scenario, seed: int) -> tuple[PlannedFault, ...]:
-    """All injections of a run, by time."""
+    """Return all injections of a scenario's `[[faults]]`, sorted by start. The seed decides targets and jitter."""
     nodes = scenario.nodes
     planned = [
         _injection(spec, place, turn, nodes, seed)
@@ -64,7 +67,11 @@ def _injection(spec: FaultSpec, place: int, turn: int, nodes: tuple[str, ...], s
 
 
 def as_injected(fault: PlannedFault, at_s: float, held_s: float) -> FaultSpec:
-    """The fault that repeats one injection. It names the nodes, but not the leader: another run may elect another."""
+    """Return a `FaultSpec` that repeats one injection, which began at `at_s` and lasted for `held_s`.
+
+    Drawn targets are replaced by the nodes' names. The target "coordinator" stays, because another run may elect
+    another leader.
+    """
     spec = fault.spec
     target = spec.target if spec.target in ("all", "coordinator") else "+".join(fault.nodes)
     for_s = round(max(spec.for_s, held_s, FOR_S_MIN), 3)
@@ -72,7 +79,10 @@ def as_injected(fault: PlannedFault, at_s: float, held_s: float) -> FaultSpec:
 
 
 def draw_spec(preset: str, rng: random.Random, for_s: float, files: str = "") -> FaultSpec:
-    """A preset with random parameters, which lasts for about `for_s`."""
+    """Return a fault of the named preset, with random parameters and a duration within 25% of `for_s`.
+
+    `files` is the glob pattern for faults that damage a file.
+    """
     name, target, shape = PRESETS[preset]
     drawn: dict[str, Any] = {
         "period_s": max(for_s / 5, 0.05),
@@ -89,7 +99,10 @@ def draw_spec(preset: str, rng: random.Random, for_s: float, files: str = "") ->
 
 
 def targets(spec: FaultSpec, nodes: tuple[str, ...], draw: random.Random, turn: int) -> tuple[str, ...]:
-    """The nodes that a fault hits. `turn` is the index of the node for the target `next`."""
+    """Resolve a fault's target to the names of nodes. Return () for "coordinator", which is found at run time.
+
+    `turn` is the index of the node for the target "next".
+    """
     match spec.target:
         case "random":
             return (draw.choice(nodes),)
@@ -106,12 +119,16 @@ def targets(spec: FaultSpec, nodes: tuple[str, ...], draw: random.Random, turn: 
 
 
 def minority(nodes: tuple[str, ...], draw: random.Random) -> tuple[str, ...]:
-    """As many nodes as leave a majority, but at least one."""
+    """Return a random choice of as many nodes as still leaves a majority, but at least one node."""
     return tuple(sorted(draw.sample(nodes, max(1, (len(nodes) - 1) // 2))))
 
 
 def links(spec: FaultSpec, hit: tuple[str, ...], nodes: tuple[str, ...]) -> tuple[Link, ...]:
-    """The links that a fault on these nodes affects: those across the cut, or all if every node is hit."""
+    """Return the directed links that a fault on the nodes in `hit` affects, or () if it is no network fault.
+
+    By default these are the links between `hit` and the rest of `nodes`, or all links if the target is "all". The
+    fault's `shape` and `direction` change the selection.
+    """
     if spec.nemesis not in OF_LINKS:
         return ()
     if spec.shape == "ring":

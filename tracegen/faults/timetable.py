@@ -18,13 +18,14 @@ from tracegen.faults.schedule import PlannedFault
 WAIT_S_MAX: Final = 30.0
 POLL_S: Final = 0.02
 SAME_TIME_S: Final = 1e-6
-"""Planned times are sums of floats; those that are this close are meant to be equal."""
+"""The tolerance within which two planned times count as equal, since they are sums of floats."""
 
 
 class Timetable:
-    """Keeps the planned times, whatever happens. Create it when the load begins; it is the workloads' `LoadPhase`.
+    """The timing of a run's faults and load, which follows the planned times whatever happens.
 
-    With `extends_load`, the load lasts until `end_load`, and otherwise for the scenario's duration.
+    Create it when the load begins; it serves as the workloads' `LoadPhase`. If `extends_load` is true, the load lasts
+    until `end_load` is called, and otherwise for the scenario's duration.
     """
 
     def __init__(self, *, extends_load: bool = False) -> None:
@@ -32,9 +33,9 @@ class Timetable:
         self._origin_s = self._clock()
         self._extends_load = extends_load
         self.delay_s = 0.0
-        """How far the run is behind its plan."""
+        """The time by which the run has fallen behind its plan."""
         self.held_s: dict[str, float] = {}
-        """How long each fault lasted, if that may differ from the plan."""
+        """The actual duration of each fault, by name. Only a timetable that may deviate from the plan fills it."""
 
     def is_load_extended(self) -> bool:
         return self._extends_load
@@ -43,13 +44,13 @@ class Timetable:
         await asyncio.sleep(max(0.0, self._origin_s + planned_s - self._clock()))
 
     async def end_load(self, planned_s: float) -> None:
-        """All faults are healed: let the load end, as was planned for this time."""
+        """Allow the load to end, which was planned for `planned_s`. Call this once all faults are healed."""
         if self._extends_load:
             self._passed(planned_s)
         self._extends_load = False
 
     def timeout_s(self, usual_s: float) -> float:
-        """How long to wait for something that takes at most `usual_s` on an idle machine."""
+        """Return the timeout for something that takes at most `usual_s` on an idle machine."""
         return usual_s
 
     async def until_due(self, fault: PlannedFault) -> None:
@@ -57,19 +58,23 @@ class Timetable:
         await asyncio.sleep(fault.start_s)
 
     def begun(self, fault: PlannedFault) -> None:
-        """The fault has been injected."""
+        """Notify the timetable that a fault has been injected."""
 
     def is_extended(self, fault: PlannedFault, *, has_effect: bool = True) -> bool:
-        """Must a fault that has begun continue, even if its `for_s` have passed?"""
+        """Return whether an active fault must continue, even if its planned duration has passed.
+
+        `has_effect` says whether its probes have seen an effect so far.
+        """
         return False
 
     def ended(self, fault: PlannedFault, held_s: float = 0.0) -> None:
-        """The fault is over, or could not begin. Its repair begins."""
+        """Notify the timetable that a fault has ended after `held_s`, or could not begin. Its repair follows."""
 
     def repaired(self, fault: PlannedFault) -> None:
-        """The repair is over: the nodes that the fault stopped are ready, or have failed to start."""
+        """Notify the timetable that a fault's repair is over: its nodes are ready, or have failed to start."""
 
     def overdue_s(self, planned_s: float) -> float:
+        """Return the seconds since a planned time, shifted by the run's delay so far. A future time is negative."""
         return self._clock() - self._origin_s - self.delay_s - planned_s
 
     def _passed(self, planned_s: float) -> None:
@@ -77,11 +82,16 @@ class Timetable:
 
 
 class ElasticTimetable(Timetable):
-    """Waits for conditions. Create it when the load begins.
+    """A timetable for real nodes, in which each step waits for what it needs and delays all later steps.
 
-    A fault lasts until `operations`, the count of finished client operations, has grown by `overlapping_min`.
-    `until_connected` waits until the nodes reach each other. `has_enough_load` returns whether clients have done what
-    an adequate run needs.
+    Create it when the load begins.
+
+    Args:
+        operations: A function that returns the number of finished client operations.
+        overlapping_min: The number of operations that must finish during a fault. The fault is extended for up to
+            `WAIT_S_MAX` to reach it.
+        until_connected: A function that waits until the nodes reach each other again after a fault.
+        has_enough_load: A function that returns whether clients have done enough for the run to count.
     """
 
     def __init__(
@@ -100,7 +110,7 @@ class ElasticTimetable(Timetable):
         self._until_connected = until_connected
         self._has_enough_load = has_enough_load
         self._next_step_s = {fault.name: fault.start_s for fault in faults}
-        """For each fault that has not ended: the planned time of its start, or of its end once it has begun."""
+        """The planned time of each unfinished fault's next step: its start, or its end once it has begun."""
         self._unrepaired = {fault.name for fault in faults}
         self._operations_before: dict[str, int] = {}
         self._connecting: dict[int, asyncio.Future[None]] = {}

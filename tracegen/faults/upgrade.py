@@ -24,7 +24,7 @@ class WithReleases(WithUpgrades, Protocol):
     """A cluster of real nodes, which can run the previous release."""
 
     async def halt(self, node: str) -> None:
-        """Kill what is left of a node, which may have ended by itself."""
+        """Kill any remaining processes of a node. Unlike `kill`, this accepts a node that has already exited."""
 
 
 class Upgrade(Nemesis[WithReleases]):
@@ -57,7 +57,7 @@ class Upgrade(Nemesis[WithReleases]):
 
 
 class Downgrade(Upgrade):
-    """The same with the previous release, before the upgrade is finalized."""
+    """A fault that gracefully restarts a node with the previous release, before the upgrade is finalized."""
 
     name = "downgrade"
     predicate = "is rolled back to the previous release"
@@ -65,7 +65,10 @@ class Downgrade(Upgrade):
 
 
 class LateDowngrade(Downgrade):
-    """The same after it is finalized: the previous release must refuse the data. The node is then upgraded again."""
+    """A fault that restarts a node with the previous release after the upgrade has been finalized.
+
+    The previous release must refuse the node's data. The node is then upgraded again.
+    """
 
     name = "late_downgrade"
     predicate = "is rolled back too late"

@@ -1,5 +1,6 @@
-"""Deliberate bugs: the checks are measured by whether they catch a server that has one.
+"""Mutants, which are versions of the server with a deliberate bug, for measuring whether the checks find bugs.
 
-The server's source contains none. A mutant is an entry in `patches/` that replaces text in a function (`catalogue.py`),
-or is generated (`operators.py`). A process has it when its modules are imported through `start.py`.
+The server's source contains none of these bugs. A mutant is either an entry in `patches/` that replaces text in a
+function (`catalogue.py`), or is generated (`operators.py`). `start.py` applies it while a process imports the server's
+modules.
 """

@@ -31,7 +31,7 @@ from tracegen.mutants.start import NotFoundOnce, offset_of
 
 PATCHES: Final = package_directory("tracegen.mutants") / "patches"
 SOURCES: Final = package_directory("tracegen").parent
-"""File names in mutants are relative to this directory."""
+"""The directory to which the file names in mutants are relative."""
 DIFFS: Final = (".diff", ".patch")
 _HUNK: Final = re.compile(r"@@ -\d+(?:,(\d+))? \+\d+(?:,(\d+))? @@")
 
@@ -54,7 +54,11 @@ class SourceChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit
             raise ValueError("a change needs either `within`, the qualified name of a function, or `file`")
 
     def place(self) -> "SourceRange":
-        """Return where the text is in the current source. Raises HarnessError unless it is there exactly once."""
+        """Return the file and character range of the text that this change replaces.
+
+        Raises:
+            HarnessError: The text does not occur exactly once in the current source.
+        """
         if self.within:
             file, offset = locate(SOURCES, self.within, self.find)
         else:
@@ -66,13 +70,17 @@ class SourceChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit
         return SourceRange(file, offset, offset + len(self.find))
 
     def located(self) -> "SourceChange":
-        """Return this change with its file and offset, as `start.py` needs it. Raises HarnessError like `place`."""
+        """Return a copy of this change that names its file and offset, as `start.py` requires.
+
+        Raises:
+            HarnessError: The text does not occur exactly once in the current source.
+        """
         place = self.place()
         return SourceChange(self.find, self.replace, file=place.file, offset=place.start)
 
 
 class SourceRange(NamedTuple):
-    """The characters of a file that a mutant replaces."""
+    """The range of characters in a source file that a mutant replaces. `end` is exclusive."""
 
     file: str
     start: int
@@ -83,7 +91,16 @@ class SourceRange(NamedTuple):
 
 
 class Mutant(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A deliberate bug. It names a scenario if generated ones rarely or never catch it."""
+    """A deliberate bug in the server, and where the harness is expected to catch it.
+
+    Attributes:
+        change: The replacements in the source that introduce the bug.
+        breaks: The guarantee that the bug violates.
+        caught_in: The simulator targets that must each catch the bug, as "target" or "target/scenario". A scenario is
+            named if generated scenarios rarely or never catch the bug.
+        caught_by: The checks of which at least one must catch the bug.
+        on_real_nodes: A scenario that catches the bug on real nodes, or "".
+    """
 
     change: tuple[SourceChange, ...]
     breaks: str = "(its file does not say)"
@@ -93,7 +110,7 @@ class Mutant(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     @property
     def targets(self) -> dict[str, str]:
-        """The targets that catch it, each with its scenario, or ""."""
+        """A mapping from each simulator target that must catch the mutant to its scenario, or to "" if it has none."""
         return {target: scenario for target, _, scenario in (each.partition("/") for each in self.caught_in)}
 
     def ranges(self) -> list[SourceRange]:
@@ -138,7 +155,10 @@ def find(name: str) -> Mutant:
 
 
 def write_mutant(changes: Sequence[SourceChange], file: Path) -> None:
-    """Write a file that `find` reads. A JSON string is also one in TOML."""
+    """Write source changes to a TOML file that `find` can load as a mutant.
+
+    Values are encoded as JSON, because a JSON string is also a TOML string.
+    """
     lines = []
     for change in changes:
         fields = msgspec.to_builtins(change).items()
@@ -147,7 +167,11 @@ def write_mutant(changes: Sequence[SourceChange], file: Path) -> None:
 
 
 def files_at(place: Path) -> list[Path]:
-    """This file, or the mutants in this directory. Raises HarnessError if a directory has none."""
+    """Return the sorted mutant files (.toml, .diff, .patch) in a directory, or `[place]` if it is not a directory.
+
+    Raises:
+        HarnessError: The directory contains no mutant file.
+    """
     if not place.is_dir():
         return [place]
     if files := sorted(file for file in place.iterdir() if file.suffix in (".toml", *DIFFS)):
@@ -156,7 +180,11 @@ def files_at(place: Path) -> list[Path]:
 
 
 def changes_of(mutants: Sequence[str]) -> tuple[SourceChange, ...]:
-    """Return the changes of these mutants, with files and offsets. Raises HarnessError if one does not apply."""
+    """Return the source changes, with files and offsets, of mutants that are given by name or by file path.
+
+    Raises:
+        HarnessError: A mutant does not exist, or does not apply to the current source.
+    """
     changes: list[SourceChange] = []
     for name in mutants:
         written = find(name).change
@@ -168,7 +196,11 @@ def changes_of(mutants: Sequence[str]) -> tuple[SourceChange, ...]:
 
 
 def of_diff(text: str) -> Iterator[SourceChange]:
-    """Turns each hunk of a unified diff into a change, context lines included."""
+    """Yield a source change for each hunk of a unified diff. The change's texts include the context lines.
+
+    Raises:
+        ValueError: A hunk does not have the length that its header declares.
+    """
     lines = iter(text.splitlines(keepends=True))
     file = ""
     for line in lines:

@@ -16,7 +16,10 @@ from typing import Final
 from tracegen.core.errors import HarnessError
 
 PACKAGES: Final = ("impl", "tracegen/backends/sim")
-"""The code of a simulated node: the server, and the simulator's disks and network in place of the real ones."""
+"""The directories in which a mutant's definitions are looked up.
+
+They hold the code of a simulated node: the server, and the simulator's disks and network.
+"""
 _DEFINED_NAME: Final = re.compile(r"\n(?:async def |def |class )?(\w+)")
 
 
@@ -82,7 +85,10 @@ def _named(body: Sequence[ast.stmt], prefix: str = "") -> Iterator[tuple[str, as
 
 @cache
 def _files_by_name(root: Path) -> Mapping[str, Sequence[str]]:
-    """Find the files that may define each name. Parsing all of them would take seconds in every mutated process."""
+    """Return the files that may define each top-level name, according to a regular expression.
+
+    Parsing all files instead would take seconds in every mutated process.
+    """
     files = defaultdict(list)
     for file, source in read_sources(root).items():
         for name in set(_DEFINED_NAME.findall(f"\n{source}")):

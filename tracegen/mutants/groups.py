@@ -1,7 +1,8 @@
-"""Group testing (Dorfman, 1943): many mutants are put into one server, and taken apart only if its run fails. Pure.
+"""Group testing (Dorfman, 1943): run a server with many mutants at once, and separate them only if it fails.
 
-Most runs show none of the mutants that are hard to find, so one run can cover all of them. A mutant counts as caught
-only in a run of its own. One mutant may hide another in a group, so that fewer are found this way, never more.
+Most runs reveal none of the mutants that are hard to find, so one run can cover all of them. A mutant counts as caught
+only in a run of its own. One mutant may hide another in a group, so this method can find fewer mutants than separate
+runs would, but never more. This module does no I/O.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -15,7 +16,10 @@ Group = tuple[str, ...]
 
 
 def grouped(ranges: Mapping[str, Sequence[SourceRange]], size_max: int) -> list[Group]:
-    """Put each mutant into the first group that is not full, and no other that changes the same text."""
+    """Divide mutants into groups of at most `size_max`, in which no two mutants change overlapping text.
+
+    `ranges` maps each mutant's name to the source ranges that it changes. Each mutant joins the first group that fits.
+    """
     groups: list[list[str]] = []
     for mutant, own in ranges.items():
         for group in groups:
@@ -29,7 +33,11 @@ def grouped(ranges: Mapping[str, Sequence[SourceRange]], size_max: int) -> list[
 
 
 def culprits(group: Group, fails: Callable[[Group], Failure | None]) -> Iterator[tuple[str, Failure]]:
-    """The mutants with which a run fails alone, and how. `fails` makes that run with some mutants."""
+    """Bisect a group of mutants, and yield the name and the failure of each mutant that fails a run on its own.
+
+    `fails` executes the run with the given mutants, and returns the failure, or None if the run passes. A group that
+    passes is not divided further.
+    """
     failure = fails(group)
     if failure is None:
         return

@@ -1,8 +1,8 @@
-"""Mutation operators: small changes to a syntax tree, each written as a mutant of `catalogue.py`.
+"""Mutation operators, which generate deliberate bugs by making small changes to the server's source.
 
-A condition is negated, a comparison is changed to a similar one, a number is off by one, a statement is omitted or
-swapped with the next, a call is not awaited. Code that no check of a run can observe is left alone: logs, metrics,
-error messages, assertions, annotations.
+An operator negates a condition, replaces a comparison by a similar one, adds one to a number, omits a statement, swaps
+a statement with the next, or does not await a call. Each change becomes a mutant in the format of `catalogue.py`. Code
+that no check of a run can observe is not mutated: logs, metrics, error messages, assertions and annotations.
 """
 
 import ast
@@ -37,16 +37,23 @@ NEIGHBOURS: Final[dict[type[ast.cmpop], str]] = {
 }
 OPPOSITES: Final = {"min": "max", "max": "min", "any": "all", "all": "any"}
 SMALL: Final = 2
-"""Adding one to a number up to this changes behaviour; adding one to a larger number mostly does not."""
+"""The largest integer constant that is mutated. Adding one to a larger number seldom changes behaviour."""
 UNSEEN: Final = ("log", "metrics", "_metrics", "counters")
-"""Calls to these and their attributes are not part of what a server promises."""
+"""The names of objects for logs and metrics. Calls on them are not mutated, because no guarantee covers them."""
 
 
 class GeneratedMutant(msgspec.Struct, frozen=True, dict=True):
-    """A mutant: the lines of a file that it changes, a description, and the change itself.
+    """A deliberate bug that a mutation operator has generated from the server's source.
 
-    `code` is the first of the lines. `within` is the qualified name of their function or class, or `<module>`.
-    Code outside functions has no `probe`: it may matter in every run.
+    Attributes:
+        file: The source file, relative to the root of the sources.
+        line: The number of the first changed line.
+        code: The original text of that line, without indentation.
+        what: A description of the change, such as "< is <=".
+        probe: The condition under which the change makes a difference in a run. It is None for code outside functions,
+            which may matter in every run.
+        change: The replacement that introduces the bug.
+        within: The qualified name of the enclosing function or class, or "<module>".
     """
 
     file: str
@@ -59,17 +66,24 @@ class GeneratedMutant(msgspec.Struct, frozen=True, dict=True):
 
     @property
     def key(self) -> tuple[str, str, str]:
-        """The key by which a waiver names the mutant. It stays the same if the function moves to another file."""
+        """The enclosing definition, the line's code and the description, by which a waiver names the mutant.
+
+        The key stays the same if the function moves to another file.
+        """
         return self.within, self.code, self.what
 
     @cached_property
     def name(self) -> str:
-        """Stays the same while other lines of the file change."""
+        """The mutant's name: its file's stem and a hash of the change, so that unrelated edits do not rename it."""
         return f"{Path(self.file).stem}-{hashlib.sha256(msgspec.json.encode(self.change)).hexdigest()[:8]}"
 
 
 class Waiver(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Mutants of a line that no run can tell from the unmutated server, or that break no promise, and the reason."""
+    """A reason why some generated mutants of one source line need not be caught.
+
+    Either no run can distinguish them from the unmutated server, or they break no guarantee. `code` is the line's text,
+    and `changes` are the mutants' descriptions (`GeneratedMutant.what`).
+    """
 
     code: str
     changes: tuple[str, ...]
@@ -78,16 +92,19 @@ class Waiver(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 @cache
 def waived() -> dict[tuple[str, str, str], str]:
-    """The reason why a mutant may survive, by `GeneratedMutant.key`."""
+    """Return the recorded reasons why generated mutants need not be caught, by `GeneratedMutant.key`."""
     packages = (each.read_bytes() for each in WAIVED.glob("*.toml"))
     tables = (item for each in packages for item in msgspec.toml.decode(each, type=dict[str, list[Waiver]]).items())
     return {(within, one.code, what): one.why for within, own in tables for one in own for what in one.changes}
 
 
 def generate(modules: Sequence[str]) -> list[GeneratedMutant]:
-    """All mutants of these files, or of the files below these directories, except tests.
+    """Return all mutants that the operators generate from these source files or directories, except tests.
 
-    Raises HarnessError if one is missing.
+    Paths are relative to the root of the sources. An empty sequence selects `PACKAGES`.
+
+    Raises:
+        HarnessError: A path does not exist, or contains no Python file.
     """
     made = []
     for module in modules or PACKAGES:
@@ -110,13 +127,13 @@ class _Edit(NamedTuple):
 
 
 def mutants_of(file: str, source: str) -> list[GeneratedMutant]:
-    """All mutants of a source file, in line order."""
+    """Return all mutants that the operators generate from the text `source` of a file, in line order."""
     made = [_made(file, source, edit) for edit in _Edits(source).edits]
     return list(_disambiguated(sorted(made, key=lambda one: (one.line, one.what))))
 
 
 def _disambiguated(made: Sequence[GeneratedMutant]) -> Iterator[GeneratedMutant]:
-    """Mutants that would have the same key get a number from the second on."""
+    """Yield the mutants with unique keys, by appending "(2)", "(3)" and so on to repeated descriptions."""
     seen = Counter[object]()
     for one in made:
         seen[one.key] += 1
@@ -125,7 +142,7 @@ def _disambiguated(made: Sequence[GeneratedMutant]) -> Iterator[GeneratedMutant]
 
 
 class _Edits(ast.NodeVisitor):
-    """Visits a module and collects possible edits. Positions are in characters from the start of the source."""
+    """A visitor that collects all possible mutations of a module in `edits`, with character offsets into its source."""
 
     def __init__(self, source: str) -> None:
         self.edits: list[_Edit] = []
@@ -297,7 +314,7 @@ class _Edits(ast.NodeVisitor):
 
 
 def _is_simple(statement: ast.stmt) -> bool:
-    """Can it be omitted without breaking the rest?"""
+    """Return whether a statement is a call or an update of existing state, which a mutant can omit or move."""
     if isinstance(statement, ast.Expr):
         value = statement.value.value if isinstance(statement.value, ast.Await) else statement.value
         return isinstance(value, ast.Call) and not _is_unseen(value)
@@ -326,7 +343,7 @@ def _short(text: str) -> str:
 
 
 def _made(file: str, source: str, edit: _Edit) -> GeneratedMutant:
-    """The change's text has whole lines, and as many around them as it takes to be unique in the file."""
+    """Convert an edit into a mutant whose text covers as many whole lines as it needs to be unique in the file."""
     first = source.rfind("\n", 0, edit.start) + 1
     last = source.find("\n", edit.end)
     last = len(source) if last < 0 else last + 1

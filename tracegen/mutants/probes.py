@@ -19,34 +19,42 @@ from typing import Final, Literal, NamedTuple, TypeVar
 Value = TypeVar("Value")
 Span = tuple[int, int, int | None, int | None]
 When = Literal["executed", "evaluated", "equal", "decides"]
-"""A statement is executed; an expression is evaluated; the sides of a comparison are equal; an operand of `and` or `or`
-decides its result."""
+"""The condition under which a probe counts a hit.
+
+- "executed": A statement is executed.
+- "evaluated": An expression is evaluated.
+- "equal": The two sides of a comparison are equal.
+- "decides": An operand of `and` or `or` decides the result.
+"""
 
 ORDERINGS: Final[Mapping[type[ast.cmpop], str]] = {ast.Lt: "lt", ast.LtE: "le", ast.Gt: "gt", ast.GtE: "ge"}
 REPORTS: Final = "AMBERIO_PROBES"
-"""A process that has this variable writes its hits into a file of the directory that it names, every REPORT_EVERY_S."""
+"""The environment variable that names a directory to which a process periodically writes its probes' hit counts."""
 REPORT_EVERY_S: Final = 0.3
 _MAY_HAVE_EFFECTS: Final = (ast.Call, ast.Await, ast.NamedExpr, ast.Yield)
 _ALIAS: Final = "_probes"
 
 hits: Final[Counter[str]] = Counter()
-"""How often each probe of this process has been hit, by its name."""
+"""The number of hits of each probe in this process, by the probe's name."""
 
 
 class MutationProbe(NamedTuple):
-    """A statement or expression, and when its mutant makes a difference."""
+    """The position of a statement or expression, and the condition under which mutating it would make a difference."""
 
     span: Span
     when: When
 
 
 def span_of(node: ast.expr | ast.stmt) -> Span:
-    """The lines and columns at which it begins and ends."""
+    """Return the start line, start column, end line and end column of a syntax node."""
     return node.lineno, node.col_offset, node.end_lineno, node.end_col_offset
 
 
 def with_probes(source: str, probes: Mapping[str, MutationProbe]) -> str:
-    """A module that does the same as this one, and counts the hits of these probes under their names."""
+    """Return a module's source with instrumentation that counts how often each probe's condition occurs.
+
+    The counts go to `hits`, under the keys of `probes`. The module's behaviour is otherwise unchanged.
+    """
     tree = ast.parse(source)
     _Inserter(probes).visit(tree)
     at = next(at for at, statement in enumerate(tree.body) if not isinstance(statement, ast.Expr | ast.ImportFrom))
@@ -55,7 +63,7 @@ def with_probes(source: str, probes: Mapping[str, MutationProbe]) -> str:
 
 
 class _Inserter(ast.NodeTransformer):
-    """Wraps nodes in calls of the functions below."""
+    """A transformer that inserts calls of `count`, `compare`, `differ` and `decide` at the probed syntax nodes."""
 
     def __init__(self, probes: Mapping[str, MutationProbe]) -> None:
         self._names: defaultdict[MutationProbe, list[str]] = defaultdict(list)
@@ -83,7 +91,7 @@ class _Inserter(ast.NodeTransformer):
         return probed
 
     def _operand(self, whole: ast.BoolOp, at: int) -> ast.expr:
-        """The later operands must not have their probes yet."""
+        """Return operand number `at` of `and` or `or` with its probes. Later operands must not have probes yet."""
         neutral = ast.Constant(isinstance(whole.op, ast.And))
         rest: ast.expr = ast.BoolOp(whole.op, [neutral, *whole.values[at + 1 :]])
         is_last = at == len(whole.values) - 1
@@ -102,12 +110,12 @@ def _call(function: Callable[..., object], name: str, *arguments: ast.expr) -> a
 
 
 def reported(directory: Path) -> Counter[str]:
-    """The hits of all processes that have reported there."""
+    """Return the hit counts by probe name, summed over the reports that processes have written to a directory."""
     return sum((Counter(json.loads(file.read_bytes())) for file in directory.glob("*.json")), Counter[str]())
 
 
 def _keep_reporting(file: Path) -> None:
-    """A node may be killed at any time."""
+    """Write the hit counts to a file every `REPORT_EVERY_S`, because a node may be killed at any time."""
     while True:
         time.sleep(REPORT_EVERY_S)
         file.write_text(json.dumps(dict(hits)), encoding="utf-8")
@@ -122,25 +130,35 @@ if REPORTS in os.environ:
 
 
 def count(name: str, value: Value) -> Value:
-    """Always a hit."""
+    """Count one hit of the named probe, and return `value` unchanged."""
     hits[name] += 1
     return value
 
 
 def compare(name: str, ordering: str, left: object, right: object) -> object:
-    """A hit if the sides are equal."""
+    """Return the result of a comparison, and count a hit of the named probe if the two sides are equal.
+
+    `ordering` is "lt", "le", "gt" or "ge". Only equal sides can distinguish `<` from its mutant `<=`.
+    """
     hits[name] += left == right
     return getattr(operator, ordering)(left, right)
 
 
 def differ(name: str, value: Value, neutral: bool) -> Value:
-    """A hit unless this last operand is the constant that replaces it."""
+    """Return `value`, the last operand of `and` or `or`, and count a hit of the named probe unless it is `neutral`.
+
+    `neutral` is the constant by which the mutant replaces the operand: True in `and`, and False in `or`.
+    """
     hits[name] += value is not neutral
     return value
 
 
 def decide(name: str, value: Value, neutral: bool, rest: Callable[[], object]) -> Value:
-    """A hit if this operand ends the evaluation, and the later ones would not have given the same result."""
+    """Return `value`, an operand of `and` or `or`, and count a hit of the named probe if it decides the result.
+
+    The operand decides if it short-circuits the expression, and the later operands, which `rest` evaluates, would have
+    given another result or raised an exception. `neutral` is True for `and`, and False for `or`.
+    """
     if bool(value) != neutral:
         try:
             hits[name] += rest() is not value

@@ -24,9 +24,12 @@ class NotFoundOnce(ImportError):
 
 
 def offset_of(source: str, change: Mapping[str, Any]) -> int:
-    """Return the position of a change's text: its `offset` if the text is there, or else its only occurrence.
+    """Return the character offset in `source` of the text `change["find"]`.
 
-    Raises NotFoundOnce.
+    The result is `change["offset"]` if that is given and the text is there. Otherwise the text must be unique.
+
+    Raises:
+        NotFoundOnce: The text is not at the given offset, and does not occur exactly once.
     """
     if "offset" in change and source.startswith(change["find"], change["offset"]):
         return int(change["offset"])
@@ -39,7 +42,13 @@ def offset_of(source: str, change: Mapping[str, Any]) -> int:
 
 
 def changed(source: str, changes: Sequence[Mapping[str, Any]]) -> str:
-    """Apply the changes to the source, each where its text is in the original. Raises NotFoundOnce."""
+    """Return the source with each change's "find" text replaced by its "replace" text.
+
+    All texts are located in the original source, before any replacement.
+
+    Raises:
+        NotFoundOnce: A text is missing or ambiguous.
+    """
     places = [(offset_of(source, change), change["find"], change["replace"]) for change in changes]
     for at, find, replacement in sorted(places, reverse=True):
         source = source[:at] + replacement + source[at + len(find) :]
@@ -48,12 +57,15 @@ def changed(source: str, changes: Sequence[Mapping[str, Any]]) -> str:
 
 @lru_cache(maxsize=1024)
 def compiled(source: str, path: str) -> CodeType:
-    """A module without its assertions: one that stopped a bug would hide whether the harness can catch it."""
+    """Compile a module's source without its assertions, and cache the result.
+
+    An assertion that stopped a deliberate bug would hide whether the harness can catch that bug.
+    """
     return compile(source, path, "exec", dont_inherit=True, optimize=1)
 
 
 class _Loader(importlib.machinery.SourceFileLoader):
-    """Loads one changed file. It neither reads nor writes cached bytecode."""
+    """An import loader that applies changes to one source file. It neither reads nor writes cached bytecode."""
 
     def __init__(self, name: str, path: str, changes: Sequence[Mapping[str, Any]]) -> None:
         super().__init__(name, path)
@@ -67,7 +79,7 @@ class _Loader(importlib.machinery.SourceFileLoader):
 
 
 class _Finder(importlib.abc.MetaPathFinder):
-    """Finds modules as usual, and lets `_Loader` load the changed ones, and those of their packages that assert."""
+    """An import hook that uses `_Loader` for changed modules, and for modules with assertions in their packages."""
 
     def __init__(self, changes: Sequence[Mapping[str, Any]]) -> None:
         self._changes = changes
@@ -93,7 +105,7 @@ class _Finder(importlib.abc.MetaPathFinder):
 
 
 def _asserts(file: str) -> bool:
-    """Might this module have an assertion? All others keep their cached bytecode."""
+    """Return whether a file may contain an assertion. Unchanged modules without one can use their cached bytecode."""
     return file.endswith(".py") and b"assert " in Path(file).read_bytes()
 
 
@@ -103,7 +115,7 @@ def install(changes: Sequence[Mapping[str, Any]]) -> None:
 
 
 def main() -> None:
-    """Run the program on the command line, as Python itself would."""
+    """Install the changes that the first argument names, and run the module or script in the remaining arguments."""
     _, file, *program = sys.argv
     install(json.loads(Path(file).read_text(encoding="utf-8")))
     is_module = program[0] == "-m"

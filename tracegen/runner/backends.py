@@ -17,7 +17,7 @@ from tracegen.faults.registry import OF_LINKS, PRESETS, needs_of
 
 BACKENDS: Final = {"process": "real processes", "docker": "containers", "sim": "simulated nodes"}
 MEMBERS_MIN: Final = 3
-"""With fewer, a removal leaves no majority."""
+"""The minimum number of nodes for the fault `membership`. With fewer, a removal leaves no majority."""
 _LACKS: Final[Mapping[str, Collection[Capability]]] = {
     "process": ProcessCluster.lacks,
     "docker": MachineCluster.lacks,
@@ -26,17 +26,23 @@ _LACKS: Final[Mapping[str, Collection[Capability]]] = {
 
 
 def default_backend(system: System) -> str:
-    """The backend that a plug-in asks for."""
+    """Return "docker" if the plug-in has an image, and otherwise "process"."""
     return "process" if system.image is None else "docker"
 
 
 def can_do(backend: str, scenario: Scenario) -> bool:
-    """Does the backend support all that the scenario needs?"""
+    """Return whether the named backend supports every fault and feature of the scenario."""
     return not _unsupported(backend, scenario)
 
 
 def check_backend(name: str, scenario: Scenario | None = None, own_faults: Collection[str] = ()) -> None:
-    """Raises HarnessError if there is no such backend, or if it cannot run the scenario."""
+    """Verify that the named backend exists, and that it can run the scenario if one is given.
+
+    The plug-in's own faults, which `own_faults` names, need no support from the backend.
+
+    Raises:
+        HarnessError: There is no such backend, or it lacks something that the scenario needs.
+    """
     if name not in BACKENDS:
         raise HarnessError(f"--backend is {name!r}; use one of {', '.join(BACKENDS)}")
     if scenario is not None and (needed := ", ".join(_unsupported(name, scenario, own_faults))):
@@ -55,7 +61,13 @@ async def cluster_on(
     keep: bool = False,
     notify: Notify = lambda _: None,
 ) -> RealCluster:
-    """A cluster of real nodes, equipped for the scenario's faults, and not yet started. Raises HarnessError."""
+    """Configure the plug-in, and return an unstarted cluster of real nodes, equipped for the scenario's faults.
+
+    If `keep` is true, the nodes' data is not deleted when the cluster stops.
+
+    Raises:
+        HarnessError: The backend or the plug-in does not support the scenario, or `System.configure` failed.
+    """
     check_backend(backend, scenario, system.own_faults())
     await call(system.configure, scenario, backend, run_paths, notify, timeout_s=None)
     check_presets(system, scenario.rotation.faults if scenario.rotation else ())
@@ -75,7 +87,7 @@ async def cluster_on(
 
 
 def check_presets(system: System, names: Collection[str]) -> None:
-    """Raises HarnessError if one of these faults does not exist, or if the system has too few nodes for it."""
+    """Verify that each named fault exists and that the system has enough nodes for it, or raise `HarnessError`."""
     own = system.own_faults()
     for name in (name for name in names if name not in own):
         if (preset := PRESETS.get(name)) is None:

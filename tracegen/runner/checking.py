@@ -28,14 +28,15 @@ from tracegen.runner.report import read_report
 
 TIMEOUT_S: Final = 900.0
 TLC_S: Final = 600
-"""How long the checker waits for each TLC: less than we wait for the checker, so that it can say so itself."""
+"""The checker's timeout for each run of TLC. It is below `TIMEOUT_S`, so that the checker can report it."""
 STOP_S: Final = 10.0
 
 
 async def check(checkers: Sequence[Checker], run_paths: RunPaths, options: Mapping[str, str]) -> Verdict:
-    """The verdict of these checkers and of the run's own report. It is written with its reports.
+    """Run the checkers on a recorded run, write the reports into its directory, and return the combined verdict.
 
-    `options` are the system's, whose secrets are masked in the lines that are quoted from its logs.
+    The verdict includes the problems in run.json. `options` are the system's options; their secrets are masked in
+    quoted log lines.
     """
     start_s, report = time.monotonic(), read_report(run_paths)
     verdict, *others = [await checker(run_paths) for checker in checkers]
@@ -54,7 +55,13 @@ async def check(checkers: Sequence[Checker], run_paths: RunPaths, options: Mappi
 
 
 def plugin_checkers(system: System, generator: Generator, scenario: Scenario) -> list[Checker]:
-    """The system's manifest, if it has one, and the generator's model. Raises HarnessError for an unknown model."""
+    """Return a plug-in's checkers: one for its traces if it has a manifest, and one for the clients' history.
+
+    The history is checked by the scenario's model, or else by the generator's.
+
+    Raises:
+        HarnessError: The model does not exist or cannot be loaded.
+    """
     own = str(system.folder / generator.model) if generator.model.endswith(".py") else generator.model
     try:
         model = find_model(scenario.clients.model or own)
@@ -106,7 +113,11 @@ def _extract_events(system: System, node: Node) -> None:
 
 
 async def verify(run_paths: RunPaths, *options: str) -> Verdict:
-    """Run `checker verify`. Raises HarnessError if it leaves no verdict at all, not even 'unchecked'."""
+    """Run `checker verify` on a run in a subprocess, with these additional arguments, and return its verdict.
+
+    Raises:
+        HarnessError: The checker timed out, or left no verdict at all, not even "unchecked".
+    """
     file = run_paths.verdict
     file.unlink(missing_ok=True)
     process = await asyncio.create_subprocess_exec(

@@ -22,12 +22,12 @@ from tracegen.core.run_paths import LINE_CHARACTERS, RunPaths
 
 SAMPLE_EVERY_S: Final = 0.1
 SAMPLES_MAX: Final = 50_000
-"""Of one log. Beyond that, every other sample is dropped."""
+"""The maximum number of samples of one log. Beyond it, every second sample is dropped."""
 MARGIN_US: Final = 2_000_000
 LINES_MAX: Final = 30
-"""Of one node, for one anomaly."""
+"""The maximum number of lines that are quoted from one node's log for one anomaly."""
 ANOMALIES_MAX: Final = 3
-"""Of one check."""
+"""The maximum number of anomalies in one check for which logs are quoted."""
 LINE_BYTES_MAX: Final = 1 << 16
 _COLOUR: Final = re.compile(rb"\x1b\[[0-9;]*m")
 
@@ -42,7 +42,7 @@ class Sample(NamedTuple):
 
 
 class LogSampler:
-    """Records how the logs of these nodes grow."""
+    """A recorder of the sizes of nodes' logs over time, from which the time of each line is later estimated."""
 
     def __init__(self, run_paths: RunPaths, nodes: Sequence[str], clock: RunClock) -> None:
         self._paths = run_paths
@@ -51,7 +51,7 @@ class LogSampler:
         self._samples: dict[str, list[Sample]] = {}
 
     async def run(self) -> None:
-        """Sample until it is cancelled."""
+        """Sample the sizes of the logs every `SAMPLE_EVERY_S` seconds, until the task is cancelled."""
         while True:
             self.sample()
             await asyncio.sleep(SAMPLE_EVERY_S)
@@ -73,7 +73,12 @@ class LogSampler:
 
 
 def with_logs(check: Check, run_paths: RunPaths, epoch_ms_at_zero_us: int, options: Mapping[str, str]) -> Check:
-    """The check with the nodes' log lines in its first anomalies, without the secrets among the system's `options`."""
+    """Return a copy of the check whose first anomalies include what each node logged around their time.
+
+    Args:
+        epoch_ms_at_zero_us: The wall-clock time at which the run's clock began, in milliseconds since 1970.
+        options: The system's options, whose secrets are masked in the lines.
+    """
     samples = _read_samples(run_paths) if check.anomalies else {}
     # lines are masked one by one, and a secret may have several
     parts = {f"{name}/{at}": part for name, value in options.items() for at, part in enumerate(str(value).splitlines())}
@@ -86,7 +91,11 @@ def with_logs(check: Check, run_paths: RunPaths, epoch_ms_at_zero_us: int, optio
 
 
 def _read_samples(run_paths: RunPaths) -> dict[str, list[Sample]]:
-    """Only of regular files in the run: it may come from anyone, and the report may be published."""
+    """Return the recorded sizes of each node's log, or {} if they cannot be read.
+
+    Only logs that are regular files inside the run are included, because a run may come from anyone, and its report may
+    be published.
+    """
     samples: dict[str, list[Sample]] = {}
     with suppress(OSError, msgspec.DecodeError, UnicodeDecodeError):
         if run_paths.log_sizes.is_file():
@@ -106,7 +115,7 @@ def _times_of(anomaly: Anomaly, epoch_ms_at_zero_us: int) -> list[Interval]:
 def _excerpt(
     log: Path, samples: Sequence[Sample], times: Sequence[Interval], options: Mapping[str, str]
 ) -> tuple[LogLine, ...]:
-    """The lines that are nearest to any of these times, in the log's order."""
+    """Return up to `LINES_MAX` lines that were logged nearest to these intervals, in order and without secrets."""
 
     def distance_us(sample: Sample) -> int:
         return min(max(0, start_us - sample.at_us, sample.at_us - end_us) for start_us, end_us in times)
@@ -126,7 +135,10 @@ def _excerpt(
 
 
 def _lines(file: BinaryIO, start: int, end: int) -> Iterator[tuple[int, str]]:
-    """The lines that begin between these offsets, each with its own. None is cut: half a secret cannot be masked."""
+    """Yield (offset, text) for the lines that begin between these byte offsets.
+
+    Stop at an incomplete or overlong line instead of cutting it, because half a secret cannot be masked.
+    """
     file.seek(max(0, start - 1))
     if start > 0 and len(file.readline(LINE_BYTES_MAX)) == LINE_BYTES_MAX:
         return

@@ -22,14 +22,23 @@ PROBLEMS_SHOWN: Final = 5
 
 
 class RunReport(msgspec.Struct, frozen=True, kw_only=True):
-    """The content of run.json. `problems` are those outside the protocol, such as a node that ended by itself.
+    """The contents of run.json, which describes how a run was made and what happened in it.
 
-    `load_from_us` is when the clients began, on the run's clock. `stages` are in seconds of real time. `stopped` has
-    the nodes that were asked to stop at the end, and did so without a problem. `clients` has the number of each
-    client's last operation. `unchecked` is what the final checks had to leave out. `manifest` is the one by which
-    the checker checks the run; for `final_readers` and `origin`, see its `RunFile`. `crashes` are the nodes
-    that ended by themselves, which is a problem only if the system `exits_cleanly`. `injected` has the faults that took
-    effect on real nodes, as entries of `[[faults]]` with their actual times and targets.
+    The checker's `ClusterRunFile` describes `final_readers` and `origin`.
+
+    Attributes:
+        inadequate: The reasons why the run tested too little to be accepted.
+        problems: The failures outside the protocol, such as a node that ended by itself.
+        stages: The duration of each stage, in seconds of real time.
+        unchecked: Notes on what the final checks had to leave out.
+        manifest: The manifest with which the checker checks the run.
+        load_from_us: The time at which the clients began, on the run's clock.
+        stopped: The nodes that were asked to stop at the end, and did so cleanly.
+        clients: The number of each client's last operation.
+        crashes: Messages about nodes that ended by themselves. They are problems only if `System.exits_cleanly` is
+            true.
+        injected: The faults that took effect on real nodes, as entries of `[[faults]]` with their actual times and
+            targets.
     """
 
     schema: int = SCHEMA
@@ -67,7 +76,7 @@ class RunReport(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def command_line(arguments: Sequence[str], options: Mapping[str, str]) -> str:
-    """This program's `arguments` as a shell line without secrets; "" if the program is not `tracegen`."""
+    """Return `arguments` (as in `sys.argv`) as a shell command with secrets masked, or "" unless it is `tracegen`."""
     if not arguments or Path(arguments[0].removesuffix("/__main__.py")).name != "tracegen":
         return ""
     words = ["tracegen"]
@@ -81,7 +90,7 @@ def command_line(arguments: Sequence[str], options: Mapping[str, str]) -> str:
 
 
 def read_report(run_paths: RunPaths) -> RunReport:
-    """The run.json of a run. Raises HarnessError."""
+    """Read a run's run.json. Raise `HarnessError` if the file is missing or malformed."""
     try:
         return msgspec.json.decode(run_paths.run.read_bytes(), type=RunReport)
     except (OSError, msgspec.MsgspecError) as error:
@@ -90,7 +99,11 @@ def read_report(run_paths: RunPaths) -> RunReport:
 
 @dataclass(frozen=True)
 class RunEvidence:
-    """The facts by which a run's adequacy is checked. The minimums are lower for listed operations."""
+    """The faults and counts of operations that decide whether a run tested enough to be accepted.
+
+    `operations_min` operations must succeed, and `overlapping_min` must overlap each fault. Scenarios that list their
+    operations use lower minimums.
+    """
 
     injections: tuple[Fault, ...]
     outcomes: Mapping[str, int]
@@ -100,7 +113,7 @@ class RunEvidence:
 
 
 def reasons_against(evidence: RunEvidence) -> list[str]:
-    """Why this run is not adequate, one line per reason; empty if it is."""
+    """Return the reasons why a run tested too little, such as a fault without effect, or [] if it is adequate."""
     reasons = []
     for injection in evidence.injections:
         if not injection.took_effect:
@@ -121,13 +134,13 @@ def reasons_against(evidence: RunEvidence) -> list[str]:
 
 
 def read_faults(run_paths: RunPaths) -> list[Fault]:
-    """The faults in a history that the runner has written, without the cost of decoding its operations."""
+    """Read only the faults from a history that the runner wrote, without the cost of decoding its operations."""
     lines = run_paths.history.read_bytes().splitlines()
     return [msgspec.json.decode(line, type=Fault) for line in lines if line.startswith(b'{"type":"fault"')]
 
 
 def describe_run(report: RunReport) -> list[str]:
-    """The scenario and the cluster."""
+    """Return the lines of the terminal summary that describe a run's scenario and cluster."""
     copies = "; {factor} replicas, {min_write_replicas} must have a write" if report.replication else ""
     lines = [
         summary_line("scenario", f"{report.scenario}, seed {report.seed}: {report.description}"),
@@ -146,7 +159,7 @@ def describe_run(report: RunReport) -> list[str]:
 
 
 def describe_record(report: RunReport, history: History) -> list[str]:
-    """What happened, for a run that is not checked."""
+    """Return summary lines with the operations, faults and problems of a run that was recorded but not checked."""
     outcomes = describe_outcomes(history.operations)
     return [
         summary_line("operations", f"{len(history.operations):,} in {report.duration_s:g} s: {outcomes}"),

@@ -38,7 +38,7 @@ from tracegen.runner.schedules import Schedule, schedule_of
 PROGRESS_EVERY_S: Final = 0.5
 VERSION_CHARACTERS: Final = 200
 LOAD_GRACE_S: Final = 60.0
-"""For operations in progress when the load ends; clients have time-outs."""
+"""The time that operations in progress get to finish after the load ends, before the run is aborted."""
 
 
 async def run(
@@ -51,9 +51,18 @@ async def run(
     keep: bool = False,
     notify: Notify = lambda _: None,
 ) -> Verdict:
-    """Record a run, check it, and write the reports. Raises HarnessError if it cannot begin.
+    """Execute a scenario, check the run, write its reports into `run_paths`, and return the verdict.
 
     A run that ends early is never accepted, but what it has recorded may be refused.
+
+    Args:
+        suite: The workloads and checkers. By default they are the result of `suite_of`.
+        backend: "process", "docker" or "sim". By default the plug-in decides.
+        keep: Whether to keep the nodes' data directories after the run.
+        notify: A function that receives lines of progress.
+
+    Raises:
+        HarnessError: The run cannot begin, or a checker left no verdict.
     """
     suite = suite or suite_of(system, scenario)
     with suppress(RunAborted):
@@ -63,7 +72,11 @@ async def run(
 
 
 def suite_of(system: System, scenario: Scenario) -> Suite:
-    """The system's own suite for this scenario, or else its clients, checked by a model. Raises HarnessError."""
+    """Return a scenario's workloads and checkers: `System.own_suite`, or else the plug-in's clients and a model.
+
+    Raises:
+        HarnessError: The workload or the model does not exist.
+    """
     if own := system.own_suite(scenario):
         return own
     generator = chosen_generator(system, scenario.clients.workload)
@@ -83,7 +96,14 @@ async def record(
     keep: bool = False,
     notify: Notify = lambda _: None,
 ) -> RunReport:
-    """`execute` a run on a backend, without checking it. `keep` keeps the nodes' disks."""
+    """Execute a scenario on a backend without checking it, write the run's directory, and return its run.json.
+
+    The arguments are those of `run`. If `keep` is true, the nodes' data directories are kept.
+
+    Raises:
+        HarnessError: The run cannot begin.
+        RunAborted: The run ended early. Its directory has been written.
+    """
     backend = backend or default_backend(system)
     if backend != "sim":
         workloads = (suite or suite_of(system, scenario)).workloads
@@ -112,9 +132,13 @@ async def execute(
     notify: Notify = lambda _: None,
     clock: RunClock | None = None,
 ) -> RunReport:
-    """Execute a run on a cluster that has not started yet, and write its directory. The cluster is always stopped.
+    """Start a cluster, run a scenario on it, write the run's directory, and return its run.json.
 
-    Raises HarnessError if the run cannot begin, and RunAborted, once the directory is written, if it ends early.
+    The cluster is always stopped, and the run is not checked. `backend` is only a name for the report.
+
+    Raises:
+        HarnessError: The run cannot begin.
+        RunAborted: The run ended early. Its directory has been written.
     """
     run_paths.make()
     # The history gets its name last: the checker accepts no run without one.
@@ -191,7 +215,7 @@ class _Execution:
             ]
 
     async def _load(self) -> None:
-        """Returns when the load is over and every fault is healed."""
+        """Run the workloads and inject the faults concurrently, until the load is over and every fault is healed."""
         self._load_from_us = self._recorder.clock.now_us()
         kind = schedule_of(self._scenario)
         schedule = self._schedule = kind(self._system, self._scenario, self._context, self._workloads)

@@ -18,7 +18,11 @@ S = TypeVar("S", bound=Scenario)
 
 
 def scenario_path(name_or_path: str) -> Path:
-    """The file with this path, or of the scenario with this name. Raises ScenarioError if there is none."""
+    """Return the file of a scenario, given either a path that ends in ".toml" or a built-in scenario's name.
+
+    Raises:
+        ScenarioError: There is no such file or scenario.
+    """
     path = Path(name_or_path)
     if path.suffix == ".toml":
         if not path.is_file():
@@ -31,7 +35,7 @@ def scenario_path(name_or_path: str) -> Path:
 
 
 def read_toml(path: Path) -> dict[str, object]:
-    """The content of a scenario file. Raises ScenarioError."""
+    """Parse a scenario file without validating it. Raise `ScenarioError` if it is unreadable or is not TOML."""
     try:
         return tomllib.loads(path.read_text(encoding="utf-8"))
     except (OSError, UnicodeDecodeError) as error:
@@ -46,7 +50,16 @@ def parse_scenario(
     read_tables: Callable[[TableReader, Scenario], S],
     own_faults: Collection[str] = (),
 ) -> S:
-    """Validate a scenario, whose system has `read_tables` for cluster and load. Raises ScenarioError."""
+    """Validate the parsed TOML of a scenario file, and return the scenario.
+
+    Args:
+        path: The file that `table` was read from.
+        read_tables: The function that reads the tables about cluster and load, normally `System.read_scenario`.
+        own_faults: The names of the plug-in's own faults.
+
+    Raises:
+        ScenarioError: The scenario is invalid. The message has one line for each error.
+    """
     errors: list[str] = []
     reader = TableReader(table, "", errors)
     common = Scenario(
@@ -78,7 +91,7 @@ def _read_rotation(reader: TableReader, own_faults: Collection[str]) -> Rotation
 
 
 def to_toml(scenario: Scenario, preface: Sequence[str] = ()) -> str:
-    """The text of the file, without secrets. `preface` has the lines of a comment at the top."""
+    """Return a scenario as TOML, with secret options masked. The lines of `preface` become a comment at the top."""
     rotation = asdict(scenario.rotation) if scenario.rotation else {}
     content = {
         "name": scenario.name,

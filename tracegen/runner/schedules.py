@@ -1,4 +1,4 @@
-"""When the faults of a run are injected, when its load ends, and whether that makes the run adequate as evidence.
+"""Decides when a run's faults are injected, when its load ends, and whether the run has tested enough.
 
 If a fault had no effect, or was injected while clients were idle, a broken system could pass. Such a run is never
 accepted.
@@ -34,16 +34,20 @@ from tracegen.faults.timetable import ElasticTimetable, Timetable
 from tracegen.runner.report import OPERATIONS_MIN, OVERLAPPING_MIN, RunEvidence, reasons_against
 
 ATTEMPTS: Final = 4
-"""How often a rotation tries a kind of fault after its time is up, before it gives up on seeing its effect."""
+"""The number of extra attempts that a rotation gives a kind of fault which had no effect in the planned time."""
 OVERLAP_DRAWS: Final = 50
-"""How many faults a turn draws, at most, to find some that may overlap."""
+"""The maximum number of faults that one turn draws in search of some that may overlap."""
 COORDINATOR_TIMEOUT_S: Final = 1.0
 POLL_S: Final = 0.02
 NO_TARGET: Final = "the nodes whose files may be damaged ({}) are out of service; give this fault a run of its own"
 
 
 class Schedule(ABC):
-    """Create it when the load begins. `active` describes the faults in progress; `problems` are failures to heal."""
+    """The base class of the strategies that inject a run's faults and decide when its load ends.
+
+    Create it when the load begins. `active` has a description of each fault in progress, by name, and `problems` has a
+    message for each fault that could not be healed.
+    """
 
     def __init__(self, system: System, scenario: Scenario, context: RunContext, workloads: Sequence[Workload]) -> None:
         self._system = system
@@ -54,32 +58,35 @@ class Schedule(ABC):
         self.active: dict[str, str] = {}
         self.problems: list[str] = []
         self.injected: list[FaultSpec] = []
-        """On real nodes: each injection that took effect, as a fault that would repeat it."""
+        """The injections that took effect on real nodes, each as a `FaultSpec` that would repeat it."""
         self._from_us = context.recorder.clock.now_us()
 
     @abstractmethod
     def injections(self) -> list[Coroutine[Any, Any, None]]:
-        """The work that injects and heals all faults. It runs concurrently with the load."""
+        """Return the coroutines that inject and heal all faults. The caller runs them concurrently with the load."""
 
     @abstractmethod
     async def end_load(self) -> float:
-        """Wait until all faults are healed and the load's end is decided. Returns the seconds left until then."""
+        """Wait until all faults are healed and the load's end is decided, and return the seconds left until then."""
 
     @abstractmethod
     def inadequacies(self) -> list[str]:
-        """Why the run is inadequate."""
+        """Return the reasons why the run tested too little to be accepted, such as a fault without effect."""
 
     def left_unchecked(self) -> list[str]:
-        """What the scenario asks for and the run lacks, although it may be adequate. The verdict notes it."""
+        """Return notes on what the scenario asked for but the run did not do. They do not change the verdict."""
         return []
 
     @property
     def duration_s(self) -> float:
-        """How long the load lasts, with the delays so far."""
+        """The duration of the load: the scenario's duration plus the delays so far."""
         return round(self._scenario.duration_s + round(self.timetable.delay_s, 1), 6)
 
     def count_overlaps(self) -> None:
-        """Count the operations during each fault. Only when the load is over are all of them recorded."""
+        """Store in each fault's record the number of operations that overlapped it, and sort the records by start.
+
+        Call this after the load, when all operations have been recorded.
+        """
         faults, overlapping = self._context.faults, self._context.recorder.overlapping
         faults[:] = [
             replace(each, overlapping=overlapping(each.start_us, each.end_us or 0) if each.took_effect else 0)
@@ -125,7 +132,10 @@ class Schedule(ABC):
 
 
 class PlannedSchedule(Schedule):
-    """The scenario's `[[faults]]`, which may overlap. Each injection must take effect under load."""
+    """The schedule that injects a scenario's `[[faults]]` at their planned times, which may overlap.
+
+    The run is adequate only if every injection takes effect under load.
+    """
 
     def __init__(self, system: System, scenario: Scenario, context: RunContext, workloads: Sequence[Workload]) -> None:
         super().__init__(system, scenario, context, workloads)
@@ -174,9 +184,10 @@ class PlannedSchedule(Schedule):
 
 
 class RotatingSchedule(Schedule):
-    """The scenario's `[rotation]`: faults take turns until time and load suffice. Each kind must take effect.
+    """The schedule for a scenario's `[rotation]`, in which faults take turns until time and load suffice.
 
-    Every other turn of a kind hits the leader. With an `overlap`, further faults begin in the first half of a turn.
+    Each kind of fault must take effect at least once. Every second turn of a kind hits the leader. If the rotation's
+    `overlap` is above 1, further faults begin in the first half of a turn.
     """
 
     def __init__(self, system: System, scenario: Scenario, context: RunContext, workloads: Sequence[Workload]) -> None:
@@ -190,7 +201,10 @@ class RotatingSchedule(Schedule):
         self._ineffective = dict.fromkeys(self._rotation.faults, "")
         """The kinds that have not taken effect so far, with what their last probe saw."""
         self._damageable = minority(self._cluster.nodes, random.Random(f"{scenario.seed}/damageable"))
-        """No system survives corruption of all copies, and a node need not notice its own before the next fault."""
+        """The minority of nodes whose files may be corrupted.
+
+        No system survives the corruption of all copies, and a node need not notice its own before the next fault.
+        """
         self._is_done = asyncio.Event()
         self.timetable = Timetable(extends_load=True)
 
@@ -237,7 +251,10 @@ class RotatingSchedule(Schedule):
             self._ineffective[kind] = injected.detail
 
     def _turns(self) -> Iterator[tuple[str, int]]:
-        """The kinds in turn until the load may end, and then those without effect so far; each with its overlap."""
+        """Yield (kind of fault, maximum number of simultaneous faults) for each turn.
+
+        The kinds cycle until the load may end. Those that have had no effect then get up to `ATTEMPTS` more turns.
+        """
         for kind in takewhile(lambda _: not self._is_over(), cycle(self._rotation.faults)):
             yield kind, self._rotation.overlap
         for kind in self._rotation.faults:
@@ -249,14 +266,17 @@ class RotatingSchedule(Schedule):
                 yield kind, 1 if attempt or self._turns_of[kind] else self._rotation.overlap
 
     def _candidates(self, kind: str) -> tuple[str, ...]:
-        """The nodes that this kind of fault may hit."""
+        """Return the nodes that this kind of fault may hit."""
         return tuple(node for node in self._cluster.nodes if not self._damages(kind) or node in self._damageable)
 
     def _damages(self, kind: str) -> bool:
         return kind not in self._system.own_faults() and declaration(kind).needs is Capability.FILES
 
     async def _draw_turn(self, kind: str, overlap: int) -> list[tuple[str, PlannedFault]]:
-        """A fault of this kind, and others that begin while it lasts; each with its kind."""
+        """Plan one turn: a fault of this kind, and up to `overlap - 1` others that begin while it lasts.
+
+        Return (kind, fault) pairs, or [] if the first fault has no possible target.
+        """
         leader, own = None, self._system.own_faults()
         with suppress(HarnessError):  # it has none, or there is an election
             if kind not in own and self._turns_of[kind] % 2 == 1:
@@ -281,7 +301,10 @@ class RotatingSchedule(Schedule):
         return drawn
 
     def _draw(self, kind: str, number: int, seed: str, leader: str | None) -> PlannedFault | None:
-        """An injection, unless it has no target. If it is for a single node and may hit this leader, it does."""
+        """Plan one injection with random parameters, or return None if it has no possible target.
+
+        A fault for a single node is aimed at `leader`, if that is given and may be hit.
+        """
         rng, is_own = random.Random(seed), kind in self._system.own_faults()
         for_s, able = self._rotation.for_s, self._candidates(kind)
         spec = FaultSpec(kind, 0.0, for_s) if is_own else draw_spec(kind, rng, for_s, self._rotation.files)
@@ -307,7 +330,7 @@ class RotatingSchedule(Schedule):
 
 
 class WorkloadSchedule(Schedule):
-    """The workload injects its own faults, and the load lasts until it is done."""
+    """The schedule for a workload that injects its own faults. The load lasts until the workload is done."""
 
     def injections(self) -> list[Coroutine[Any, Any, None]]:
         return []
@@ -324,7 +347,7 @@ class WorkloadSchedule(Schedule):
 
 
 def schedule_of(scenario: Scenario) -> type[Schedule]:
-    """The kind of schedule that a scenario has."""
+    """Return the `Schedule` class for a scenario: planned faults, a rotation, or the workload's own faults."""
     if scenario.workload_needs() is not None:
         return WorkloadSchedule
     return RotatingSchedule if scenario.rotation else PlannedSchedule

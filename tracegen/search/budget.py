@@ -1,4 +1,4 @@
-"""Divides the processor time of a search among its targets. Pure.
+"""The division of a search's processor time among the simulator's targets. This module does no I/O.
 
 A part of the time is divided by fixed weights, because coverage does not show all that a target checks. The rest goes
 to the targets in proportion to the new coverage that their recent runs have found for each CPU-second.
@@ -20,14 +20,18 @@ targets with a concurrent load all test the same protocol, so together they coun
 """
 FIRST_RUN_S: Final[Mapping[str, float]] = {"store": 0.3, "crash": 10, "bit-rot": 5, "membership": 10}
 USUAL_RUN_S: Final = 4.0
-"""The expected cost of a target's first run, unless FIRST_RUN_S has it."""
+"""The expected CPU time of the first run of a target that `FIRST_RUN_S` does not list."""
 MEMORY: Final = 0.7
 """The factor by which each run of a target reduces the influence of its earlier runs."""
 
 
 @dataclass
 class TargetTotals:
-    """The runs of one target so far. If this machine cannot run the target, `error` has the reason."""
+    """The totals of one simulator target's runs in a search.
+
+    The `recent_` fields are sums in which older runs count less (`MEMORY`). `error` says why this machine cannot run
+    the target, or is "" if it can.
+    """
 
     runs: int = 0
     failures: int = 0
@@ -38,7 +42,7 @@ class TargetTotals:
     error: str = ""
 
     def add(self, cpu_s: float, coverage: float, *, has_failed: bool) -> None:
-        """Count a run with the value of its new coverage."""
+        """Add a finished run to the totals. `coverage` is the score of what this run was the first to cover."""
         self.runs += 1
         self.failures += has_failed
         self.cpu_s += cpu_s
@@ -48,9 +52,13 @@ class TargetTotals:
 
 
 def next_target(totals: Mapping[str, TargetTotals], busy: Sequence[str] = ()) -> str | None:
-    """Return the target that is furthest below its share even after one more run, or None if none can run.
+    """Return the name of the target to run next, or None if no target can run.
 
-    `busy` has the target of each run in progress.
+    The choice is the target that would be furthest below its share of the CPU time after one more run.
+
+    Args:
+        totals: The totals so far, by target name.
+        busy: The target of each run that is still in progress.
     """
     rates = {name: own.recent_coverage / own.recent_cpu_s for name, own in totals.items() if not own.error}
     all_weights, all_rates = sum(WEIGHTS.get(name, 1) for name in rates), sum(rates.values()) or 1

@@ -1,6 +1,7 @@
-"""Which actions and branches of the spec a swarm has reached, and which it has not.
+"""The coverage of the TLA+ specification by a set of runs, and the ranking of runs by their coverage.
 
-A branch is one value of a field that spec/register/manifest.toml lists in an action's `branches`.
+Coverage counts actions and their branches. A branch is one value of a field that spec/register/manifest.toml lists in
+an action's `branches`.
 """
 
 import heapq
@@ -19,7 +20,7 @@ from tracegen.systems.amberio import MANIFEST_NAME
 from tracegen.systems.amberio.reached import Reached
 
 Branch = tuple[str, str]
-"""An action, and `field=value`, or "" for the action itself."""
+"""A case of a spec action, such as ("Claim", "outcome=replayed"). The second member is "" for the action itself."""
 
 UNREACHABLE: Final[dict[Branch, str]] = {
     ("Claim", "outcome=replayed"): "a claim finds nothing, so none of its writes was recorded",
@@ -30,7 +31,7 @@ UNREACHABLE: Final[dict[Branch, str]] = {
     ("RestartWithoutDisk", ""): "it takes a restart and then a failed disk, as integration/storage has them",
     ("Claim", "operation=amend"): "what is amended was read first, so somebody wrote it without a claim just before",
 }
-"""Branches of the spec that clients of the API cannot cause, or only by a very rare coincidence, with the reason."""
+"""The branches of the spec that clients cannot cause, or only by a very rare coincidence, each with the reason."""
 
 OF_THE_ORIGIN: Final = frozenset(
     re.findall(r"\bK_(\w+) +/\\ Replay", spec_file("spec/tiering/TieringTrace.tla").read_text(encoding="utf-8"))
@@ -38,11 +39,14 @@ OF_THE_ORIGIN: Final = frozenset(
 """The actions of Tiering.tla, which only runs with an origin have."""
 
 WITH_AN_ORIGIN: Final = frozenset({("Collect", "was_finalized=true")})
-"""Branches of other actions that only runs with an origin have."""
+"""The branches of actions outside Tiering.tla that occur only in runs with an origin."""
 
 
 def branches_of(tuples: Iterable[Reached]) -> frozenset[Branch]:
-    """The actions and branches that these tuples cover."""
+    """Return the spec actions and branches that runs have covered, as (action, "") and (action, "field=value").
+
+    Each input tuple is an action's name, followed by the values of the branch fields that the manifest lists for it.
+    """
     fields = _fields()
     found: set[Branch] = set()
     for action, *values in tuples:
@@ -52,13 +56,17 @@ def branches_of(tuples: Iterable[Reached]) -> frozenset[Branch]:
 
 
 def never_reached(tuples: Iterable[Reached]) -> list[Branch]:
-    """All reachable branches of the spec that these tuples do not cover, in the manifest's order."""
+    """Return the spec actions and branches that runs have not covered, in the manifest's order.
+
+    Each input tuple is the name of an action that a run took, followed by the values of its branch fields. The branches
+    in `UNREACHABLE` are omitted.
+    """
     reached = branches_of(tuples)
     return [branch for branch in _all() if branch not in reached and branch not in UNREACHABLE]
 
 
 def actions() -> tuple[str, ...]:
-    """All actions of the spec, in the order of its manifest."""
+    """Return the names of all actions of the register spec, in the order of its manifest."""
     return tuple(_manifest().kinds)
 
 
@@ -101,11 +109,15 @@ Run = TypeVar("Run", int, str)
 
 RANKED_MAX: Final = 200
 REPETITION: Final = 0.5
-"""Each time that something is reached again, it is worth this share of the last time."""
+"""The factor by which the worth of a coverage feature falls each time that another run covers it."""
 
 
 def features(reached: Iterable[Reached], faults: Iterable[str]) -> frozenset[Reached]:
-    """The states of the spec that a run reached, and each of its actions with each kind of fault in that run."""
+    """Return the coverage features of a run, by which runs are ranked.
+
+    The result contains each tuple in `reached`, which is a spec action with the class of state in which it was taken.
+    It also contains ("fault", kind, action) for each combination of a kind in `faults` and a reached action.
+    """
     states = frozenset(reached)
     return states | {("fault", fault, state[0]) for fault in faults for state in states}
 

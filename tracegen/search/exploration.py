@@ -24,13 +24,16 @@ from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.targets.case import Case, RunResult
 
 CALL_S_MAX: Final = 900
-"""A process is ended if one run, or the shrinking of one run, takes longer than this."""
+"""The time limit for one run, or for shrinking one run, after which its worker process is ended."""
 
 Result = TypeVar("Result")
 
 
 class Limits(NamedTuple):
-    """A search begins no run once it has reached one of these. `cpu_s` counts the runs, and not their shrinking."""
+    """The limits of a search, which begins no new run once it has reached any of them.
+
+    `seconds` is elapsed time. `cpu_s` is the CPU time of the runs, without the time for shrinking failures.
+    """
 
     seconds: float = inf
     cpu_s: float = inf
@@ -39,7 +42,11 @@ class Limits(NamedTuple):
 
 
 class ExploredRun(NamedTuple):
-    """A finished run. A failure has the file of its regression `test`, and a `note` if that is not shrunk."""
+    """The result of one run of a search.
+
+    If the run failed, `test` is the file of its generated regression test. `note` explains that the test was not
+    shrunk, and is otherwise "".
+    """
 
     result: RunResult
     test: Path | None = None
@@ -47,9 +54,15 @@ class ExploredRun(NamedTuple):
 
 
 class Exploration:
-    """A search that begins with `first_seed` in each target.
+    """A coverage-guided search for bugs in several simulator targets, which writes a test for each failure.
 
-    Failing runs are kept below `runs`, and their regression tests are written to the existing directory `tests`.
+    Args:
+        targets: The names of the targets.
+        first_seed: The seed of the first run of each target.
+        runs: The directory below which failing runs are kept.
+        tests: An existing directory for the regression tests.
+        mutants: The deliberate bugs to apply in every run.
+        shrinks: Whether to reduce each failure to a small test.
     """
 
     def __init__(
@@ -70,7 +83,10 @@ class Exploration:
         self._mutants = tuple(mutants)
 
     def results(self, limits: Limits, jobs: int) -> Iterator[ExploredRun]:
-        """Yield each run as it ends. Runs that have begun are finished, even beyond the limits."""
+        """Run the search with up to `jobs` parallel runs, and yield each result as its run ends.
+
+        Runs that have begun are finished even if a limit is reached in the meantime.
+        """
         end_s = time.monotonic() + limits.seconds
         running: dict[Future[ExploredRun], Case] = {}
         with ThreadPoolExecutor(jobs) as pool:

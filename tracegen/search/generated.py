@@ -22,13 +22,29 @@ from tracegen.search.mutants import MutantRecord, MutantSearch, is_hung
 from tracegen.systems.amberio.targets.case import Case, RunResult
 
 ANY_FAILURE: Final = ("trace", "history", "run", "harness")
-"""A generated mutant may keep the server from being imported at all."""
+"""The checks that may catch a generated mutant.
+
+A failure of the harness counts too, because such a mutant may prevent the server from being imported.
+"""
 
 MutantStatus = Literal["caught", "hung", "waived", "beyond", "survived", "not reached"]
+"""The outcome for a generated mutant.
+
+- "caught": A run failed with the mutant, and passed without it.
+- "hung": A run with the mutant exceeded its time limit.
+- "waived": The mutant was not caught, and a waiver explains why it is harmless.
+- "beyond": The mutant was not caught, and a waiver says that no simulation can show its bug.
+- "survived": The mutant was tried and not caught, and has no waiver.
+- "not reached": The mutant would have made no difference in any case, so it was not tried.
+"""
 
 
 class GeneratedResult(msgspec.Struct, frozen=True):
-    """The status of a mutant after this many runs. `why` is the finding or the waiver, `file` is for `--mutant`."""
+    """The outcome of trying to catch one generated mutant.
+
+    `file` is the mutant's file, which `--mutant` accepts. `runs` is the number of cases in which it was tried. `why` is
+    the finding that caught it, the reason for its waiver, or "".
+    """
 
     mutant: GeneratedMutant
     file: str
@@ -38,7 +54,10 @@ class GeneratedResult(msgspec.Struct, frozen=True):
 
 
 def sample_of(mutants: Sequence[GeneratedMutant], count: int | None, seed: int) -> list[GeneratedMutant]:
-    """A random sample. A larger one includes a smaller one, and changes of the server leave most of it the same."""
+    """Return a random sample of up to `count` mutants, or all of them in random order if `count` is None.
+
+    For the same seed, a larger sample includes a smaller one, and edits to the server leave most of it unchanged.
+    """
     return sorted(mutants, key=lambda one: random.Random(f"{seed}/{one.name}").random())[:count]
 
 
@@ -50,7 +69,20 @@ def search_generated(
     jobs: int,
     notify: Notify,
 ) -> tuple[list[GeneratedResult], list[RunResult]]:
-    """The results of the chosen mutants, and the baselines that failed. A later call may choose others of `probed`."""
+    """Try to catch generated mutants, each in those cases where it could make a difference.
+
+    Args:
+        chosen: The mutants to try.
+        probed: The mutants whose probes are counted in the baselines, the runs of the unmutated server. They must
+            include `chosen`. A later call with the same directory may choose others of them.
+        cases: The available cases. A case whose baseline fails is not used.
+        runs: The directory for the mutants' files, and for the journal from which a later call resumes.
+        jobs: The number of parallel runs.
+        notify: Receives progress messages.
+
+    Returns:
+        The result of each chosen mutant, and the results of the baselines that failed.
+    """
     runs.mkdir(parents=True, exist_ok=True)
     files = {str(runs / f"{one.name}.toml"): one for one in sorted(chosen, key=lambda one: (one.file, one.line))}
     for file, one in files.items():
@@ -78,9 +110,10 @@ def _hits(mutant: GeneratedMutant, baseline: RunResult) -> int:
 def _most_promising(
     mutant: GeneratedMutant, probed: Sequence[GeneratedMutant], baselines: dict[Case, RunResult]
 ) -> Iterator[Case]:
-    """A cheap case in which the mutant often makes a difference, then the one that best exercises its module.
+    """Yield up to two cases that are most likely to catch a mutant.
 
-    That is the one that reaches the module's rarely used code, and the mutant more often than others do.
+    The first is a cheap case in which the mutant often makes a difference. The second must also reach the rarely used
+    code of the mutant's module.
     """
     neighbours = (other.name for other in probed if other.file == mutant.file)
     reaching = {name: sum(name in each.probe_hits for each in baselines.values()) for name in neighbours}
@@ -98,7 +131,7 @@ def _most_promising(
 
 
 def _status(mutant: GeneratedMutant, record: MutantRecord) -> tuple[MutantStatus, str]:
-    """A finding takes precedence over a waiver."""
+    """Return a mutant's status, and the finding or waiver that explains it. A finding overrides a waiver."""
     if (caught := record.caught) is not None:
         return "hung" if is_hung(caught) else "caught", f"{caught.case}: {caught.headline}"
     if why := waived().get(mutant.key):
@@ -107,7 +140,7 @@ def _status(mutant: GeneratedMutant, record: MutantRecord) -> tuple[MutantStatus
 
 
 def _with_probes(mutants: Sequence[GeneratedMutant]) -> list[SourceChange]:
-    """Changes that replace whole files by their versions with probes."""
+    """Return source changes that replace each of the mutants' files by a version with their probes."""
     by_file: defaultdict[str, dict[str, MutationProbe]] = defaultdict(dict)
     for one in mutants:
         if one.probe is not None:

@@ -21,26 +21,35 @@ from tracegen.systems.amberio.targets.case import Case, RunResult
 from tracegen.systems.amberio.targets.table import find_target
 
 FRESH_FIRST: Final = 2
-"""So many scenarios of each target are exactly what their seeds draw."""
+"""The number of initial cases of each target that are generated from their seeds, without any variation."""
 VARIED_SHARE: Final = 0.35
-"""The share of the later scenarios that are variations."""
+"""The probability that a scenario after the first `FRESH_FIRST` is a variation of an earlier one."""
 SEQUENCES: Final = {
     "model": {"drawn": 20, "directed": 30, "focused": 40, "forked": 10},
     "model-cluster": {"drawn": 10, "directed": 5, "focused": 75, "forked": 10},
 }
-"""The weight of each way to choose a sequence (`targets/plans.py`). On a cluster, a sequence with many features
-costs half a minute, because everything is read back after each operator action."""
+"""The weight of each strategy for generating a sequence of the reference model (`targets/plans.py`), by target.
+
+On a cluster, a sequence with many features costs half a minute, because everything is read back after each operator
+action.
+"""
 KEPT_MAX: Final = 64
 CHAIN_MAX: Final = 3
 COMBINATION: Final = 0.05
-"""The value of a new pair, of which there are thousands. A new state of a spec or outcome of an operation has 1."""
+"""The coverage score of a new pair, such as a fault with an action. It is low because there are thousands.
+
+A new state of a spec, or a new outcome of an operation, scores 1.
+"""
 SCRIPT: Final = 4.0
-"""The value of a script's first run, which checks promises that no other run does."""
+"""The coverage score of a written scenario's first run, which checks guarantees that no other run checks."""
 
 
 @dataclass
 class CorpusEntry:
-    """A case that covered something new, with its `coverage_of` and the number of its variations so far."""
+    """A case that covered something new, and is kept so that later cases can be derived from it.
+
+    `coverage` is the result of `coverage_of`. `varied` is the number of cases derived from it so far.
+    """
 
     case: Case
     coverage: dict[Reached, float]
@@ -48,7 +57,10 @@ class CorpusEntry:
 
 
 def coverage_of(case: Case, result: RunResult) -> dict[Reached, float]:
-    """Return everything that a run has covered, with its value."""
+    """Return a mapping from each feature that a run covered to the score for being the first run to cover it.
+
+    The features are states of the spec, pairs of a fault and an action, the target's goals, and the written scenario.
+    """
     coverage = dict.fromkeys(features(result.reached, result.effective), COMBINATION)
     coverage |= dict.fromkeys(result.reached, 1.0)
     coverage |= {goal: COMBINATION if goal[1] in result.exercised else 1.0 for goal in result.goals}
@@ -58,7 +70,11 @@ def coverage_of(case: Case, result: RunResult) -> dict[Reached, float]:
 
 
 class Guide:
-    """Call `next_case`, run the case, and pass its result to `report`. Each target uses consecutive seeds."""
+    """The chooser of a search's cases, which mixes new cases with variations of those that found rare coverage.
+
+    Call `next_case`, run the case, and pass its result to `report`. Each target uses consecutive seeds, starting with
+    `first_seed`.
+    """
 
     def __init__(self, first_seed: int) -> None:
         self._first_seed = first_seed
@@ -68,7 +84,7 @@ class Guide:
         self._scripts: dict[str, list[str]] = {}
 
     def next_case(self, name: str) -> Case:
-        """Return the next case of the target with this name."""
+        """Choose and return the next case to run for the named simulator target."""
         target, turn = find_target(name), self._turns[name]
         self._turns[name] += 1
         case = Case(self._first_seed + turn, name)
@@ -82,7 +98,10 @@ class Guide:
         return self._varied_scenario(rng, case) if target.generator and rng.random() < VARIED_SHARE else case
 
     def report(self, case: Case, result: RunResult) -> float:
-        """Record a run, and return the value of its new coverage. A failing case is not varied."""
+        """Record a run's coverage, and return the score of the features that no earlier run had covered.
+
+        A case with new coverage is kept as a basis for later variations, unless it failed.
+        """
         coverage, kept = coverage_of(case, result), self._kept[case.target]
         gain = fsum(value for each, value in coverage.items() if each not in self._counts)
         self._counts.update(coverage.keys())
@@ -93,7 +112,10 @@ class Guide:
         return gain
 
     def _scripts_of(self, name: str) -> list[str]:
-        """The seeds of `cluster` only repeat other targets, so the search gives it the written scenarios instead."""
+        """Return the names of a target's written scenarios, in a random but fixed order.
+
+        The target `cluster` gets the built-in scenario files, because its generated seeds only repeat other targets.
+        """
         if name not in self._scripts:
             scripts = sorted(written_scenarios() if name == "cluster" else find_target(name).scenarios())
             self._scripts[name] = random.Random(self._first_seed).sample(scripts, len(scripts))

@@ -33,9 +33,12 @@ from tracegen.systems.amberio.targets.case import Case, RunResult
 
 HUNG: Final = "the run does not end"
 WALL_S_MAX: Final = 300
-"""For a mutant that waits forever on a real thread, and so uses no processor time."""
+"""The limit on a simulation's elapsed time, which ends a mutant that blocks forever without using CPU time."""
 MEMORY_BYTES_MAX: Final = 6 << 30
-"""For a mutant that allocates without end. It gets a MemoryError before the kernel kills it, or something else."""
+"""The memory limit of a process with mutants.
+
+A mutant that allocates without end gets a `MemoryError` before the kernel kills it or another process.
+"""
 _PRELOADED: Final = (
     *("apsw", "awscrt.checksums", "boto3.session", "cryptography.hazmat.primitives.ciphers.aead"),
     *("prometheus_client", "structlog", "tornado.web", "yaml", "tracegen.runner.run", __name__),
@@ -43,13 +46,20 @@ _PRELOADED: Final = (
 
 
 def run_isolated(case: Case, runs: Path, mutants: Group, cpu_s_max: float) -> RunResult:
-    """Like `run_case`; a run that exceeds its limits has a finding. Raises HarnessError if it is killed."""
+    """Run a case with mutants in a forked process that has limits on time and memory, and return its result.
+
+    A run that exceeds a limit or crashes its process is returned as a failure. The time limits apply only to simulated
+    cases. The directories of failing runs are kept below `runs`.
+
+    Raises:
+        HarnessError: The process was killed from outside, for example because the machine is out of memory.
+    """
     result: RunResult = call_in_child(_in_fork, case, runs, mutants, cpu_s_max, first=f"import {', '.join(_PRELOADED)}")
     return replace(result, case=case.name, seed=case.seed)
 
 
 class _Fork:
-    """A process that runs cases with these mutants."""
+    """A forked process that runs cases with a fixed group of mutants."""
 
     def __init__(self, mutants: Group) -> None:
         assert "impl" not in sys.modules, "code that has been imported cannot be changed"
@@ -81,7 +91,7 @@ class _Fork:
 
 
 _idle: Final[dict[Group, _Fork]] = {}
-"""The last fork, if it may run another case."""
+"""The most recent forked process, keyed by its mutants, if it can be reused for another case."""
 
 
 def _in_fork(case: Case, runs: Path, mutants: Group, cpu_s_max: float) -> RunResult:
@@ -101,7 +111,10 @@ def _in_fork(case: Case, runs: Path, mutants: Group, cpu_s_max: float) -> RunRes
 
 @lru_cache(maxsize=1)
 def _precompiled(mutants: Group) -> Sequence[SourceChange]:
-    """Their changes. Compiles once what each fork would: files with assertions, and those replaced as a whole."""
+    """Return the mutants' source changes, and compile in advance what every fork would otherwise compile.
+
+    These are the files with assertions, and the files that a change replaces as a whole.
+    """
     changes = changes_of(mutants)
     for file, source in read_sources(SOURCES).items():
         own = [change.replace for change in changes if change.find == source]

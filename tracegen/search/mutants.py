@@ -33,16 +33,25 @@ BASELINE: Final = "baseline"
 GROUP_MAX: Final = 24
 BASELINE_S_MAX: Final = 120.0
 USUAL_S_MAX: Final = 20.0
-"""Processor time that is enough for most cases."""
+"""The CPU time limit of a run whose baseline has not been measured yet. It is enough for most cases."""
 HANGS_AFTER_S: Final = 4.0
 SLOWER_MAX: Final = 4
-"""A run hangs if it takes this many times the processor time of its baseline, plus HANGS_AFTER_S."""
+"""The multiple of its baseline's CPU time, plus `HANGS_AFTER_S`, after which a run with mutants counts as hung."""
 
 Item = TypeVar("Item")
 
 
 class MutantRecord(msgspec.Struct):
-    """The runs of one mutant so far, and the one that has caught it. `crashes` are failures of the harness itself."""
+    """The totals of the runs in which one mutant has been tried.
+
+    Attributes:
+        cases: The names of the cases that were run.
+        adequate: The number of runs that exercised enough to count as evidence.
+        events: The total number of trace events.
+        cpu_s: The CPU time. The time of a run with several mutants is divided equally among them.
+        crashes: Descriptions of the runs in which the harness itself failed.
+        caught: The first result that caught the mutant, or None.
+    """
 
     cases: set[str] = set()
     adequate: int = 0
@@ -53,7 +62,7 @@ class MutantRecord(msgspec.Struct):
 
 
 class _JournalLine(msgspec.Struct, frozen=True):
-    """A run with these mutants; without any, a baseline."""
+    """The journal's record of one run. If `mutants` is empty, the run is a baseline of the unmutated server."""
 
     mutants: Group
     result: RunResult
@@ -61,9 +70,16 @@ class _JournalLine(msgspec.Struct, frozen=True):
 
 
 class MutantSearch:
-    """Mutants, by name or file, and their results so far. Failing runs are kept below `runs`.
+    """A search for runs that catch mutants, which are deliberate bugs in the server.
 
-    With a `journal`, a later search resumes from the results of this one.
+    Results accumulate in `records`, by mutant. The results of the unmutated server are in `baselines`, by case name.
+
+    Args:
+        mutants: The mutants, by name or file.
+        runs: The directory below which the failing runs of single mutants are kept, unless there is a journal.
+        jobs: The number of parallel runs.
+        notify: Receives progress messages.
+        journal: A file to which results are appended. If it exists, the search resumes from its results.
     """
 
     def __init__(
@@ -90,7 +106,7 @@ class MutantSearch:
                 self._apply(line)
 
     def alone(self, plan: Mapping[str, Iterable[Case]]) -> None:
-        """Run each mutant by itself in its cases, in order, until it is caught."""
+        """Run each mutant by itself until it is caught. `plan` maps its name to the cases to try, in order."""
 
         def search(name: str) -> None:
             for case in plan[name]:
@@ -99,11 +115,18 @@ class MutantSearch:
         self._each("mutants", search, plan)
 
     def together(self, plan: Mapping[Case, Collection[str]]) -> None:
-        """Run each case with those of its mutants that are not caught yet, in groups (`mutants/groups.py`)."""
+        """Run each case with groups of mutants at once, and bisect failing groups to find which mutants are caught.
+
+        `plan` maps each case to the names of the mutants to try in it. Mutants that are already caught are skipped.
+        """
         self._each("cases", lambda case: self._attempt(case, plan[case]), plan)
 
     def measure(self, cases: Collection[Case], probes: Group = ()) -> None:
-        """Run the baselines of these cases now; otherwise each runs only once a mutant has failed."""
+        """Run these cases with the unmutated server, and store the results in `baselines`.
+
+        Without this call, a case's baseline runs only after the case has failed with a mutant. `probes` names mutant
+        files that only add hit counters to the server.
+        """
         self._each("baselines", partial(self._baseline, probes=probes), cases)
 
     def _each(self, what: str, work: Callable[[Item], object], items: Collection[Item]) -> None:
@@ -124,7 +147,7 @@ class MutantSearch:
                 self._record(_JournalLine((name,), result, catches(self._mutants[name], case, result)))
 
     def _failure(self, case: Case, group: Group) -> RunResult | None:
-        """The result of a run with these mutants, if it fails because of them."""
+        """Run a case with mutants. Return the result if the run fails although its baseline passes, or else None."""
         if self._is_interrupted:
             return None
         runs = self._runs / (f"group-{case.name}" if group[1:] else Path(group[0]).stem)
@@ -174,13 +197,17 @@ class MutantSearch:
 
 
 def catches(mutant: Mutant, case: Case, result: RunResult) -> bool:
-    """Does this result catch the mutant? In a simulated cluster that is not meant for it, `caught_by` decides."""
+    """Return whether the result of a run with a mutant counts as catching that mutant.
+
+    Any finding normally counts. The finding must come from a check in `mutant.caught_by` if the harness crashed, or if
+    the case simulates the target `cluster` in a scenario that the mutant does not name.
+    """
     is_blind = (case.target, case.backend) == ("cluster", "sim") and f"cluster/{case.scenario}" not in mutant.caught_in
     return not set(result.by).isdisjoint(mutant.caught_by) if is_blind or result.is_crash else bool(result.found)
 
 
 def is_hung(result: RunResult) -> bool:
-    """Was the run ended because it took too long?"""
+    """Return whether a run was ended for exceeding its time limit."""
     return result.headline.endswith(HUNG)
 
 
@@ -189,7 +216,7 @@ def is_hung(result: RunResult) -> bool:
 SEEDS: Final = range(1, 201)
 SCENARIO_SEEDS: Final = range(1, 21)
 REAL_SEEDS: Final = range(1, 4)
-"""On real nodes, whether a bug has an effect depends on timing."""
+"""The seeds for trying a mutant on real nodes. There are several because a bug's effect depends on timing there."""
 SURVEYED: Final = {
     "model": 200,
     "model-cluster": 16,
@@ -206,16 +233,23 @@ SURVEYED: Final = {
     "crash": 1,
     "bit-rot": 1,
 }
-"""How many seeds of each target a survey has."""
+"""The number of seeds of each target that `survey` includes."""
 SURVEYED_ON_PROCESSES: Final = (
     *("origin-in-a-directory", "origin-large-objects", "origin-lost-responses", "origin-refuses-keys"),
     "origin-taken-over",
 )
-"""Scenarios for what the simulator replaces: boto3, and the real environment."""
+"""The scenarios that `survey` runs on real processes, to cover what the simulator replaces: boto3 and real I/O."""
 
 
 def simulated_cases(target: str, scenario: str, seeds: Sequence[int] = ()) -> list[Case]:
-    """The cases for an entry of `caught_in`. After generated clusters come all written ones, with two seeds each."""
+    """Return the simulated cases in which to try a mutant, for one entry of its `caught_in`.
+
+    Args:
+        target: The name of the simulator target.
+        scenario: The name of a scenario, or "" for the target's usual cases. The usual cases of `cluster` are followed
+            by all written scenarios, with two seeds each.
+        seeds: The seeds to use, or an empty sequence for the defaults.
+    """
     if scenario:
         own = cases_of(target, [scenario], seeds)
         return own if seeds else list(dict.fromkeys(own + cases_of(target, [scenario], SCENARIO_SEEDS)))
@@ -226,7 +260,7 @@ def simulated_cases(target: str, scenario: str, seeds: Sequence[int] = ()) -> li
 
 
 def survey() -> list[Case]:
-    """A little of everything: the first seeds of the targets, all incidents, and all written scenarios."""
+    """Return a broad sample of cases: the first seeds of the targets, all incidents and all written scenarios."""
     return [
         *(case for target, seeds in SURVEYED.items() for case in cases_of(target, (), range(1, seeds + 1))),
         *cases_of("incidents"),
@@ -237,17 +271,23 @@ def survey() -> list[Case]:
 
 @cache
 def on_real_nodes() -> Mapping[str, str]:
-    """The mutants that name a scenario for real nodes, each with it."""
+    """Return the scenario that catches each built-in mutant on real nodes, by mutant name, for those that name one."""
     return {name: scenario for name in catalogue.names() if (scenario := catalogue.find(name).on_real_nodes)}
 
 
 def real_cases(mutant: Mutant, backend: str) -> list[Case]:
-    """The cases of a mutant on real nodes."""
+    """Return the cases in which to try a mutant on real nodes, one for each seed in `REAL_SEEDS`.
+
+    The scenario is the one that the mutant names, or else "faults-in-turn".
+    """
     return [Case(seed, scenario=mutant.on_real_nodes or "faults-in-turn", backend=backend) for seed in REAL_SEEDS]
 
 
 def real_baselines(seeds: Sequence[int], backend: str) -> list[Case]:
-    """One case for each seed, in the mutants' scenarios in rotation, each at least once."""
+    """Return cases for checking that the unmutated server passes the scenarios that catch mutants on real nodes.
+
+    Seeds and scenarios are paired in rotation until each seed and each scenario has been used at least once.
+    """
     names = sorted(set(on_real_nodes().values()))
     turns = zip(range(max(len(seeds), len(names))), cycle(names), cycle(seeds))
     return [Case(seed, scenario=name, backend=backend) for _, name, seed in turns]

@@ -40,14 +40,28 @@ COMMENT_COLUMNS: Final = 118
 
 
 def replay_seed(target: str, seed: int, scenario: str | AmberioScenario = "", plan: SequencePlan | None = None) -> None:
-    """Simulate one seed of a target. Raises AssertionError with the findings, if there are any."""
+    """Simulate one seed of a target, and assert that the run passes. Generated regression tests call this.
+
+    Args:
+        target: The name of the simulator target.
+        seed: The seed of the run.
+        scenario: A scenario or its name, or "" to let the seed decide.
+        plan: The plan with which a search generated a sequence of the reference model, if it used one.
+
+    Raises:
+        AssertionError: The run failed. The message lists the first findings.
+    """
     result = run_case(Case(seed, target, scenario, plan=plan), RUNS, mutants_here())
     if result.found:
         raise AssertionError("\n".join(failure_lines(result)))
 
 
 def replay_scenario(target: str, text: str) -> None:
-    """Simulate the scenario with this TOML text. Raises AssertionError with the findings, if there are any."""
+    """Simulate a scenario, given as TOML text, on a target, and assert that the run passes.
+
+    Raises:
+        AssertionError: The run failed. The message lists the first findings.
+    """
     with tempfile.TemporaryDirectory() as scratch:
         (file := Path(scratch, "scenario.toml")).write_text(text, encoding="utf-8")
         scenario = scenarios.load(file)
@@ -55,7 +69,10 @@ def replay_scenario(target: str, text: str) -> None:
 
 
 def write_test(case: Case, result: RunResult, directory: Path, source: str = "") -> Path:
-    """Write the regression test of a failing run, and return its file. Without `source`, it repeats the whole run."""
+    """Write a pytest module that reproduces a failing run into `directory`, and return the module's path.
+
+    `source` is the code of a shrunk test. If it is "", the test repeats the whole run.
+    """
     source = source or _whole_source(case)
     finding = "".join(filter(str.isprintable, result.headline))
     lines = [f"`tracegen search` found this in {case.name}:", *textwrap.wrap(finding, COMMENT_COLUMNS, max_lines=4)]
@@ -68,15 +85,15 @@ def write_test(case: Case, result: RunResult, directory: Path, source: str = "")
 
 
 def shrunk_source(case: Case, result: RunResult) -> str:
-    """Return the source of a small test that was seen to fail like this run, or "" if there is none.
+    """Shrink a failing run, and return the source of a small regression test for it, or "" if none was found.
 
-    The calling process must have the mutants that the run had.
+    The test has been run once and seen to fail. The calling process must have the same mutants as the run.
     """
     return next((source for source in _candidates(case, result) if source and fails(source)), "")
 
 
 def fails(source: str) -> bool:
-    """Run the test in a regression test's source, and return whether it has a finding."""
+    """Execute the only test in a regression module's source, and return whether it raises `AssertionError`."""
     with tempfile.TemporaryDirectory() as scratch:
         (file := Path(scratch, "regression.py")).write_text(source, encoding="utf-8")
         (test,) = (value for name, value in runpy.run_path(str(file)).items() if name.startswith("test_"))

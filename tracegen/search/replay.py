@@ -24,7 +24,11 @@ from tracegen.systems.loading import DEFAULT, load, scenario_for, system_named_i
 
 @dataclass(frozen=True)
 class ReplayResult:
-    """A run and its verdict. `was` is the earlier one, "" if there was none."""
+    """The outcome of checking or running a saved run again.
+
+    `run` is the run's directory. `was` is the status of the earlier verdict, or "" if there was none, and `now` is the
+    new status. `why` is the first reason why the run is not accepted now, or "".
+    """
 
     run: str
     was: str
@@ -38,7 +42,11 @@ class ReplayResult:
 
 
 def runs_below(paths: list[Path]) -> list[RunPaths]:
-    """The run directories at or below these paths. Raises HarnessError if a path has none."""
+    """Return the run directories, which are those with a `run.json`, at or below these paths.
+
+    Raises:
+        HarnessError: A path contains no run.
+    """
     found = []
     for path in paths:
         inside = [path] if (path / "run.json").is_file() else sorted(file.parent for file in path.rglob("run.json"))
@@ -49,7 +57,14 @@ def runs_below(paths: list[Path]) -> list[RunPaths]:
 
 
 def system_of(run_paths: RunPaths, name: str | None = None, options: Mapping[str, str] | None = None) -> System:
-    """The system of a kept run, which the user must confirm: plug-ins and options run code. Raises HarnessError."""
+    """Load the system plug-in for a saved run.
+
+    Plug-ins and their options can execute code, so they are never taken from the run's own files. Unless the run used
+    Amberio without options, the user must name the plug-in in `name` and repeat the recorded `options`.
+
+    Raises:
+        HarnessError: The plug-in is not named, or the options differ. The message shows the flags to give.
+    """
     named, recorded = system_named_in(run_paths.scenario) if run_paths.scenario.exists() else (DEFAULT, {})
     given = {key: redacted(value, options or {}) for key, value in (options or {}).items()}
     if (name is None and named != DEFAULT) or given != recorded:
@@ -59,7 +74,10 @@ def system_of(run_paths: RunPaths, name: str | None = None, options: Mapping[str
 
 
 async def check_again(run_paths: RunPaths, system: System | None = None) -> ReplayResult:
-    """Check a kept run with the current checker."""
+    """Check a saved run with the current checker and specs, and return its earlier and its new status.
+
+    `system` is the run's plug-in. It may be None for a run of Amberio, or for a run that names its manifest.
+    """
     was = _verdict(run_paths)
     if system is None and (RunFile.read(run_paths.root).manifest or not run_paths.scenario.exists()):
         verdict = await verify(run_paths)
@@ -70,7 +88,11 @@ async def check_again(run_paths: RunPaths, system: System | None = None) -> Repl
 
 
 async def run_again(run_paths: RunPaths, notify: Notify, system: System | None = None) -> tuple[ReplayResult, RunPaths]:
-    """Repeat a run with the same scenario, seed, backend and mutants, in a new directory next to it."""
+    """Repeat a saved run with the same scenario, seed, backend and mutants, in a new directory next to it.
+
+    Returns:
+        The statuses of the original and the new run, and the paths of the new run.
+    """
     system, backend = system or system_of(run_paths), read_report(run_paths).backend
     was = _verdict(run_paths) or (await check_again(run_paths, system)).now
     again = new_run(run_paths.root.parent, f"{run_paths.root.name}-again")
@@ -79,7 +101,11 @@ async def run_again(run_paths: RunPaths, notify: Notify, system: System | None =
 
 
 def scenario_of(system: System, run_paths: RunPaths) -> Scenario:
-    """The scenario of a kept run. Raises HarnessError if it is invalid, or names code."""
+    """Load the scenario of a saved run.
+
+    Raises:
+        HarnessError: The scenario is invalid, or names a model's file, which would execute untrusted code.
+    """
     scenario = scenario_for(system, run_paths.scenario)
     if not re.fullmatch(r"[\w:-]*", scenario.clients.model):
         raise HarnessError(
@@ -89,19 +115,22 @@ def scenario_of(system: System, run_paths: RunPaths) -> Scenario:
 
 
 def first_reason(verdict: Verdict) -> str:
-    """The first reason why a run is not accepted, in one line; "" if it is."""
+    """Return the first reason why a run is not accepted, in one line, or "" if the run is accepted."""
     for each in verdict.anomalies:
         return f"{each.key}: {each.event.id if each.event else each.name}" if each.key else each.explanation
     return next(iter(verdict.reasons), "")
 
 
 def failure_of(verdict: Verdict) -> str:
-    """The reason why a run failed, in one line; "" if it did not. An inadequate run has not failed."""
+    """Return the first reason for a refused verdict, in one line, or "" for any other verdict.
+
+    A run that merely exercised too little to count as evidence has not failed.
+    """
     return first_reason(verdict) if verdict.status == "refused" else ""
 
 
 def _verdict(run_paths: RunPaths) -> str:
-    """The last verdict; "" if the run was never checked."""
+    """Return the status of a run's saved verdict, or "" if the run was never checked."""
     try:
         return msgspec.json.decode(run_paths.verdict.read_bytes(), type=Verdict).status
     except FileNotFoundError:

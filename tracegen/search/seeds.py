@@ -32,18 +32,25 @@ from tracegen.systems.amberio.targets.table import find_target
 CHUNK_CASES: Final = 10
 """The maximum number of cases that a process runs before it reports them."""
 CHUNKS_MIN: Final = 4
-"""Few cases are split into smaller chunks, so that they still run in parallel."""
+"""The minimum number of chunks into which cases are split if possible, so that a few cases still run in parallel."""
 SAME_EVERYWHERE: Final = ("impl", "tracegen", "checker")
 """The packages that determine a result; their versions must match on all machines."""
 
 Chunk = Sequence[Case]
-"""Cases for one process."""
+"""A batch of cases that one worker process runs before it reports their results."""
 
 
 def run_case(case: Case, runs: Path, mutants: Sequence[str] = (), *, keep: bool = False) -> RunResult:
-    """Run one case, in a process that has these mutants. Raises HarnessError if this machine cannot run its target.
+    """Run and check one case, and return its result. An unexpected exception is returned as a finding.
 
-    Its directory is kept below `runs` if it has findings, or with `keep` if it is adequate and TLC can check it.
+    Args:
+        case: The target, seed and scenario to run.
+        runs: The directory below which the run's files are kept if it fails.
+        mutants: The deliberate bugs to apply. If they differ from this process's, the case runs in a worker process.
+        keep: Whether to keep a passing run too, provided that it exercised enough and TLC can check it.
+
+    Raises:
+        HarnessError: This machine cannot run the case's target.
     """
     if tuple(mutants) != mutants_here():
         result: RunResult = call_with(mutants, partial(run_case, case, runs, mutants, keep=keep))
@@ -67,9 +74,14 @@ def run_case(case: Case, runs: Path, mutants: Sequence[str] = (), *, keep: bool 
 
 @dataclass(frozen=True)
 class SeedSearch:
-    """Where and how cases run. `cluster` is the address of a Dask scheduler; without one, `jobs` processes work here.
+    """A runner for many cases, in local processes or on a Dask cluster.
 
-    If `keep_all` is true, adequate runs are kept even if they pass.
+    Attributes:
+        runs: The directory below which failing runs are kept.
+        mutants: The deliberate bugs to apply in every run.
+        jobs: The number of local processes, if there is no Dask cluster.
+        cluster: The address of a Dask scheduler, or None to run on this machine.
+        keep_all: Whether to keep passing runs too, provided that they exercised enough to count as evidence.
     """
 
     runs: Path
@@ -131,7 +143,7 @@ def _run_chunk(chunk: Chunk, runs: Path, mutants: Sequence[str], keep: bool) -> 
 
 
 def _run_packed(chunk: Chunk, mutants: Sequence[str], keep: bool) -> tuple[list[RunResult], bytes]:
-    """Runs on a worker's machine. The kept runs come back as a ZIP archive."""
+    """Run cases on a Dask worker, and return their results and a ZIP archive of the run directories to keep."""
     origin = io.BytesIO()
     with tempfile.TemporaryDirectory(prefix="amberio-kept-", dir=IN_MEMORY) as runs:
         results = _run_chunk(chunk, Path(runs), mutants, keep)

@@ -33,13 +33,17 @@ from tracegen.systems.loading import default_scenario
 
 PLUGIN_OVERLAP: Final = 2
 NOT_MADE_MAX: Final = 3
-"""A soak test ends early if this many runs in a row cannot be executed: the next ones would fail too."""
+"""The number of consecutive runs that cannot be executed after which a soak test gives up."""
 
 Result = Literal["accepted", "failed", "no evidence", "not made"]
 
 
 class SoakResult(msgspec.Struct, frozen=True):
-    """One run of a soak test. `run` is its directory, "" if it was not kept."""
+    """The outcome of one run of a soak test.
+
+    `result` is "no evidence" if the run exercised too little, and "not made" if it could not be executed. `why` is the
+    reason why the run was not accepted. `run` is its directory, or "" if that was not kept.
+    """
 
     seed: int
     scenario: str
@@ -58,10 +62,19 @@ async def soak(
     notify: Notify,
     rotation: Mapping[str, Any] | None = None,
 ) -> AsyncIterator[SoakResult]:
-    """Run the scenarios of consecutive seeds, one after the other. No run begins after the time is up.
+    """Run random scenarios with consecutive seeds, one at a time, and yield the outcome of each run.
 
-    It ends early if runs cannot be made (NOT_MADE_MAX). `rotation` has arguments of `draw_for`; with any,
-    Amberio is treated as any other plug-in.
+    The test ends early if `NOT_MADE_MAX` runs in a row cannot be executed.
+
+    Args:
+        new_system: Returns a fresh instance of the system's plug-in.
+        backend: The name of the backend, or None for the system's default.
+        first_seed: The seed of the first run.
+        seconds: The time after which no new run begins.
+        runs: The directory below which runs are kept if they fail or cannot be executed.
+        notify: Receives progress messages.
+        rotation: Keyword arguments for `draw_for`. If there are any, Amberio gets generated scenarios like any other
+            plug-in, instead of its built-in ones.
     """
     is_amberio = isinstance(new_system(), Amberio)
     catalogue = [scenarios.find(name) for name in scenarios.names()] if is_amberio and not rotation else []
@@ -115,7 +128,7 @@ CROSSED_SHARE: Final = 0.6
 QUIET_S: Final = 1.0
 """The minimum time between two faults of the same sort, so that their effects can be told apart."""
 APART: Final = ({"packet_loss", "delay"}, {"packet_loss", "drop"})
-"""Faults that exclude each other in a run: links use either the kernel's packet filters or the harness's proxies."""
+"""The pairs of faults that cannot share a run, because links use either packet filters or the harness's proxies."""
 PLUGIN_RUN_S: Final = 12.0
 IN_TURN_SHARE: Final = 0.3
 
@@ -123,7 +136,11 @@ IN_TURN_SHARE: Final = 0.3
 def draw(
     seed: int, catalogue: Sequence[AmberioScenario], is_able: Callable[[AmberioScenario], bool]
 ) -> AmberioScenario:
-    """The scenario for this seed, from those in the catalogue that the backend supports."""
+    """Return a random scenario of the catalogue for a soak test, often with one more fault from another scenario.
+
+    The seed determines the result. `is_able` returns whether the backend supports a scenario, and only supported
+    scenarios are used.
+    """
     able = [scenario for scenario in catalogue if is_able(scenario)]
     rng = random.Random(f"{seed}/soak")
     base = rng.choice(able)
@@ -141,7 +158,15 @@ def draw(
 def draw_for(
     system: System, seed: int, faults: Sequence[str] | None = None, files: str = "", overlap: int = PLUGIN_OVERLAP
 ) -> Scenario:
-    """One of a plug-in's workloads, with these faults or its own in random order, and up to `overlap` at once."""
+    """Return a random scenario for a soak test of any plug-in: one of its workloads, with faults in random order.
+
+    Args:
+        system: The plug-in.
+        seed: The seed that determines the result.
+        faults: The kinds of fault to use, or None for those that the plug-in declares.
+        files: A glob pattern of the files that faults may damage, or "" for the plug-in's `data_files`.
+        overlap: The maximum number of faults that are active at once.
+    """
     rng = random.Random(f"{seed}/soak")
     workload = rng.choice([each if isinstance(each, str) else each.name for each in system.workloads] or [""])
     declared = default_scenario(system, faults).rotation
@@ -156,7 +181,7 @@ def draw_for(
 
 
 def may_join(fault: FaultSpec, base: Scenario) -> bool:
-    """Can this fault be added? The scenario must have its targets, and it must not conflict with the other faults."""
+    """Return whether a fault is valid in the scenario `base`, and conflicts with none of that scenario's faults."""
     if any(errors_in(fault, base)) or (fault.nemesis in OF_LINKS and len(base.nodes) < 2):
         return False
     if fault.nemesis in LOSES_COPIES and isinstance(base, AmberioScenario) and base.cluster.changes != "none":
@@ -167,9 +192,10 @@ def may_join(fault: FaultSpec, base: Scenario) -> bool:
 
 
 def are_compatible(one: FaultSpec, other: FaultSpec) -> bool:
-    """Faults of the same sort (nodes, links, or one kind at the origin) must not overlap in time.
+    """Return whether two faults may occur in the same scenario.
 
-    Two must not both destroy copies.
+    Two faults that both destroy copies of data may not. Two faults of nodes, two of links, or two of the same kind at
+    the origin must be at least `QUIET_S` apart.
     """
     if {one.nemesis, other.nemesis} <= LOSES_COPIES:
         return False
@@ -191,7 +217,7 @@ BOUNDS_S: Final = (2, 5, 10, 20, 30, 60, 120, 300)
 
 
 class SoakMetrics:
-    """Counts finished runs."""
+    """The Prometheus metrics of a soak test: the number of runs by result and scenario, and their timing."""
 
     def __init__(self) -> None:
         self.registry = own = CollectorRegistry()
@@ -212,7 +238,11 @@ class SoakMetrics:
 
     @contextmanager
     def served(self, address: str) -> Iterator[None]:
-        """Serve the metrics at HOST:PORT within this context. Raises HarnessError."""
+        """Serve the metrics over HTTP at `address`, given as HOST:PORT, for the duration of the `with` block.
+
+        Raises:
+            HarnessError: The address is invalid or cannot be bound.
+        """
         host, _, port = address.rpartition(":")
         try:
             server, _ = start_http_server(int(port), host.strip("[]") or "127.0.0.1", self.registry)

@@ -16,11 +16,15 @@ LINES_A_FAILURE: Final = 3
 BLOCK_SEEDS: Final = 100
 RANGES_MAX: Final = 8
 SELDOM_SHARE: Final = 0.05
-"""Actions that occur in a smaller share of the runs are listed with the seeds where they did."""
+"""The fraction of runs that must take a spec action for the action not to be reported as seldom taken."""
 
 
 class SearchTally:
-    """Counts results. `checked` is the number of runs whose traces TLC has accepted or refused."""
+    """The totals of a search over many seeds: runs, failures, injected faults and coverage of the spec.
+
+    `adequate` counts the runs that exercised enough to count as evidence. `checked` counts the runs whose traces TLC
+    has accepted or refused.
+    """
 
     def __init__(self) -> None:
         self.runs = 0
@@ -30,7 +34,7 @@ class SearchTally:
         self.checked = 0
         self.reached: set[Reached] = set()
         self._blocks: defaultdict[int, Counter[str]] = defaultdict(Counter)
-        """For each block of seeds, the number of runs that took each action; under "" the number of all runs."""
+        """The number of runs that took each action, for each block of seeds. The key "" counts all runs."""
         self._injected: Counter[str] = Counter()
         self._effective: Counter[str] = Counter()
         self._began_s = time.monotonic()
@@ -56,7 +60,7 @@ class SearchTally:
         return 60 * self.runs / self.seconds if self.runs else 0.0
 
     def table(self) -> Table:
-        """For each kind of fault, how often it was injected, and how often a probe saw it take effect."""
+        """Return a table of how often each kind of fault was injected, and how often a probe saw it take effect."""
         table = Table(box=None, pad_edge=False)
         for title in ("fault", "injected", "effective"):
             table.add_column(title, justify="left" if title == "fault" else "right")
@@ -65,7 +69,10 @@ class SearchTally:
         return table
 
     def runs_with_actions(self) -> dict[str, Counter[str]]:
-        """For each range of seeds, how many runs took each action of the spec; under "" the number of all runs."""
+        """Return the number of runs that took each spec action, by range of seeds, such as "0..99".
+
+        In each counter, the key "" holds the number of all runs in the range.
+        """
         blocks = sorted(self._blocks)
         width = -(-len(blocks) // RANGES_MAX) or 1
         found: dict[str, Counter[str]] = {}
@@ -76,7 +83,7 @@ class SearchTally:
         return found
 
     def seldom(self) -> Table:
-        """The actions that few runs took, or none in some range of seeds."""
+        """Return a table of the spec actions that few runs took, or that no run took in some range of seeds."""
         ranges = self.runs_with_actions()
         table = Table(box=None, pad_edge=False)
         table.add_column("seldom taken")
@@ -91,7 +98,7 @@ class SearchTally:
         return table
 
     def lines(self) -> list[str]:
-        """The totals, one line each, as far as the target has them."""
+        """Return the summary's lines for runs, counters, TLC, coverage and failures, omitting those without data."""
         never = ", ".join(self.never_reached) or "none of its branches"
         totals = {
             "runs": f"{self.runs:,} in {self.seconds:.0f} s, {self.runs_a_minute:,.0f} a minute; "
@@ -105,11 +112,11 @@ class SearchTally:
 
     @property
     def never_reached(self) -> list[str]:
-        """Actions and branches of the spec that no run has reached, although clients could cause them."""
+        """The actions and branches of the spec that no run has reached, although clients could cause them."""
         return [describe(branch) for branch in never_reached(self.reached)]
 
     def as_dict(self) -> dict[str, object]:
-        """Everything, for machines."""
+        """Return all totals and the results of the failing runs, for output as JSON."""
         return {
             "runs": self.runs,
             "adequate": self.adequate,
@@ -127,7 +134,11 @@ class SearchTally:
         }
 
     def verdict(self, *, is_mutated: bool) -> Verdict:
-        """The verdict on the whole search. With mutants, some run must have failed; without, none."""
+        """Return the verdict on the whole search, which normally requires that no run has failed.
+
+        If `is_mutated` is true, the server had a deliberate bug, so at least one run must have failed instead. A crash
+        of the harness never counts as catching the bug.
+        """
         crashes = [f"{result.case}: {result.headline}" for result in self.failing if result.is_crash]
         found = [Anomaly("failure", f"{each.case}: {each.headline}") for each in self.failing if not each.is_crash]
         if is_mutated:
@@ -136,7 +147,7 @@ class SearchTally:
 
 
 def failure_lines(result: RunResult) -> list[str]:
-    """A failing seed, in a few lines."""
+    """Return lines that describe a failed run: its case, the failed checks, its directory and its first findings."""
     texts = [line for text in result.found[:LINES_A_FAILURE] for line in text.strip().splitlines()[-6:]]
     where = f"; kept in {result.kept}" if result.kept else ""
     return [f"{result.case} FAILS ({', '.join(result.by)}){where}"] + [f"    {text}" for text in texts]

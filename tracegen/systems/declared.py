@@ -21,7 +21,13 @@ from tracegen.systems.templates import RequestTemplate, Variables, render
 
 
 class OwnFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Requests about the leader, or else a random node. `evidence` is repeated until its result is true."""
+    """A custom fault of a TOML plug-in, defined by requests to the leader, or to a random node if there is none.
+
+    Attributes:
+        inject: The request that causes the fault.
+        evidence: A request that is repeated until its result is true, which shows that the fault took effect.
+        repair: An optional request that ends the fault. It is sent even if the other requests fail.
+    """
 
     inject: RequestTemplate
     evidence: RequestTemplate
@@ -29,7 +35,11 @@ class OwnFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class EventPattern(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A log line in which `pattern` is found becomes `event`: a template of JSON, over the pattern's named groups."""
+    """A rule of a TOML plug-in that converts lines of a node's log into trace events.
+
+    `pattern` is a regular expression to search for in each line. `event` is a Jinja template that must produce a JSON
+    object. It can use the pattern's named groups, and `line` for the whole line.
+    """
 
     pattern: str
     event: str = "{{ line }}"
@@ -42,7 +52,7 @@ class EventPattern(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Attributes(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The keys that become attributes of `System` unchanged."""
+    """The keys of a TOML plug-in that set the `System` attribute of the same name. None keeps the default."""
 
     nodes: tuple[str, ...] | None = None
     helpers: tuple[str, ...] | None = None
@@ -65,7 +75,11 @@ class Attributes(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Declaration(Attributes, frozen=True):
-    """The whole file. `files` are written to a node's home before its first start, and when it is added."""
+    """The content of a TOML plug-in's file, whose keys docs/verify/systems.md describes.
+
+    `files` maps file names to templates. They are written to a node's home directory before its first start, and again
+    when the node is added to the cluster.
+    """
 
     command: tuple[str, ...] = ()
     stop_signal: Literal["SIGTERM", "SIGINT", "SIGQUIT", "SIGHUP"] = "SIGTERM"
@@ -85,7 +99,10 @@ class Declaration(Attributes, frozen=True):
 
 
 class DeclaredSystem(System):
-    """The system of a TOML file. Raises HarnessError if the file is invalid."""
+    """A system plug-in that is defined by a TOML file instead of Python code.
+
+    The constructor raises `HarnessError` if the file is unreadable or invalid.
+    """
 
     def __init__(self, name: str, file: Path, options: Mapping[str, str]) -> None:
         try:
@@ -168,11 +185,19 @@ class DeclaredSystem(System):
         return {name: partial(self._inject, fault) for name, fault in self.declared.own_faults.items()}
 
     def send(self, request: RequestTemplate, node: Node, **more: object) -> Any:
-        """See `RequestTemplate.send`. `more` are further variables for its templates."""
+        """Execute a templated request against a node, and return the value of its `result` expression.
+
+        The templates can use the standard variables, such as `node` and `options`, and those in `more`.
+
+        Raises:
+            Refused: The request certainly had no effect.
+            HarnessError: A template is invalid, or its command cannot be run.
+            Exception: Any other error means that the outcome is unknown.
+        """
         return request.send(node.address, {**self._variables(node), **more})
 
     def _ask_peer(self, request: RequestTemplate | None, node: Node | None = None) -> Any:
-        """Send a request about a node to the leader, or else to the next of those in service."""
+        """Send a request about `node` to the leader, or else to the next node in service, and return its result."""
         assert request is not None
         names, leader = self.membership.in_service, self.leader()
         peer = self.cluster[leader if leader and leader in names else names[next(self._requests) % len(names)]]

@@ -22,18 +22,25 @@ from tracegen.runner.scenario_file import parse_scenario, read_toml, scenario_pa
 from tracegen.systems.declared import DeclaredSystem
 
 ENTRY_POINTS: Final = "amberio.systems"
-"""The group of entry points. Each names a subclass of System, or the path of a plug-in."""
+"""The entry point group in which packages register plug-ins, each as a subclass of `System` or as a path."""
 HERE: Final = package_directory("tracegen.systems")
 SHIPPED_IN: Final = (HERE, package_directory("amberio_examples"))
 FILES: Final = ("system.py", "system.toml")
-"""A folder is a plug-in if it has one of these."""
+"""The file names that make a folder a plug-in, in order of preference."""
 DEFAULT: Final = "amberio"
 TOY: Final = HERE / "toy"
 NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,62}")
 
 
 def load(system: str, options: Mapping[str, str] | None = None) -> System:
-    """The system of a file, a folder or a name, with these of its options set. Raises HarnessError."""
+    """Load and validate a system plug-in, and return an instance with these options.
+
+    `system` is a .py or .toml file, a folder with `system.py` or `system.toml`, or the name of a built-in or installed
+    plug-in. Loading a Python plug-in executes its code.
+
+    Raises:
+        HarnessError: The plug-in does not exist, cannot be loaded or is invalid.
+    """
     try:
         name, source = _find(system)
         if isinstance(source, type):
@@ -54,7 +61,13 @@ def load(system: str, options: Mapping[str, str] | None = None) -> System:
 def load_scenario(
     name_or_path: str, system: str | None = None, options: Mapping[str, str] | None = None
 ) -> tuple[System, Scenario]:
-    """A scenario and its system. `system` and `options` take precedence over the file's. Raises HarnessError."""
+    """Load a scenario by name or path together with the plug-in that it names, and return both.
+
+    `system` and `options` override the plug-in and the options in the scenario's file.
+
+    Raises:
+        HarnessError: The scenario or the plug-in is missing or invalid.
+    """
     path = scenario_path(name_or_path)
     named, defaults = system_named_in(path)
     beside = path.parent / named
@@ -65,7 +78,11 @@ def load_scenario(
 
 
 def system_named_in(path: Path) -> tuple[str, dict[str, str]]:
-    """The system and the options in a scenario file. Raises ScenarioError."""
+    """Return the plug-in that a scenario file names, by default "amberio", and its options, without loading it.
+
+    Raises:
+        ScenarioError: The file cannot be read, or these keys have the wrong types.
+    """
     table = read_toml(path)
     system, options = table.get("system", DEFAULT), table.get("options", {})
     if not isinstance(system, str) or not isinstance(options, dict):
@@ -74,7 +91,11 @@ def system_named_in(path: Path) -> tuple[str, dict[str, str]]:
 
 
 def scenario_for(system: System, path: Path) -> Scenario:
-    """The scenario in this file, whichever system it names. Raises ScenarioError."""
+    """Parse a scenario file for the given system, whichever system the file itself names.
+
+    Raises:
+        ScenarioError: The file is unreadable or invalid.
+    """
     return parse_scenario(read_toml(path), path, system.read_scenario, system.own_faults())
 
 
@@ -87,7 +108,21 @@ def default_scenario(
     overlap: int = Rotation.overlap,
     **clients: Any,
 ) -> Scenario:
-    """These faults in turn, or those that the system declares. `clients` are fields of `ClientLoad`."""
+    """Return a scenario for any plug-in, in which generic clients run while faults are injected in rotation.
+
+    Args:
+        system: The plug-in.
+        faults: The kinds of fault, or None for those that the plug-in declares. If the harness does not start the
+            system, None selects only the plug-in's custom faults.
+        duration_s: The planned duration of the load.
+        fault_s: The duration of each fault.
+        files: A glob pattern of the files that bit_flip, truncate and rollback may damage, or "" for `data_files`.
+        overlap: The maximum number of faults that are active at once.
+        **clients: Fields of `ClientLoad`.
+
+    Raises:
+        HarnessError: `files` is invalid, or none of the faults damages files.
+    """
     if files and not is_data_glob(files):
         raise HarnessError(f"--files is {files!r}; {GLOB_REMEDY}")
     if faults is None:
@@ -104,7 +139,7 @@ def default_scenario(
 
 
 def shipped() -> dict[str, Path]:
-    """The plug-ins of this package and of `examples/`, by name."""
+    """Return the file of each plug-in that comes with the harness or its examples, by the plug-in's name."""
     return {folder.name: file for root in SHIPPED_IN for folder in sorted(root.glob("*/")) if (file := _file(folder))}
 
 

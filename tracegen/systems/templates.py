@@ -32,13 +32,22 @@ _JINJA.filters.update(
 
 
 class UnexpectedResponse(Exception):
-    """A response is neither `ok` nor `refused`, or has no `result`: the outcome is unknown."""
+    """A response fits neither `ok` nor `refused` of its template, or cannot be evaluated, so the outcome is unknown."""
 
 
 class RequestTemplate(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Either `http`, as "METHOD /path" or "METHOD URL", or `run`, a command. `body` is also a command's input.
+    """An HTTP request or a command in a TOML plug-in, with the rules for interpreting its response.
 
-    `ok`, `refused` and `result` are expressions over `status` (or the exit code), `text`, `json`, `headers`, `stderr`.
+    Exactly one of `http` and `run` must be given. They, `headers` and `body` are Jinja templates. `ok`, `refused` and
+    `result` are Jinja expressions over `status` (a command's exit code), `text`, `json`, `headers` and `stderr`.
+
+    Attributes:
+        http: The request, as "METHOD /path" or "METHOD URL".
+        run: The command and its arguments.
+        body: The request's body, or the command's standard input.
+        ok: Whether the request succeeded. The default is a status of 2xx, or the exit code 0.
+        refused: Whether the request certainly had no effect. This is tested before `ok`.
+        result: The value to return on success.
     """
 
     http: str = ""
@@ -62,7 +71,16 @@ class RequestTemplate(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
                 raise ValueError(f"{source!r} is not a Jinja expression: {error}") from None
 
     def send(self, address: Address, variables: Variables) -> Any:
-        """Returns the result. Raises Refused, HarnessError for a bad template, and anything else if it is unknown."""
+        """Fill in the templates, send the request or run the command, and return the value of `result`.
+
+        An HTTP request goes to `address`, unless it has a full URL.
+
+        Raises:
+            Refused: The request certainly had no effect: `refused` is true, or no connection could be made.
+            HarnessError: A template is invalid, or the command cannot be run.
+            UnexpectedResponse: The response is not `ok`, or cannot be evaluated. After this or any other error, such as
+                a timeout, the outcome is unknown.
+        """
         response = self._request(address, variables) if self.http else self._command(variables)
         with suppress(ValueError):
             response["json"] = json.loads(response["text"])
@@ -100,7 +118,7 @@ class RequestTemplate(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def render(source: str, variables: Variables) -> str:
-    """Fill in a template. Raises HarnessError if it is invalid, or uses an unknown variable."""
+    """Return a Jinja template's text, filled in. Raise `HarnessError` if it is invalid or uses an unknown variable."""
     try:
         return _template(source).render(variables)
     except jinja2.TemplateError as error:

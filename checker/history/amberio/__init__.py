@@ -1,4 +1,7 @@
-"""The history model `generations` (see model.py): is each path linearizable, if every write makes one generation?
+"""The history model `generations`, which checks that each of Amberio's objects is linearizable.
+
+A path (bucket and key) has a *generation*, a number that each applied write increases. The write that made a generation
+is called its *maker*.
 
 Responses carry generations, so this takes a sort and not a search. Let e(g) be the instant at which generation g took
 effect. An operation that was answered with g returned after e(g). An operation that was answered with less than g was
@@ -8,28 +11,40 @@ invoked before e(g), and so was the write that made g. Such instants exist, in o
     is not after
     the earliest return of all operations answered with g or more.
 
-Each generation is made by one write. Its response identifies it; if the response was lost, the body that readers saw
-does; if nobody read it, some write with an unknown outcome must be left over for it. In addition, a generation has one
-content, a write id makes one generation, and preconditions hold on the generation before. A refused precondition must
-fail on some generation that may have been current while it was being decided.
+Each generation has one maker. Normally the write's own response identifies it. If that response was lost, the body that
+readers saw identifies it. If no client read the generation, some write with an unknown outcome must be left over to
+account for it. In addition, a generation has one content, a write id makes one generation, and a write's precondition
+holds on the previous generation. A refused precondition must fail on some generation that may have been current during
+the request.
 
-A delete of something already deleted is answered with the tombstone that it found, so a tombstone may have several
-claimants. The delete of a version may have made the generation in its response, or have found the version already gone
-there.
+A delete of an object that is already deleted returns the generation of the tombstone that it found, so several deletes
+may claim one tombstone. Likewise, the delete of a version may have made the generation in its response, or may have
+found the version already gone at that generation.
 
 A version is named by the generation that made it, and exists from then until a delete of it takes effect. Everything
 that responses report about versions at generations is checked against that (versions.py). A list without generations
 must show for each path what was there at some moment while the list was made (lists.py).
 
-A tombstone that was forgotten according to the traces leaves no generation behind, and the generations that were
-skipped then need no maker (forgetting.py). Nor do those that evict a register and import it again, but they must keep
-the object. Objects from before the run get their generation when looked up (existing.py).
+If the traces show that a tombstone was collected, its generation disappears, and the generations that the next write
+skips need no maker (forgetting.py). The generations that evict a register and import it again need no maker either, but
+they must leave the object unchanged. An object from before the run gets its generation when a node looks it up
+(existing.py).
 
-The modules: generations.py collects what is known, makers.py decides which write made what, order.py checks the
-inequality, and preconditions.py, versions.py and lists.py check what follows from it. clients.py checks each client by
-itself, rewrites.py finds what nodes wrote by themselves, served.py compares the responses with the nodes' traces,
-requests.py what nodes did for each request with its outcome, contents.py what reads returned with what was proposed,
-scans.py what replicas answered to lists with what they had accepted, and origin.py what arrived at the origin with
-what nodes sent. claims.py compares what nodes found there with the origin's responses.
-index.py knows the registers of single versions.
+model.py applies all rules. These modules check the clients' history:
+
+- generations.py collects what the responses show about each generation.
+- makers.py decides which write made which generation.
+- order.py checks the inequality above; preconditions.py, versions.py and lists.py check what follows from it.
+- clients.py checks each client's operations on their own.
+
+These modules use the nodes' traces:
+
+- rewrites.py finds the writes that nodes made without a client.
+- served.py finds the event behind each response.
+- requests.py compares what nodes did for each request with the request's outcome.
+- contents.py compares what reads returned with what was proposed.
+- scans.py compares the replicas' responses to lists with what the replicas had accepted.
+- origin.py compares the writes that arrived at the origin with those that nodes sent.
+- claims.py compares what nodes found at the origin with the origin's responses.
+- index.py recognises the registers of single versions.
 """

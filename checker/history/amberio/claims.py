@@ -37,9 +37,14 @@ _NOT_IN_LOG: Final = {
 
 
 class LoggedResponse(msgspec.Struct, frozen=True):
-    """A line of RESPONSES. `etag` is None if the key has no object. `generation` is from the object's label, or 0.
+    """A response that the origin gave to a node, as logged in origin-responses.ndjson.
 
-    `condition` is the request's If-Match or If-None-Match. `fence` is the body of the response, if that is a fence.
+    Attributes:
+        exchange: The id that the node sent with its request.
+        etag: The object's ETag, or None if the key has no object.
+        generation: The generation in the object's label (the metadata that Amberio adds), or 0 without a label.
+        condition: The request's If-Match or If-None-Match.
+        fence: The body of the response if the object is a fence, and otherwise "".
     """
 
     node: str
@@ -52,10 +57,15 @@ class LoggedResponse(msgspec.Struct, frozen=True):
 
 
 class Claim(NamedTuple):
-    """What an event says about the object whose key ends with `key`.
+    """A trace event's statement about what a node found at the origin.
 
-    `etag` is None if there is no object, and empty if the event does not name it. A `generation` of 0 claims nothing,
-    because a node ignores the label of a register that it has forgotten.
+    Attributes:
+        kind: The name of the event.
+        exchange: The id that the node sent with its request.
+        key: The end of the object's key at the origin.
+        etag: The ETag that was found. None means that there was no object, and "" that the event names no ETag.
+        generation: The generation in the object's label. 0 claims nothing, because a node ignores the label of a
+            register that it has forgotten.
     """
 
     kind: str
@@ -66,12 +76,12 @@ class Claim(NamedTuple):
     generation: int = 0
 
     def fits(self, response: LoggedResponse) -> bool:
-        """Return whether the response says the same about the object."""
+        """Return whether the response confirms the ETag and the generation, as far as this claim states them."""
         return self.etag in ("", response.etag) and self.generation in (0, response.generation)
 
 
 class _Event(msgspec.Struct):
-    """The fields that are needed here, from all kinds of events."""
+    """The fields of `Probe`, `Ask`, `Fetch` and `Evict` events from which claims are made."""
 
     event: str
     node: str
@@ -106,7 +116,14 @@ class _SiteEvent(msgspec.Struct):
 
 
 def check(run: TracedRun) -> Check:
-    """Compare the claims of a run. The result's notes say what could not be compared. Raises CannotCheck."""
+    """Compare what a run's nodes claim to have found at the origin with the origin's log of responses.
+
+    The result has "false-claim" anomalies for claims that no response supports. Its notes say which claims could not be
+    compared, for example because the run has no such log.
+
+    Raises:
+        CannotCheck: The log or a trace cannot be read.
+    """
     log = run.directory / RESPONSES
     if not log.is_file():
         return Check(RUN, notes=not_compared(run))
@@ -125,9 +142,17 @@ def check(run: TracedRun) -> Check:
 
 
 def check_site(traces: Path, log: Path) -> Check:
-    """Compare the events on fences and manifests in a folder of traces with a log of responses. Raises CannotCheck.
+    """Compare one site's events about fences and checkpoint manifests with the origin's log of responses.
 
-    The log may also have the responses to other sites. A key that it never mentions belongs to an origin without a log.
+    The result has "false-claim" anomalies for events that no response supports. A key that the log never mentions
+    belongs to an origin without a log, so its events are only counted in a note.
+
+    Args:
+        traces: The directory with the site's trace files.
+        log: A file with one `LoggedResponse` on each line. It may include responses to other sites.
+
+    Raises:
+        CannotCheck: The log or a trace cannot be read.
     """
     claims = [(event, event.at_origin) for event in run_events(traces, _SITE_KINDS, _SiteEvent) if event.at_origin]
     fences = defaultdict[_Exchange, list[str]](list)
@@ -150,12 +175,12 @@ def check_site(traces: Path, log: Path) -> Check:
 
 
 def not_compared(run: TracedRun) -> list[str]:
-    """Return the note for a run whose claims are not checked, or no note if it has no claims."""
+    """Return a note that the run's claims about its origin were not checked, or [] if it has no claims."""
     return [NOT_COMPARED] if run.traces.of_kinds(_KINDS + _SITE_KINDS) else []
 
 
 def false_claims(claims: Iterable[Claim], responses: Sequence[LoggedResponse]) -> Iterator[str]:
-    """Yield a line for each claim that no response supports."""
+    """Yield a message for each claim that no logged response of the origin supports."""
     by_exchange = defaultdict[tuple[str, str], list[LoggedResponse]](list)
     for response in responses:
         by_exchange[response.node, response.exchange].append(response)
@@ -183,7 +208,7 @@ def _read_log(log: Path) -> list[LoggedResponse]:
 
 
 def _is_fence(body: str, found: dict[str, object]) -> bool:
-    """Return whether an event describes the fence with this body, which is empty if the fence is missing."""
+    """Return whether the fence that an event `found` matches the logged body, which is "" for no fence."""
     if not body:
         return found.get("state") == "missing"
     try:
@@ -222,7 +247,10 @@ def _claim_of(event: _Event) -> Claim | None:
 
 
 def _end_of_key(path: str) -> str:
-    """Return the path without its bucket. The key of a version's record does not end with its path, so that gets ""."""
+    """Return the suffix that a path's key at the origin must have: the path without its bucket.
+
+    Return "" for an internal path, because the key of a version's record does not end with its path.
+    """
     return "" if path.startswith("/") else path.split("/", 1)[-1]
 
 

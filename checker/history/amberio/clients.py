@@ -1,8 +1,8 @@
-"""Checks each client's own lines, whatever the others say: complete, in sequence, and consistent in themselves.
+"""Checks that each client's operations are complete, in sequence and self-consistent, ignoring other clients.
 
-If a client records the number of its previous operation, it did one thing at a time. None of its lines may be missing
-or duplicated, and none may begin before the previous one has ended. A conditional read must return the object if, and
-only if, its condition holds.
+A client that records the number of its previous operation ran one operation at a time. None of its operations may be
+missing or duplicated, and none may begin before the previous one has ended. A conditional read must return the object
+if, and only if, its condition holds.
 """
 
 from collections import defaultdict
@@ -13,15 +13,18 @@ from checker.history.amberio.operations import ObjectOperation
 from checker.verdict import Anomaly
 
 READS: Final = frozenset(("get", "list", "list_versions"))
-"""All other kinds are writes, and have a write id."""
+"""The kinds of operations that only read. All other kinds are writes, and have a write id."""
 REDIRECTION: Final = 300
-"""Statuses below this mean success."""
+"""The lowest HTTP status that does not mean success."""
 RANGE_NOT_SATISFIABLE: Final = 416
 SERVER_ERROR: Final = 500
 
 
 def check(operations: Iterable[ObjectOperation]) -> list[Anomaly]:
-    """The anomalies in each client's lines."""
+    """Return "client" anomalies for operations that contradict themselves or break their client's sequence.
+
+    Each client's operations must be given in the order in which they were recorded.
+    """
     by_client: defaultdict[str, list[ObjectOperation]] = defaultdict(list)
     anomalies: list[Anomaly] = []
     for operation in operations:
@@ -59,7 +62,7 @@ def _check_sequence(own: Sequence[ObjectOperation]) -> Iterator[Anomaly]:
 
 
 def _check_status(operation: ObjectOperation) -> Iterator[Anomaly]:
-    """A write succeeded if its status says so."""
+    """Yield an anomaly if a write's recorded outcome contradicts its HTTP status."""
     if operation.status is None or operation.outcome == "unknown":
         return
     if (operation.outcome == "ok") != (operation.status < REDIRECTION):
@@ -67,7 +70,10 @@ def _check_status(operation: ObjectOperation) -> Iterator[Anomaly]:
 
 
 def _check_outcome(read: ObjectOperation) -> Iterator[Anomaly]:
-    """A read may succeed with the status "not found". No other rule looks at one that failed, so it must be empty."""
+    """Yield an anomaly if a read is "ok" despite a server error, or "failed" although it has a result.
+
+    A read may be "ok" with the status "not found". A failed read must have no result, because no other rule checks it.
+    """
     if read.outcome == "ok" and (read.status or 0) >= SERVER_ERROR:
         yield read.anomaly("client", f"its outcome is ok, but its status {read.status}")
     found = read.generation, read.sha256, read.paths, read.listed, read.versions
@@ -76,7 +82,10 @@ def _check_outcome(read: ObjectOperation) -> Iterator[Anomaly]:
 
 
 def _check_response(operation: ObjectOperation) -> Iterator[Anomaly]:
-    """The other rules go by generations and entries, so a success without them would escape them all."""
+    """Yield anomalies if a successful operation's response is incomplete or contradicts itself or the request.
+
+    The response must have a generation or list entries, because all other rules depend on those.
+    """
     result = operation.generation, operation.paths, operation.listed, operation.versions
     if all(each is None for each in result) and operation.status != RANGE_NOT_SATISFIABLE:
         yield operation.anomaly("client", "it succeeded, but has neither a generation nor entries")

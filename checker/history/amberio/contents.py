@@ -13,7 +13,7 @@ from checker.history.amberio.traced import TracedEvent, TracedResponses
 
 
 def check(served: TracedResponses, operations: Sequence[ObjectOperation]) -> Iterator[tuple[ObjectOperation, str]]:
-    """Each read that returned something other than its generation had, and what."""
+    """Yield each successful read whose result was never proposed for its generation, with an explanation."""
     succeeded = [each for each in operations if each.outcome == "ok"]
     bodies = {(each.path, each.etag): each.sha256 for each in succeeded if each.sha256 and each.of_version is None}
     paths = {each.path for each in succeeded if each.of_version == NULL_VERSION}
@@ -47,9 +47,10 @@ def _check_null_version(
 
 
 def _has_null(served: TracedResponses, paths: Collection[str]) -> dict[tuple[str, int], set[bool]]:
-    """By path and generation, whether there is a null version; both if that depends on which proposal was chosen.
+    """Return, for each (path, generation), the possible answers to whether a null version exists.
 
-    One that has a register need not be in the head, and exists until it is deleted.
+    The set has both True and False if the answer depends on which proposal was chosen. A null version that has its own
+    register need not be in the head, and exists until it is deleted.
     """
     written = {path for path, _ in served.applied}
     found: dict[tuple[str, int], set[bool]] = {}
@@ -64,9 +65,10 @@ def _has_null(served: TracedResponses, paths: Collection[str]) -> dict[tuple[str
 
 
 def _null_makers(served: TracedResponses, paths: Collection[str]) -> dict[tuple[str, int], list[TracedEvent]]:
-    """By path and generation, the proposals that may have made its null version; none if the traces begin later.
+    """Return, for each (path, generation), the proposals that may have made its null version.
 
-    Only one proposal of each generation was chosen, so earlier makers count until all of one make a null version.
+    The list is empty if the null version may be older than the traces. Only one proposal was chosen for each
+    generation, so earlier candidates remain until a generation in which every proposal makes a null version.
     """
     makers: dict[tuple[str, int], list[TracedEvent]] = {}
     for path, generation in sorted(key for key in served.applied if key[0] in paths):

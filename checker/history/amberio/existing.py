@@ -1,7 +1,8 @@
-"""Objects that were in the origin before the run. The history has each as a put at its start, which no node answered.
+"""Handles objects that were at the origin before the run began.
 
-Such an object gets a generation only when a node looks it up: the first one, or one above those forgotten in its slot.
-It gets none if a client overwrites it while the origin is unreachable.
+The history represents each such object by a put at its start, which names no node. The object gets a generation only
+when a node looks it up: either the first generation, or one above those forgotten in its slot. It gets no generation if
+a client overwrites it while the origin is unreachable.
 """
 
 from collections import defaultdict
@@ -27,9 +28,13 @@ class _Proposal(msgspec.Struct, gc=False):
 def numbered(
     run: Path, operations: Sequence[ObjectOperation], forgot: Mapping[str, Forgotten]
 ) -> Sequence[ObjectOperation]:
-    """The operations, with each such put at the first of its traced generations that a client has read.
+    """Return the operations, with a generation assigned to each put that stands for a pre-existing object.
 
-    Without one, its outcome is unknown. Raises CannotCheck.
+    Such a put gets the lowest generation at which the traces import the object and a client has read it. If there is no
+    such generation, the put's outcome becomes unknown. `forgot` is the result of `forgetting.forgotten`.
+
+    Raises:
+        CannotCheck: The traces in the directory `run` cannot be read.
     """
     if not any(map(is_existing, operations)):
         return operations
@@ -51,7 +56,7 @@ def numbered(
 
 
 def check(operations: Sequence[ObjectOperation]) -> Iterator[Anomaly]:
-    """Whatever its generation, nobody finds such an object missing before a delete of it has begun."""
+    """Yield an anomaly for each operation that found a pre-existing object missing before any delete began."""
     until_us = {each.path: float("inf") for each in operations if is_existing(each)}
     for each in operations:
         if each.path in until_us and each.kind in ("delete", "mark"):
@@ -63,5 +68,5 @@ def check(operations: Sequence[ObjectOperation]) -> Iterator[Anomaly]:
 
 
 def is_existing(operation: ObjectOperation) -> bool:
-    """Is this the put that stands for such an object?"""
+    """Return whether the operation is a put that stands for an object that the origin had before the run."""
     return not operation.node and (operation.write_id or "").startswith(IMPORT)

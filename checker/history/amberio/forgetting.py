@@ -1,12 +1,13 @@
-"""What replicas forgot of each path, according to their traces: why a client may find nothing instead of a tombstone.
+"""Finds in the traces what replicas forgot, which explains why a client may find nothing instead of a tombstone.
 
 A tombstone that every replica has may be forgotten (spec/register/Healing.tla, Collect). Any later read is answered
 with generation 0, as if nothing had ever been there. That is as good as the tombstone if such a tombstone was
 forgotten; otherwise it is an anomaly. The next write continues above all generations forgotten in the path's slot, so
 it may skip some that nobody ever proposed.
 
-The register of an object that its origin has may be evicted, too (spec/tiering/Lookup.tla, Forget), and a later lookup
-imports the object again. Both make generations, but clients must not notice: these *repeat* the one before them.
+The register of an object that is stored at its origin may be evicted, too (spec/tiering/Lookup.tla, Forget), and a
+later lookup imports the object again. The eviction and the import each make a generation, but clients must not notice.
+Such a generation is said to *repeat* the previous one.
 """
 
 from bisect import bisect_left, insort
@@ -21,15 +22,20 @@ from checker.history.amberio.operations import ObjectOperation
 from checker.trace.load import run_events
 
 EVICTION: Final = "evict-"
+"""The prefix of the write id with which a node evicts an object's register."""
 IMPORT: Final = "import-"
-"""How the ids of these writes begin."""
+"""The prefix of the write id with which a node imports an object from the origin."""
 
 
 class Forgotten(NamedTuple):
-    """For one path: the generations of forgotten tombstones, in order, and the generations that were skipped.
+    """The generations of one path that were collected, skipped, or made by eviction and import.
 
-    `repeats` have the object of the generation before them. So may those that are `contested`, unless a client's write
-    has won them: the traces do not show which proposal was chosen.
+    Attributes:
+        tombstones: The generations of collected tombstones, in ascending order.
+        left_out: The generations that were skipped without any proposal.
+        repeats: The generations that have the same object as the previous generation.
+        contested: The generations that are repeats unless a client's write made them. The traces do not show which
+            proposal was chosen.
     """
 
     tombstones: tuple[int, ...]
@@ -38,7 +44,7 @@ class Forgotten(NamedTuple):
     contested: frozenset[int] = frozenset()
 
     def may_precede(self, number: int) -> bool:
-        """May a client have found nothing here, because this generation was forgotten or skipped?"""
+        """Return whether this generation was collected or skipped, so that a client may see it as never written."""
         return number in self.tombstones or number in self.left_out
 
 
@@ -55,7 +61,14 @@ class _Line(msgspec.Struct, gc=False):
 
 
 def forgotten(run: Path, has_imports: bool = False) -> dict[str, Forgotten]:
-    """What was forgotten of each path, by the run's traces; most runs forget nothing. Raises CannotCheck."""
+    """Read a run's traces, and return the collected, skipped and repeated generations of each path.
+
+    Most runs forget nothing: the result is empty if there is no `Collect` event, unless `has_imports` says that the run
+    began with objects at the origin.
+
+    Raises:
+        CannotCheck: The traces cannot be read.
+    """
     tombstones: defaultdict[str, set[int]] = defaultdict(set)
     highest: defaultdict[str, int] = defaultdict(int)
     made: defaultdict[str, dict[int, set[str]]] = defaultdict(dict)
@@ -73,7 +86,13 @@ def forgotten(run: Path, has_imports: bool = False) -> dict[str, Forgotten]:
 
 
 def _of_path(tombstones: set[int], highest: int, made: Mapping[int, set[str]]) -> Forgotten:
-    """`made` has the ids of the writes that were proposed as each generation."""
+    """Classify the generations of one path as collected, skipped, repeated or contested.
+
+    Args:
+        tombstones: The generations in the path's `Collect` events.
+        highest: The highest generation in its `Collect` and `Floor` events.
+        made: The ids of the writes that were proposed for each generation.
+    """
     left_out = frozenset(range(1, highest + 1)).difference(made)
     repeats: set[int] = set()
     contested: set[int] = set()
@@ -91,8 +110,12 @@ def _of_path(tombstones: set[int], highest: int, made: Mapping[int, set[str]]) -
 def understood(
     operations: Sequence[ObjectOperation], listed: Iterable[tuple[int, ObjectOperation]], known: Forgotten
 ) -> tuple[list[ObjectOperation], list[tuple[int, ObjectOperation]]]:
-    """The same operations and lists, with "nothing was ever there" replaced by a forgotten tombstone: the first one
-    that is not older than what other clients had already been answered."""
+    """Return one path's operations and lists with generation 0 replaced by a collected tombstone, where needed.
+
+    A response with generation 0 ("never written") may stand for a collected tombstone. It gets the oldest such
+    tombstone that is not older than any generation returned before the operation began. It keeps 0 if no generation had
+    been returned, or if no tombstone fits. `listed` has (generation shown, list operation) pairs.
+    """
     listed = list(listed)
     returned: list[tuple[int, int]] = []
     for number, operation in [(each.generation or 0, each) for each in operations] + listed:

@@ -1,4 +1,7 @@
-"""Collects what is known of each generation of a path: which responses had it, and its content. No rules of order."""
+"""Collects, for each generation of a path, its content and the responses that showed it.
+
+The rules about order are in order.py.
+"""
 
 from collections import defaultdict
 from collections.abc import Sequence
@@ -18,7 +21,7 @@ MAKES_A_VERSION: Final = frozenset({"put", "copy", "mark"})
 
 
 class Content(NamedTuple):
-    """What a response shows of a path, or of a version of it; None for anything that it does not include."""
+    """The content of an object or version as a response shows it. A field is None if the response lacks it."""
 
     deleted: bool | None
     etag: str | None = None
@@ -29,7 +32,7 @@ class Content(NamedTuple):
 
 
 class Generation:
-    """What is known of one generation of a path."""
+    """The known facts about one generation of a path: its content, and the operations that made or saw it."""
 
     __slots__ = (
         "begun",
@@ -67,18 +70,19 @@ class Generation:
         return Content(self.deleted, self.etag, self.sha256, self.size_bytes, self.note, self.modified)
 
     def returned(self, operation: ObjectOperation) -> None:
+        """Record that the operation's response named this generation, which therefore existed when it returned."""
         if self.first_returned is None or returned_us(operation) < returned_us(self.first_returned):
             self.first_returned = operation
 
     def seen(self, operation: ObjectOperation) -> None:
-        """Record that the operation was answered with this as the current generation."""
+        """Record that the operation found this generation to be the current one."""
         self.returned(operation)
         if self.last_asked is None or operation.invoke_us > self.last_asked.invoke_us:
             self.last_asked = operation
 
 
 class Sighting(NamedTuple):
-    """A response reported that a version exists, or does not, at some generation from `first` to `last`."""
+    """A response's report that a version exists, or does not, at some generation from `first` to `last`."""
 
     version: int
     is_there: bool
@@ -88,15 +92,22 @@ class Sighting(NamedTuple):
 
 
 def returned_us(operation: ObjectOperation) -> int:
+    """Return the time at which the operation returned, or a time after all others if it never did."""
     return AFTER_ALL if operation.return_us is None else operation.return_us
 
 
 class PathHistory:
-    """All that clients learned of one path. `written` has the digests of all bodies that clients wrote anywhere.
+    """The facts that clients' responses show about one path, and the anomalies found in them so far.
 
-    attempts: operations by write id, without those that failed. spare: writes that may have made a generation, but it
-    is not known which. currents: for each generation, the version that was read as the current one, 0 for the null
-    version.
+    Args:
+        operations: The operations on the path, except lists.
+        listed: A (generation shown for the path, list operation) pair for each list that covers the path.
+        written: The SHA-256 digests of all bodies that clients put at any path.
+
+    Attributes:
+        attempts: The writes that did not fail, by write id.
+        spare: The writes that may have made a generation, although it is not known which.
+        currents: For each (generation, version), a read that found this version current. Version 0 is the null version.
     """
 
     def __init__(
@@ -127,18 +138,20 @@ class PathHistory:
             self._sort(operation)
 
     def report(self, rule: str, text: str, *operations: ObjectOperation) -> None:
+        """Record an anomaly named `rule` with these operations as its witness, unless it is already recorded."""
         witness = tuple({each.id: each.as_operation() for each in operations}.values())
         if not any(each.name == rule and each.witness == witness for each in self.anomalies):
             self.anomalies.append(Anomaly(rule, text, witness, self.path))
 
     def of(self, number: int) -> Generation:
+        """Return the record of the generation with this number, creating an empty one if necessary."""
         found = self.generations.get(number)
         if found is None:
             found = self.generations[number] = Generation()
         return found
 
     def show(self, number: int, shown: Content, operation: ObjectOperation) -> None:
-        """Record the content that a response shows for a generation; it must be the same in every response."""
+        """Record the content that a response shows for a generation, and report any conflict with other responses."""
         generation = self.of(number)
         if generation.scenario is None:
             generation.scenario = operation
@@ -166,7 +179,10 @@ class PathHistory:
         generation.modified = generation.modified or shown.modified
 
     def show_version(self, version: int, shown: Content, operation: ObjectOperation) -> None:
-        """Record a version: it is the content of the generation that names it. The null version has no such name."""
+        """Record a version's content as the content of the generation that made it, whose number is its id.
+
+        The null version is ignored, because its id names no generation.
+        """
         if version == NULL_VERSION:
             return
         self.made_versions.setdefault(version, operation)
@@ -216,5 +232,8 @@ def _is_other_generation(operation: ObjectOperation) -> bool:
 
 
 def _found_nothing(operation: ObjectOperation) -> bool:
-    """Was it refused because there is nothing at its path? Not if it concerned a version, or the source of a copy."""
+    """Return whether a write was refused because there is no object at its path.
+
+    A 404 for a request that names a version or a copy's source does not count.
+    """
     return operation.status == NEVER_WRITTEN and operation.source is None and operation.of_version is None

@@ -1,4 +1,4 @@
-"""What traces show of the versions that have left their heads for registers of their own (Versions.tla)."""
+"""Recognises in traces the versions that have moved from a head to their own registers (Versions.tla)."""
 
 import re
 from typing import Final
@@ -11,12 +11,12 @@ _ID_MAX: Final = 10**18 - 1
 
 
 def register_of(path: str, version: int) -> str:
-    """The path of a version's register."""
+    """Return the internal path of the register that stores this version of an object."""
     return f"/n/{path}/@version/{_ID_MAX - version:018}"
 
 
 def found_by(served: TracedResponses, operation: ObjectOperation) -> set[tuple[str, int]]:
-    """The path and id of each version whose register the node has listed or read for this request."""
+    """Return (object path, version id) for each version register that was listed or read for this operation."""
     pages = served.pages.get((operation.node, operation.request), ())
     names = [item.path for _, page in pages for item in page.items]
     names += (event.path for _, event in served.requests.get(operation.request, ()))

@@ -1,4 +1,4 @@
-"""Lists without generations, and copies: what they show was there at some moment between invoke and return."""
+"""Checks copies, and lists that report no generations: what they show must have existed during the request."""
 
 from collections.abc import Iterable, Mapping, Sequence
 
@@ -11,7 +11,7 @@ Orders = Mapping[str, GenerationOrder]
 
 
 def paths_in(lists: Iterable[ObjectOperation]) -> set[str]:
-    """Every path that appears in one of these lists."""
+    """Return every path that appears in these S3 lists of objects or versions."""
     found: set[str] = set()
     for each in lists:
         found.update(path for path, _ in each.listed or ())
@@ -20,7 +20,10 @@ def paths_in(lists: Iterable[ObjectOperation]) -> set[str]:
 
 
 def check(checked: Orders, lists: Sequence[ObjectOperation]) -> None:
-    """Check each list against each path that it should have. What it shows of versions is left to versions.check."""
+    """Check each list against every path under its prefix, and record anomalies in that path's history.
+
+    `checked` has the order of generations of each path. A list of versions is only recorded here, for `versions.check`.
+    """
     for operation in lists:
         if operation.listed is not None:
             _check_objects(checked, operation, dict(operation.listed))
@@ -72,7 +75,10 @@ def _see(known: PathHistory, sighting: Sighting, version: ListedVersion) -> None
 
 
 def check_copies(checked: Orders, copies: Sequence[ObjectOperation]) -> None:
-    """A copy has the content of its source. If that was uploaded in parts, the etag differs, but not the bytes."""
+    """Record an anomaly for each successful copy whose content its source did not have during the request.
+
+    If the source was uploaded in parts, the copy may have another ETag, but must have the same bytes.
+    """
     for copy in copies:
         assert copy.generation is not None and copy.source is not None
         made = checked[copy.path].known.generations[copy.generation]

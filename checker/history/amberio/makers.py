@@ -1,4 +1,4 @@
-"""Which write made which generation: from the writes' responses, else from what readers saw, else by elimination."""
+"""Decides which write made which generation: from responses, else from what readers saw, else by elimination."""
 
 from bisect import bisect_left
 from collections import defaultdict, deque
@@ -20,11 +20,17 @@ from checker.history.amberio.operations import ObjectOperation
 from checker.history.amberio.order import GenerationOrder
 
 HOLD_ON_OBJECTS_ONLY: Final = frozenset({"exists", "etag_is", "generation_is"})
-"""A delete with one of these conditions made the generation in its response, unless it is the one that it found."""
+"""The conditions which prove that a successful delete made the tombstone in its response.
+
+The exception is a condition that names the tombstone's own generation: such a delete only found the tombstone.
+"""
 
 
 def resolve(known: PathHistory) -> None:
-    """Determine the write that made each generation, as far as possible, and which writes are left over."""
+    """Determine which write made each generation of a path, as far as possible, and record that in `known`.
+
+    Writes that may have made an unidentified generation go to `known.spare`, and contradictions to `known.anomalies`.
+    """
     for attempts in known.attempts.values():
         _resolve_write(known, attempts)
     _resolve_tombstones(known)
@@ -35,7 +41,10 @@ def resolve(known: PathHistory) -> None:
 
 
 def _resolve_write(known: PathHistory, attempts: list[ObjectOperation]) -> None:
-    """Resolve all operations with one write id: a write, and later retries of it by clients."""
+    """Link a write and its retries, which share one write id, to the generations in their responses.
+
+    If no attempt returned a generation, the write goes to `known.spare`.
+    """
     first = min(attempts, key=lambda operation: operation.invoke_us)
     returned = [operation for operation in attempts if operation.outcome == "ok" and operation.generation is not None]
     if not returned:
@@ -91,7 +100,10 @@ def _resolve_made(known: PathHistory, first: ObjectOperation, returned: list[Obj
 
 
 def _check_name(known: PathHistory, operation: ObjectOperation) -> None:
-    """A versioned write makes a version named by its generation; any other write makes the null version."""
+    """Record the version that a write made, or an anomaly if the version has the wrong id.
+
+    The id of a versioned write must be its generation. Any other write must make the null version.
+    """
     version = operation.version or NULL_VERSION
     if version != (operation.generation if operation.versioned else NULL_VERSION):
         known.report(
@@ -105,7 +117,10 @@ def _check_name(known: PathHistory, operation: ObjectOperation) -> None:
 
 
 def _resolve_tombstones(known: PathHistory) -> None:
-    """Find the maker of each tombstone: the claimant whose precondition held; without one, it may be any of them."""
+    """Decide which delete made each tombstone, among the deletes that returned its generation.
+
+    A delete whose precondition required an object must have made it. Without such a delete, any of them may have.
+    """
     unknown = min((each for each in known.spare if _may_delete(each)), key=_invoked_us, default=None)
     late: list[ObjectOperation] = []
     for number, generation in known.generations.items():
@@ -140,7 +155,10 @@ def _resolve_tombstones(known: PathHistory) -> None:
 
 
 def _resolve_repeats(known: PathHistory) -> None:
-    """Evicting a register and importing it again need no client, and keep all of an object but its time."""
+    """Attribute the generations made by eviction and import to a node, and check that they keep the content.
+
+    Only the object's modification time may change.
+    """
     repeats = sorted(known.forgotten.repeats)
     by_node = ObjectOperation(
         client="node", op=0, kind="tag", path=known.path, invoke_us=0, return_us=None, outcome="unknown"
@@ -181,7 +199,7 @@ def _resolve_by_content(known: PathHistory) -> None:
 
 
 def _returned_by_us(known: PathHistory) -> dict[int, int]:
-    """The earliest time at which a response had each generation, or a later one."""
+    """Return, for each generation, the earliest time at which a response showed it or a later generation."""
     response_us, earliest_us = {}, AFTER_ALL
     for number in sorted(known.generations, reverse=True):
         first = known.generations[number].first_returned
@@ -191,7 +209,10 @@ def _returned_by_us(known: PathHistory) -> dict[int, int]:
 
 
 def _shows_again(known: PathHistory, number: int, generation: Generation) -> bool:
-    """Can this body, written before, have reappeared through a copy, a tag, or the delete of a newer version?"""
+    """Return whether an earlier body can have reappeared at this generation without a new put.
+
+    A copy, a change of tags, or the delete of a newer version can have that effect.
+    """
     if generation.sha256 not in known.written:
         return False
     if generation.visitors:
@@ -201,7 +222,7 @@ def _shows_again(known: PathHistory, number: int, generation: Generation) -> boo
 
 
 def _may_show_again(write: ObjectOperation) -> bool:
-    """May it make a generation whose body was written before?"""
+    """Return whether the write can make a generation whose body was written earlier."""
     return write.kind in ("copy", "tag") or write.of_version is not None
 
 
@@ -237,7 +258,10 @@ def _report_unwritten_body(known: PathHistory, number: int, generation: Generati
 
 
 def _resolve_visited(known: PathHistory) -> None:
-    """Generations that deletes of versions were answered with: made by one of those, or by an unknown write."""
+    """Find the possible makers of the generations that deletes of single versions returned.
+
+    Unless its maker is already known, such a generation was made by one of those deletes or by a leftover write.
+    """
     earliest = min(known.spare, key=_invoked_us, default=None)
     late: list[ObjectOperation] = []
     for number, generation in known.generations.items():
@@ -255,7 +279,10 @@ def _resolve_visited(known: PathHistory) -> None:
 
 
 def _resolve_amended(known: PathHistory) -> None:
-    """A generation made by a tag has the same content as the one before it."""
+    """Check that each generation made by a change of tags has the same content as the previous generation.
+
+    If the two agree, each inherits what is known about the other.
+    """
     for number in sorted(known.generations):
         generation, before = known.generations[number], known.generations.get(number - 1)
         if before is None or generation.maker is None or generation.maker.kind != "tag":
@@ -280,7 +307,7 @@ def _resolve_amended(known: PathHistory) -> None:
 
 
 class _Demand(NamedTuple):
-    """A generation that some write must have made before the first response with it."""
+    """A generation that some unidentified write must have made by the time `response_us`."""
 
     number: int
     deleted: bool | None
@@ -290,7 +317,11 @@ class _Demand(NamedTuple):
 
 
 def check_unmade(order: GenerationOrder) -> None:
-    """Generations without a known maker need enough leftover writes of unknown outcome that began in time."""
+    """Record an anomaly unless each generation without a known maker can be matched with a leftover write.
+
+    A leftover write, typically one of unknown outcome, accounts for at most one generation. It must have begun by the
+    time that a response showed that generation or a later one.
+    """
     known = order.known
     demands = []
     for number in _unmade(order, len(known.spare) + 1):
@@ -313,7 +344,10 @@ def check_unmade(order: GenerationOrder) -> None:
 
 
 def _matched(demand: _Demand, spare: list[ObjectOperation], makes: dict[int, _Demand]) -> bool:
-    """Find a write for the demand, reassigning others if need be: one augmenting path of a maximum matching."""
+    """Assign a spare write to the demand, reassigning others if necessary, and return whether that succeeded.
+
+    This finds one augmenting path of a maximum matching. `makes` maps indexes of `spare` to demands, and is updated.
+    """
     taken_by: dict[int, tuple[_Demand, int | None]] = {}  # by write: its new demand, and what that gives up
     waiting: deque[tuple[_Demand, int | None]] = deque([(demand, None)])
     while waiting:
@@ -347,7 +381,10 @@ def _may_delete(write: ObjectOperation) -> bool:
 
 
 def _deleted(known: PathHistory, number: int) -> bool | None:
-    """Is this generation a tombstone? Decided by what was shown, or by what the next write must have found."""
+    """Return whether a generation is a tombstone, or None if that is unknown.
+
+    The answer comes from a response that showed the generation, or else from what the next write must have found.
+    """
     generation, following = known.generations.get(number), known.generations.get(number + 1)
     if generation is not None and generation.deleted is not None:
         return generation.deleted
@@ -376,7 +413,7 @@ def _invoked_us(operation: ObjectOperation) -> int:
 
 
 def _found_it_deleted(delete: ObjectOperation) -> bool:
-    """Its condition holds on tombstones only, or on just this generation, so its response is what it found."""
+    """Return whether a successful delete's condition proves that the tombstone in its response existed before."""
     return delete.condition == "absent" or (
         delete.condition == "generation_is" and delete.generation == delete.condition_generation
     )

@@ -18,14 +18,14 @@ from checker.verdict import Anomaly
 
 OperationKind = Literal["put", "get", "delete", "list", "mark", "tag", "copy", "list_versions"]
 DECLINED: Final = frozenset({404, 409, 410, 412, 416})
-"""The statuses with which a healthy store says no: the object is not there, or a condition does not hold."""
+"""The HTTP statuses with which a healthy store declines a request: no such object, or a failed condition."""
 _RESULTS: Final = ("status", "generation", "version", "etag", "deleted", "modified", "paths", "listed", "versions")
 _BODY: Final = ("size_bytes", "sha256", "note")
-"""Arguments of a write, and results of a read."""
+"""The fields that describe a body. They are arguments of a write, and results of a read."""
 
 
 class ListedVersion(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A version or delete marker, as listed. Version 0 is the null version."""
+    """A version or delete marker in the result of a list. Version 0 is S3's null version."""
 
     path: str
     version: int
@@ -35,28 +35,38 @@ class ListedVersion(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class ObjectOperation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
-    """One operation of one client. Generation 0 means never written; `deleted` is the state in an `ok` answer.
+    """A client's operation on Amberio's objects, with its request and its response.
 
-    A `mark` leaves a delete marker, a `tag` changes the metadata beside the content, a `copy` writes what is at
-    `source`. `of_version` is the version that a get, a delete or a tag named, `version` the one that was read or made;
-    `source_version` is the version that a copy named; `versioned` means that the write makes a version of its own. A
-    list has `paths` with generations, or `listed` paths with etags.
+    ETags are recorded without quotes. The fields from `span` on are not checked, but allow the operation to be
+    repeated.
 
-    `node` is the one that answered; if it is empty, the response is not looked up in the traces (served.py).
-    `note` is the metadata that a write sent with its body, or that a read returned; `modified` is when the body was
-    written, as returned to a read. Neither changes during the lifetime of a version.
-
-    `parts` is the number of parts in which a body was uploaded, 0 if in one piece. `used_id` is the write id of an
-    earlier write, if this one was sent under it; `is_id_traced` says whether the traces have write ids as clients send
-    them. `request` is the id under which the nodes that it was sent to (`node`, and any in `tried`) trace its events.
-
-    `after` is the number of the client's previous operation, 0 for its first. If it is given, the client did one thing
-    at a time, and none of its lines may be missing.
-
-    The remaining fields are not checked, but allow the operation to be repeated. `span` is the first and last byte
-    that a get requested, `page` the number of paths per page, and `made_by` the operation that made `of_version`, as
-    far as the client knew. An upload was completed `hold_s` after its last part. `like` is the operation whose bytes
-    it sent, "" for its own. ETags have no quotes.
+    Attributes:
+        op: The operation's number within its client.
+        kind: The type of request. A "mark" leaves a delete marker, a "tag" changes metadata but not the content, and a
+            "copy" writes the object that is at `source`.
+        path: The object's path, or the prefix of a list.
+        node: The node that answered. If it is "", the response is not looked up in the traces (served.py).
+        generation: The path's generation in the response. 0 means that the path was never written.
+        deleted: Whether the object is deleted, according to an "ok" response.
+        note: The metadata that a write sent with its body, or that a read returned. It is fixed for a version.
+        modified: The time at which the body was written, as a read returned it. It is fixed for a version.
+        paths: The (path, generation) entries of a list that reports generations.
+        listed: The (path, ETag) entries of a list that does not.
+        of_version: The version that a get, a delete or a tag named.
+        version: The version that was read or made.
+        versioned: Whether the write makes a version of its own, instead of replacing the null version.
+        source_version: The version of the source that a copy named.
+        parts: The number of parts in which the body was uploaded, or 0 if it was sent in one piece.
+        used_id: The write id of an earlier write, if this write was sent under that id.
+        is_id_traced: Whether the traces have the write id as the client sent it.
+        request: The id under which `node`, and any nodes in `tried`, trace the operation's events.
+        after: The number of the client's previous operation, or 0 for its first. If it is not None, the client ran one
+            operation at a time, and none may be missing from the history.
+        span: The first and the last byte that a get requested.
+        page: The number of paths on each page of a list.
+        made_by: The operation that made `of_version`, as far as the client knew.
+        hold_s: The time between an upload's last part and its completion.
+        like: The operation whose bytes this write sent again, or "" if it sent its own.
     """
 
     client: str
@@ -114,7 +124,11 @@ class ObjectOperation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=T
 
     @staticmethod
     def of(operation: Operation) -> "ObjectOperation":
-        """The inverse of `as_operation`. Raises CannotCheck."""
+        """Decode a generic operation from a history. This is the inverse of `as_operation`.
+
+        Raises:
+            CannotCheck: A field is missing or has the wrong type, or the times are impossible.
+        """
         if operation.return_us is None and operation.outcome != "unknown":
             raise CannotCheck(f"operation {operation.id} is {operation.outcome} but never returned")
         if operation.return_us is not None and operation.return_us < operation.invoke_us:
@@ -131,7 +145,7 @@ class ObjectOperation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=T
         return operation.decode(ObjectOperation, operation.argument, operation.result, common)
 
     def as_operation(self) -> Operation:
-        """The line of the history. The fields that an Operation lacks are its result or its argument."""
+        """Convert to the generic `Operation` that histories store. Extra fields go into its argument or result."""
         fields = msgspec.to_builtins(self)
         results = _RESULTS if self.is_write else _RESULTS + _BODY
         is_expected = self.outcome == "ok" or self.status in DECLINED
@@ -150,7 +164,7 @@ class ObjectOperation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=T
         )
 
     def anomaly(self, name: str, text: str) -> Anomaly:
-        """An anomaly of which this operation is the only witness."""
+        """Return an anomaly with this name and explanation, whose only witness is this operation."""
         return Anomaly(name, f"{self.id} ({self.kind}): {text}", (self.as_operation(),), self.path)
 
     def __str__(self) -> str:
@@ -165,5 +179,9 @@ class ObjectOperation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=T
 
 
 def read_operations(run_or_file: Path) -> list[ObjectOperation]:
-    """All operations of a history, in file order. Raises CannotCheck."""
+    """Read all operations of a history file or run directory, in file order.
+
+    Raises:
+        CannotCheck: The history cannot be read or is malformed.
+    """
     return [ObjectOperation.of(operation) for operation in read_history(run_or_file).operations]

@@ -1,4 +1,7 @@
-"""Real time: the inequality in the package's docstring, and which generations an operation may have found."""
+"""Checks that a path's generations follow real time, and finds those that an operation may have seen.
+
+The package's docstring states the inequality that is checked.
+"""
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable
@@ -8,15 +11,19 @@ from checker.history.amberio.generations import AFTER_ALL, Generation, PathHisto
 from checker.history.amberio.operations import ObjectOperation
 
 FINAL_READER_PREFIX: Final = "final-"
-"""Prefix of the clients that read everything once the cluster has healed."""
+"""The prefix in the names of the clients that read everything once the cluster has healed."""
 Returned = tuple[int, int, ObjectOperation | None]
 
 
 class GenerationOrder:
-    """The generations of a path in order. Their makers must be resolved.
+    """The generations of one path, with bounds on the time at which each took effect.
 
-    earliest_answered: for each known generation, the earliest return of all operations answered with it or a later
-    one, as (time, generation, operation).
+    Call `makers.resolve` on the path's history first, and call `check` before any other method.
+
+    Attributes:
+        numbers: The known generations, in ascending order.
+        earliest_returned: For each entry of `numbers`, the first response that showed that generation or a later one,
+            as (time in microseconds, generation, operation).
     """
 
     def __init__(self, known: PathHistory) -> None:
@@ -27,7 +34,10 @@ class GenerationOrder:
         self._latest_asked: list[int] = []
 
     def check(self) -> None:
-        """Check the inequality; its left side is kept for each known generation."""
+        """Record an anomaly wherever the order of generations contradicts the order of operations in real time.
+
+        This also computes the earliest time at which each generation can have taken effect, which `window` needs.
+        """
         generations = self.known.generations
         latest: ObjectOperation | None = None
         latest_us, latest_number, latest_made = -1, 0, False
@@ -44,16 +54,20 @@ class GenerationOrder:
                 latest_us, latest, latest_number, latest_made = asked.invoke_us, asked, number, False
 
     def window(self, operation: ObjectOperation) -> tuple[int, int]:
-        """The positions of the first and the last generation that the operation may have found.
+        """Return the indexes in `numbers` of the oldest and newest generation that the operation may have found.
 
-        From the newest that certainly took effect before it began, to the newest that may have done so before it ended.
+        The first is the newest generation that certainly took effect before the operation began. The second is the
+        newest that may have taken effect before the operation ended.
         """
         first = max(bisect_left(self._response_us, operation.invoke_us) - 1, 0)
         last = bisect_right(self._latest_asked, returned_us(operation)) - 1
         return first, max(first, last)
 
     def may_have_found(self, operation: ObjectOperation, holds: Callable[[int, Generation], bool]) -> bool:
-        """May it have found a generation for which `holds` is true? Yes, if it may have found one that is unknown."""
+        """Return whether the operation may have found a generation for which `holds(number, generation)` is true.
+
+        The result is also true if the operation may have found a generation that no response shows.
+        """
         first, last = self.window(operation)
         return any(
             self._has_unknown_after(at, operation) or holds(self.numbers[at], self.known.generations[self.numbers[at]])
@@ -61,14 +75,17 @@ class GenerationOrder:
         )
 
     def newest_in(self, operation: ObjectOperation) -> int:
-        """The newest generation that may have existed before the operation ended, even if only its number is known."""
+        """Return the highest generation that may have existed before the operation ended, seen by a client or not.
+
+        The result is `AFTER_ALL` if there is no known bound.
+        """
         _, last = self.window(operation)
         if last + 1 < len(self.numbers):
             return self.numbers[last + 1] - 1
         return AFTER_ALL if self._has_unknown_after(last, operation) else self.numbers[last]
 
     def _has_unknown_after(self, at: int, operation: ObjectOperation) -> bool:
-        """May there have been a later generation that appears in no response?"""
+        """Return whether `numbers[at]` may have been followed by a generation that appears in no response."""
         if at + 1 < len(self.numbers):
             return self.numbers[at + 1] != self.numbers[at] + 1
         return any(write.invoke_us <= returned_us(operation) for write in self.known.spare)

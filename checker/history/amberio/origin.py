@@ -1,10 +1,14 @@
 """Compares the writes that reached the origin with those that the nodes' traces claim to have sent.
 
-Each write must have the condition that its `Ship` event claims. A deletion must not remove anything newer than itself,
-unless the bytes were the same as those that the node had seen. And each `Invalidate`, which reports that the origin
-has lost what was on record, must be explained by a late write; otherwise the record or the origin was wrong. An object
-that the origin took must name its `Ship`, or the `Stage` whose upload a `Ship` completed; and one that a trace calls
-`Shipped` must have been taken. An object of another writer may be replaced only if a trace has admitted it.
+The origin's *record* is the file origin.ndjson, which logs each write that arrived. The rules are:
+
+- Each write has the condition that its `Ship` event claims.
+- A deletion removes nothing newer than itself, unless the bytes were the same as those that the node had seen.
+- Each `Invalidate`, which reports that the origin has lost a shipped generation, is explained by a late write.
+  Otherwise the node's belief or the origin was wrong.
+- An object that the origin accepted names its `Ship`, or the `Stage` whose upload a `Ship` completed.
+- An object that a trace calls `Shipped` was accepted by the origin.
+- An object of another writer is replaced only if a trace has admitted it (`Admit`).
 
 The record also decides whether a shipment is the first of its register, and whether an evicted body has returned. The
 traces alone cannot, because they have the ETags of heads, which differ from the origin's after encryption or an upload.
@@ -24,7 +28,7 @@ from checker.trace.load import run_events
 RECORD: Final = "origin.ndjson"
 LINES_MAX: Final = 20
 _RESERVED: Final = "/.amberio"
-"""Marks the keys that are no objects of clients, such as records of versions and the test of an attachment."""
+"""The substring that marks internal keys, such as records of versions and the test of an attachment."""
 _KINDS: Final = (
     "Stage",
     "Ship",
@@ -43,9 +47,12 @@ _EVICTS_REGISTER: Final = "evict-"
 
 
 class OriginKeys(msgspec.Struct, frozen=True):
-    """A key in the origin is `prefix` followed by a path. Only paths that begin with `paths` are checked.
+    """The mapping from the cluster's paths to keys at the origin, as run.json describes it.
 
-    `modes` has the origin mode of the paths with each prefix; the longest one counts.
+    Attributes:
+        prefix: The text that precedes the path in each key.
+        paths: The prefix of the paths that are checked.
+        modes: The origin's mode, such as "write_through", by path prefix. The longest matching prefix applies.
     """
 
     prefix: str
@@ -57,7 +64,7 @@ class OriginKeys(msgspec.Struct, frozen=True):
 
 
 class Arrival(msgspec.Struct, frozen=True):
-    """A line of the origin's record, with the fields that are needed here. `etag` is None if the object is gone."""
+    """A write that reached the origin, as logged in origin.ndjson. `etag` is None if it left no object."""
 
     key: str
     generation: int | None
@@ -99,7 +106,11 @@ class OriginEvent(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def check(run: Path, keys: OriginKeys) -> list[str]:
-    """The first contradictions between a run's traces and its origin's record. Raises CannotCheck."""
+    """Return up to `LINES_MAX` contradictions between a run's traces and the writes that its origin logged.
+
+    Raises:
+        CannotCheck: The origin's record or a trace cannot be read.
+    """
     try:
         writes = msgspec.json.Decoder(Arrival).decode_lines((run / RECORD).read_bytes())
     except (OSError, msgspec.MsgspecError, UnicodeDecodeError) as error:
@@ -108,13 +119,16 @@ def check(run: Path, keys: OriginKeys) -> list[str]:
 
 
 def origin_events(traces: Path) -> list[OriginEvent]:
-    """All origin events in the traces of a run."""
+    """Read the events about shipping and eviction from a directory of traces."""
     events = run_events(traces, _KINDS, OriginEvent)
     return [each for each in events if each.event != "Propose" or (each.write_id or "").startswith(_EVICTS_REGISTER)]
 
 
 def contradictions(writes: Sequence[Arrival], events: Sequence[OriginEvent], keys: OriginKeys) -> Iterator[str]:
-    """One line for each contradiction. `writes` are in order of arrival; keys outside `keys` are ignored."""
+    """Yield a message for each contradiction between the writes at the origin and the nodes' events.
+
+    `writes` must be in order of arrival. Keys that `keys` does not cover are ignored.
+    """
     ships: defaultdict[str, list[OriginEvent]] = defaultdict(list)
     deletions: defaultdict[str, set[int]] = defaultdict(set)
     invalidations: defaultdict[str, list[OriginEvent]] = defaultdict(list)
@@ -152,12 +166,18 @@ def contradictions(writes: Sequence[Arrival], events: Sequence[OriginEvent], key
 
 
 def _name_in_label(ship: OriginEvent, stages: set[str]) -> str:
-    """The event that the object of a `Ship` names. Several may try to complete the upload of one `Stage`."""
+    """Return the event id that a shipped object's metadata must name: its `Stage`, if any, or else its `Ship`.
+
+    Several `Ship` events may try to complete the upload of one `Stage`.
+    """
     return next(iter(stages.intersection(ship.cause)), ship.id)
 
 
 def _is_as_sent(path: str, write: Arrival, sent: Sequence[tuple[str, OriginEvent]]) -> str:
-    """What is wrong with a write; "" if a node's trace has sent exactly this."""
+    """Return a message if no `Ship` event matches a write that reached the origin, and otherwise "".
+
+    `sent` has the path's `Ship` events, each preceded by the event id that its object must name.
+    """
     named = [ship for name, ship in sent if name == write.ship]
     if write.ship and not named:
         return f"{path}: the origin was sent {write.ship}, which no trace has as a Ship of it"
@@ -183,7 +203,7 @@ def _destroyed(path: str, writes: Sequence[Arrival], admitted: set[tuple[str, st
 
 
 def _false_lineage(writes: Sequence[Arrival], events: Sequence[OriginEvent]) -> Iterator[str]:
-    """Yield a line for each event of one path that denies an earlier write of its register.
+    """Yield a message for each event of one path that denies an earlier write which the origin accepted.
 
     A node may err on the safe side: it need not recognise a first shipment, or that bytes are new.
     """
@@ -207,7 +227,11 @@ def _false_lineage(writes: Sequence[Arrival], events: Sequence[OriginEvent]) -> 
 
 
 def _never_taken(writes: Sequence[Arrival], events: Sequence[OriginEvent], stages: set[str]) -> Iterator[str]:
-    """Without this, a record that lacks writes would contradict nothing. Deletions do not name their `Ship`."""
+    """Yield a message for each `Shipped` event of an object that the origin has no record of accepting.
+
+    Without this rule, a record that lacks writes would contradict nothing. Deletions are exempt, because they do not
+    name their `Ship`.
+    """
     taken = {write.ship for write in writes if not write.is_refused}
     puts = (each for each in events if each.event == "Ship" and not each.deleted)
     untaken = {each.id for each in puts if _name_in_label(each, stages) not in taken}
@@ -225,7 +249,10 @@ Done = tuple[int, str | None]
 
 
 def _done(writes: Sequence[Arrival], ships: Sequence[OriginEvent]) -> Iterator[Done]:
-    """The writes that changed the object. A deletion has no event id: it is taken for the newest with its condition."""
+    """Yield (generation, resulting ETag) for each write that the origin accepted.
+
+    A deletion carries no event id, so it gets the newest generation among the shipped deletions with its condition.
+    """
     for write in writes:
         if write.is_refused:
             continue
@@ -256,7 +283,11 @@ def _removed_newer(done: Sequence[Done], original_etag: str | None) -> Iterator[
 
 
 def _is_explained(archived: int, done: Sequence[Done], is_deletion: bool) -> bool:
-    """Did an older write arrive while the origin held what was on record or newer, or did a newer deletion?"""
+    """Return whether the origin's writes explain why a node no longer found the generation `archived` there.
+
+    Either an older write arrived while the origin held that generation or a newer one, or a newer deletion arrived.
+    `is_deletion` says whether `archived` is itself a deletion.
+    """
     held = is_deletion  # a deletion counts as held where nothing ever was
     for generation, etag in done:
         if held and generation < archived:

@@ -21,13 +21,16 @@ from checker.verdict import Anomaly
 
 Span = tuple[int, int]
 Spans = Callable[[ObjectOperation], Span]
-"""The positions in the node's trace between which an operation was served."""
+"""A function that returns the positions in a node's trace between which an operation was served."""
 Contents = set[tuple[str, int, bool, str | None]]
-"""Versions as they were proposed: path, id, whether it is a delete marker, and etag."""
+"""A set of proposed versions, each as (path, version id, whether it is a delete marker, ETag)."""
 
 
 def check(served: TracedResponses, lists: Sequence[ObjectOperation], spans: Spans) -> Iterator[Anomaly]:
-    """The anomalies of successful lists, and of all pages. The last page of each list belongs to that list alone."""
+    """Yield anomalies for traced pages that no proposal explains, and for lists that no traced pages explain.
+
+    `lists` are the clients' successful lists. No two of them may end with the same page.
+    """
     yield from _check_pages(served)
     contents = _contents(served) if any(each.versions for each in lists) else set()
     last_pages: defaultdict[str, list[tuple[ObjectOperation, Sequence[int]]]] = defaultdict(list)
@@ -53,9 +56,10 @@ def check(served: TracedResponses, lists: Sequence[ObjectOperation], spans: Span
 
 
 def check_sources(served: TracedResponses) -> Iterator[Anomaly]:
-    """A page needs as many responses as a write does, and one from each set of replicas that may have taken a write.
+    """Yield an anomaly for each page of a list that was merged from the responses of too few replicas.
 
-    An only copy may skip corrupt rows, and traces no response.
+    A page needs as many responses as a write does, and enough to intersect every write quorum. Nothing is checked if
+    one response is enough, because an only copy may skip corrupt rows and traces no response.
     """
     needed = min((max(writing, replicas - writing + 1) for replicas, writing in served.replication), default=1)
     for (node, _), own in served.pages.items() if needed > 1 else ():
@@ -82,7 +86,10 @@ def _check_pages(served: TracedResponses) -> Iterator[Anomaly]:
 
 
 def _out_of_order(operation: ObjectOperation) -> str:
-    """Keys must be in byte order, across pages too, and each occurs once, except for its versions, newest first."""
+    """Return a message if a list's entries are out of order, and otherwise "".
+
+    Keys must be in byte order, also across pages. Each key occurs once, or once for each version with the newest first.
+    """
     keys = [path.encode() for path, _ in operation.paths or operation.listed or ()]
     for earlier, later in pairwise(keys):
         if later <= earlier:
@@ -98,7 +105,10 @@ def _out_of_order(operation: ObjectOperation) -> str:
 
 
 def _contents(served: TracedResponses) -> Contents:
-    """A proposal has the content of its latest version only, but each version was the latest when it was made."""
+    """Return the content of every version that the traces propose.
+
+    A proposal has the content of its latest version only, but each version was the latest when it was made.
+    """
     return {
         (each.path, each.versions[-1], each.deleted, each.etag) for each in served.proposals.values() if each.versions
     }
@@ -107,7 +117,10 @@ def _contents(served: TracedResponses) -> Contents:
 def _unexplained(
     operation: ObjectOperation, pages: Mapping[int, Page], contents: Contents, indexed: set[tuple[str, int]]
 ) -> str:
-    """The first thing in a list by S3 that is on none of the pages, nor an older version from its own register."""
+    """Describe the first entry of an S3 list that the traces do not explain, or return "" if there is none.
+
+    An entry must be on one of the pages, or be an older version that was read from its own register (`indexed`).
+    """
     where = f"in the trace of {operation.node} at that time"
     if operation.paths is not None:
         return ""
@@ -133,7 +146,7 @@ def _unexplained(
 
 
 def _left_out(operation: ObjectOperation, pages: Mapping[int, Page]) -> str:
-    """The first thing that a list by S3 lacks, whichever of the pages it was assembled from."""
+    """Describe the first entry that an S3 list omits although all pages that cover it have it, or return ""."""
     paths = {path for path, _ in operation.listed or ()}
     versions = {(each.path, each.version) for each in operation.versions or ()}
     for item in dict.fromkeys(item for page in pages.values() for item in page.items):
@@ -148,7 +161,11 @@ def _left_out(operation: ObjectOperation, pages: Mapping[int, Page]) -> str:
 
 
 def _reordered(operation: ObjectOperation, pages: Mapping[int, Page]) -> str:
-    """The null version has no number to be sorted by. If a path did not change between pages, they have the order."""
+    """Return a message if a list puts the null version in another position than the pages do, or else "".
+
+    The null version has no number to be sorted by, so its position is known only if the path did not change between
+    pages.
+    """
     for path, own in groupby(operation.versions or (), attrgetter("path")):
         listed = [each.version for each in own]
         traced = {item.versions for page in pages.values() for item in page.items if item.path == path}
@@ -164,10 +181,10 @@ def _covers(page: Page, item: Item) -> bool:
 
 
 def _last_pages(entries: Sequence[tuple[str, int]], pages: Sequence[tuple[int, Page]]) -> list[int]:
-    """Where a sequence of consecutive pages may end that adds up to exactly what the client received."""
+    """Return the trace position of each page that ends a chain of consecutive pages with exactly these entries."""
     last = []
     follows: set[tuple[str | None, int]] = {(None, 0)}
-    """Where another page may continue: after which path, and how much of the list is covered by then."""
+    """The points at which a chain may continue, each as (last path, number of entries covered so far)."""
     for place, page in pages:
         own = [(item.path, item.generation) for item in page.items]
         for count in [count for after, count in follows if after == page.after]:
@@ -181,9 +198,10 @@ def _last_pages(entries: Sequence[tuple[str, int]], pages: Sequence[tuple[int, P
 
 
 def _without_a_last_page(lists: Sequence[tuple[ObjectOperation, Sequence[int]]]) -> list[ObjectOperation]:
-    """Match lists one to one with the places where they may have ended; return the lists that are left without one.
+    """Match lists one to one with traced last pages, and return the lists that are left without one.
 
-    Going through the lists in the order in which they ended, most find a free place at once.
+    Each list comes with the trace positions of its candidates. If the lists are sorted by their ends, most find a free
+    page at once.
     """
     owners: dict[int, int] = {}
 

@@ -1,4 +1,4 @@
-"""Preconditions: each must hold on the generation before, and a refusal must be justified by what it may have found."""
+"""Checks that conditional writes were applied or refused correctly."""
 
 from checker.history.amberio.generations import NEVER_WRITTEN, Generation, PathHistory
 from checker.history.amberio.operations import ObjectOperation
@@ -6,7 +6,11 @@ from checker.history.amberio.order import GenerationOrder
 
 
 def check(order: GenerationOrder) -> None:
-    """Check the preconditions of applied writes, and of refused ones."""
+    """Record an anomaly for each write to one path that was applied or refused contrary to its precondition.
+
+    The precondition of an applied write must hold on the previous generation. That of a refused write must fail on some
+    generation that may have been current during the request.
+    """
     for number in order.numbers[1:]:
         _check_applied(order.known, number)
     _check_refusals(order)
@@ -88,12 +92,15 @@ def _justifies(number: int, generation: Generation, operation: ObjectOperation) 
 
 
 def is_live(number: int, generation: Generation) -> bool | None:
-    """Is there an object at this generation? None if no response shows it."""
+    """Return whether an object exists at this generation, or None if no response shows that."""
     return False if number == 0 else None if generation.deleted is None else not generation.deleted
 
 
 def _is_generation(known: PathHistory, number: int, wanted: int | None) -> bool:
-    """A forgotten generation counts as never written."""
+    """Return whether generation `number` satisfies a condition that asks for generation `wanted`.
+
+    A collected or skipped generation also counts as 0, "never written".
+    """
     return wanted == number or (wanted == 0 and known.forgotten.may_precede(number))
 
 

@@ -1,7 +1,7 @@
 """Checks what nodes did under each request id against the operation that was sent with it.
 
-`served.py` goes from each response to its event. This goes the other way, and needs no write id, which S3 derives from
-what only the node knows.
+served.py goes from each response to its event, and this module from events to responses. It needs no write ids, which
+S3 clients do not know: the node derives them from its own data.
 """
 
 from collections.abc import Iterator, Sequence
@@ -18,7 +18,10 @@ def check(
     responses: ResponseEvents,
     origin: OriginKeys | None,
 ) -> Iterator[Anomaly]:
-    """The requests that no client sent, and the writes that had a different effect from what their clients saw."""
+    """Yield anomalies for traced requests that no client sent, and for writes whose effects belie their outcome.
+
+    If `origin` is given, a successful write-through must also have waited for the origin.
+    """
     sent = {each.request: each for each in operations if each.request}
     for request, events in served.requests.items():
         operation = sent.get(request)
@@ -49,7 +52,11 @@ def _check_effects(
 
 
 def _is_asked(served: TracedResponses, write: ObjectOperation, event: TracedEvent) -> bool:
-    """Not if the node first imports the object, or writes it again by itself: those have conditions of their own."""
+    """Return whether an event belongs to the write that the client requested.
+
+    During the same request, the node may first import or rewrite the object. Those writes are recognised by their
+    different conditions.
+    """
     proposal = served.proposals.get((event.path, event.known_by), event)
     asked = write.condition, write.condition_generation or 0
     has_condition = proposal.operation != "put" or asked == (proposal.condition, proposal.condition_generation)
@@ -57,7 +64,10 @@ def _is_asked(served: TracedResponses, write: ObjectOperation, event: TracedEven
 
 
 def _check_archived(write: ObjectOperation, confirmed: Sequence[TracedEvent]) -> Iterator[Anomaly]:
-    """Not for uploads: a completion that is sent again ships without this event."""
+    """Yield an anomaly if a write-through put or copy succeeded without an event that confirms its shipment.
+
+    Multipart uploads are exempt, because a repeated completion ships without this event.
+    """
     is_due = write.outcome == "ok" and write.kind in ("put", "copy") and not write.parts
     if is_due and not any(each.generation >= (write.generation or 0) for each in confirmed):
         yield unserved(write, "it was written through, but no node waited for the origin")

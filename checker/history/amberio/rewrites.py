@@ -1,4 +1,4 @@
-"""Writes that nodes make by themselves, and of which no client knows.
+"""Finds the writes that nodes make on their own, which appear in no client's history.
 
 The origin holds one version of each path. So before a path gets a version of its own, a node writes the null version
 again, unchanged, to have its body on the disks. It does the same before it changes the tags of an imported object.
@@ -16,7 +16,10 @@ CLIENT = "node"
 
 
 def rewrites(served: TracedResponses, operations: Iterable[ObjectOperation]) -> list[ObjectOperation]:
-    """The applied proposals that no client asked for and that changed no byte, as tags of unknown outcome."""
+    """Return a synthetic operation for each unchanged rewrite of an object that a node proposed on its own.
+
+    Each is a "tag" of unknown outcome, so it can account for one generation with the same content as the previous one.
+    """
     if not any(operation.versioned or is_existing(operation) for operation in operations):
         return []
     proposed: defaultdict[tuple[str, int], list[TracedEvent]] = defaultdict(list)
@@ -44,7 +47,7 @@ def rewrites(served: TracedResponses, operations: Iterable[ObjectOperation]) -> 
 
 
 def _changes_nothing(proposal: TracedEvent) -> bool:
-    """Does it replace the null version, and only if nobody else has written since?"""
+    """Return whether a proposal is an unversioned put that is conditional on the preceding generation."""
     is_next = proposal.condition_generation == proposal.generation - 1
     return proposal.operation == "put" and not proposal.versioned and proposal.condition == "generation_is" and is_next
 

@@ -29,15 +29,16 @@ from checker.trace.slots import HASHES, HashName, in_slots
 from checker.verdict import Anomaly
 
 Stamp = tuple[int, str]
-"""What a replica accepts has one, which no other value of the path has: here a number and a node."""
+"""The identifier of an accepted value, unique within its path. In Amberio it is a ballot: (round, node)."""
 Place = tuple[int, int]
-"""The number of a node's trace file, and a line's `seq` in it."""
+"""A position in a node's traces: the number of the trace file, and the event's `seq` in that file."""
 
 
 class _Line(msgspec.Struct, gc=False):
-    """The fields of all these events. A step accepts a value with the stamp `accepted` if it has that, or else `stamp`.
+    """The fields that this module reads from trace events of any kind.
 
-    The manifest names the field in which traces have `stamp`.
+    A replica's step accepts a value with the stamp in `accepted`, or with that in `stamp` if `accepted` is None. The
+    manifest names the trace field from which `stamp` is read.
     """
 
     event: str
@@ -64,9 +65,12 @@ class _Line(msgspec.Struct, gc=False):
 
 
 class _Row(NamedTuple):
-    """What a replica has accepted for a path; `stamp` is None for a tombstone. `digest` is its part of a response's.
+    """The value that a replica last accepted for a path.
 
-    `place` is that of its step among the replica's lines.
+    Attributes:
+        stamp: The value's identifier, or None for a tombstone.
+        digest: The row's contribution to the digest of a response.
+        place: The position of the accepting step in the replica's traces.
     """
 
     path: str
@@ -77,7 +81,7 @@ class _Row(NamedTuple):
 
 
 class _Merged(NamedTuple):
-    """A response that became part of a page, and the paths of objects that it had, with their stamps."""
+    """A replica's response to a list, with the stamp of each object that it must have contained, by path."""
 
     node: str
     response: _Line
@@ -85,7 +89,7 @@ class _Merged(NamedTuple):
 
 
 class _Disk:
-    """What a replica has accepted on one disk. A path that has moved to another disk may have a later row there."""
+    """The rows that a replica has accepted on one disk. A path that has moved may have a later row elsewhere."""
 
     def __init__(self, hash_name: HashName) -> None:
         self._hash_name = hash_name
@@ -93,7 +97,7 @@ class _Disk:
         self._rows: dict[str, _Row] = {}
 
     def accept(self, path: str, stamp: Stamp | None, place: Place, *, is_marker: bool) -> None:
-        """Record what was accepted last; None if it is nothing, or a tombstone."""
+        """Record the latest accepted value of a path. `stamp` is None for a tombstone or for no value."""
         if path not in self._rows:
             insort(self._paths, path)
         digest = HASHES[self._hash_name](f"{stamp[0]} {stamp[1]} {path}".encode()) if stamp else 0
@@ -106,7 +110,7 @@ class _Disk:
             self._paths = sorted(self._rows)
 
     def shown(self, scan: _Line) -> Iterator[_Row]:
-        """The rows in the range of a response."""
+        """Yield the rows whose paths lie in the range of a replica's response to a list, in order."""
         first = bisect_left(self._paths, scan.prefix)
         if scan.after is not None:
             first = max(first, bisect_right(self._paths, scan.after))
@@ -125,9 +129,19 @@ def _view(stamp_field: str) -> type[_Line]:
 
 
 def check(run: Path, scans: ScanEvents, page: str | None = None, internal: str | None = None) -> Iterator[Anomaly]:
-    """The responses that do not have what the replica had accepted, and pages without what the responses had.
+    """Yield the anomalies in the replicas' responses to lists, and in the pages that were merged from them.
 
-    `page` is the event of a page, and no page has paths that begin with `internal`. Raises CannotCheck.
+    A response must have exactly what the replica had accepted ("scanned"). A page must have every path on which its
+    responses agree ("merged").
+
+    Args:
+        run: The run's directory.
+        scans: The names of the replicas' events.
+        page: The name of a page's event, or None to check no pages.
+        internal: The prefix of the internal paths, which pages omit.
+
+    Raises:
+        CannotCheck: The traces cannot be read.
     """
     view = _view(scans.stamp)
     pages: list[tuple[str, _Line]] = []
@@ -164,10 +178,10 @@ def check(run: Path, scans: ScanEvents, page: str | None = None, internal: str |
 def _left_out(
     page: _Line, responses: Sequence[_Merged], internal: str | None, node: str, deleted: Mapping[str, Sequence[Stamp]]
 ) -> str | None:
-    """The first path that is missing on a node's page, though all responses that cover it agree on it.
+    """Return the first path that a node's page omits although all responses that cover it agree on it, or None.
 
-    Without its own response, the node may have to ask for the heads again, and find a later deletion by then.
-    `deleted` has the stamps of each path's deletions.
+    A later deletion excuses the omission if none of the responses is the node's own, because the node may then have to
+    ask for the heads again. `deleted` has the stamps of each path's deletions.
     """
     listed = {item[0] for item in page.items}
     for path in sorted({path for each in responses for path in each.objects} - listed):
@@ -188,7 +202,10 @@ def _covers(response: _Line, path: str) -> bool:
 
 
 def _returns(lines: Sequence[_Line], scans: ScanEvents) -> list[tuple[int, int, int]]:
-    """Each time that a disk has caught up: the `seq` of its loss, or 0 if that was earlier; the disk; the commit."""
+    """Return (`seq` of the loss, disk, commit number) for each time that a disk caught up after losing data.
+
+    The `seq` is 0 if the loss happened before these lines.
+    """
     returns, lost_at = [], 0
     for line in lines:
         if line.event == scans.lose:
@@ -201,9 +218,10 @@ def _returns(lines: Sequence[_Line], scans: ScanEvents) -> list[tuple[int, int, 
 def _in_order(
     file: int, lines: Sequence[_Line], disks: defaultdict[int, _Disk], scans: ScanEvents
 ) -> Iterator[tuple[_Line, list[_Row]]]:
-    """Take the disks through the steps of one incarnation; yields each response with the paths that it must have.
+    """Apply the steps of one trace file to `disks`, and yield each list response with the rows it must have.
 
-    The line of a response may be before those of steps that it includes, or after those of steps that it does not.
+    Commit numbers give the order. In the trace, a response may precede steps that it includes, or follow steps that it
+    does not.
     """
     responses = [line for line in lines if line.event == scans.response]
     shown: list[list[_Row]] = [[] for _ in responses]
@@ -237,7 +255,7 @@ def _in_order(
 
 
 def _lost(file: int, losses: Sequence[_Line], scans: ScanEvents, rows: Collection[_Row]) -> set[str]:
-    """The paths of the rows that were accepted before one of these losses of their slot."""
+    """Return the paths of the rows that were accepted before one of these losses of their slot."""
     lost: set[str] = set()
     for loss in losses:
         earlier = [row.path for row in rows if row.place < (file, loss.seq)]
@@ -246,7 +264,7 @@ def _lost(file: int, losses: Sequence[_Line], scans: ScanEvents, rows: Collectio
 
 
 def _difference(response: _Line, shown: dict[str, int]) -> str:
-    """What is wrong with the response; "" if nothing is."""
+    """Describe how a response differs from the expected rows (`shown`: digests by path), or return ""."""
     whole = reduce(xor, shown.values(), 0)
     if response.digest == whole and response.count == len(shown):
         return ""
@@ -257,7 +275,10 @@ def _difference(response: _Line, shown: dict[str, int]) -> str:
 
 
 def _is_cut_off(response: _Line, text: bytes) -> bool:
-    """Was the node killed for good before its trace had all steps that the response includes?"""
+    """Return whether the trace `text` ends before some step that the response includes.
+
+    That happens if the node was killed and never restarted.
+    """
     last: defaultdict[int, int] = defaultdict(int)
     for line in text[: text.rfind(b"\n") + 1].splitlines():
         if b'"commit":' in line:

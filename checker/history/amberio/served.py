@@ -1,23 +1,23 @@
 """Joins the clients' histories with the nodes' traces: each response must come from an event of the node that gave it.
 
 A history alone shows that clients got consistent responses, and traces alone that the nodes followed the protocol. Only
-both together show that the responses reflect what the nodes did. So
+both together show that the responses reflect what the nodes did. The rules are:
 
-    a write that succeeded has an acknowledgement at the node that answered, for a proposal with its write id, and that
-    proposal matches the response (generation, etag) and the request (condition);
-    if it was replayed, the response matches the proposal that applied it;
-    a write takes effect once, though it may be proposed several times;
-    a write that failed has no acknowledged effect, and one that was refused has the outcome that its status means;
-    one that failed without a decision is stored on no replica, as a later read could still make it take effect;
-    a read has an event at the node that answered, at the generation in the response, shared with no other read,
-    and what it returned was proposed as that generation.
+- A successful write has an acknowledgement at the node that answered, for a proposal with its write id. That proposal
+  matches the response (generation, ETag) and the request (condition).
+- The response to a replayed write matches the proposal that first applied the write.
+- A write takes effect once, although it may be proposed several times.
+- A failed write has no acknowledged effect, and a refused write has the traced outcome that its status means.
+- A write that failed without a decision is stored on no replica, as a later read could still make it take effect.
+- A read has its own event at the node that answered, with the generation in the response. The content that it returned
+  was proposed for that generation.
 
 The section `history_options` of the manifest names these events. They must have the operation's request id, if it has
 one.
 
-When did the event happen? The nodes' clocks may be wrong, so they are not used. The order of a node's own lines is
-reliable: an operation's event comes after those of all operations that had returned before it was invoked, and before
-those of all that were invoked after it returned.
+The nodes' clocks may be wrong, so events are timed only by their order in a node's trace. An operation's event must
+come after the events of all operations that had returned before it was invoked, and before the events of all that were
+invoked after it returned.
 """
 
 from bisect import bisect_left, bisect_right
@@ -45,13 +45,16 @@ from checker.verdict import Anomaly
 
 _NEVER: Final = 1 << 62
 Span = tuple[int, int]
-"""The first and the last event that may be an operation's own: a write may be sent, and acknowledged, several times."""
+"""The two trace positions that bound an operation's events. A write may be acknowledged several times."""
 
 LISTS: Final = ("list", "list_versions")
 
 
 def check(served: TracedResponses, operations: Sequence[ObjectOperation], responses: ResponseEvents) -> list[Anomaly]:
-    """The responses that no event in the run's traces accounts for. Operations that name no node are not checked."""
+    """Return anomalies for the responses that the nodes' traces contradict or do not account for.
+
+    Operations that name no node are not looked up in the traces.
+    """
     checked = [operation for operation in operations if operation.node]
     if not checked:
         return []
@@ -90,7 +93,10 @@ def check(served: TracedResponses, operations: Sequence[ObjectOperation], respon
 
 
 def needs_event(operation: ObjectOperation) -> bool:
-    """Must this response have an event? A node may fail a request before it takes any step."""
+    """Return whether the node's trace must have an event for this operation's response.
+
+    Successes and most refusals need one. Other errors do not, because a node may fail a request before taking any step.
+    """
     return operation.outcome == "ok" or _is_decided(operation) or _needs_refusal(operation)
 
 
@@ -103,13 +109,17 @@ def _is_refusal_without_id(write: ObjectOperation) -> bool:
 
 
 def _needs_refusal(write: ObjectOperation) -> bool:
-    """An upload may fail before the request that completes it: it may be gone, or the source of a part has changed."""
+    """Return whether this is a refused write without a traced write id, whose refusal the trace must show.
+
+    A multipart upload is exempt if it may have failed before its completing request: the upload may be gone, or the
+    source of a part may have changed.
+    """
     may_fail_early = write.parts and (write.source or write.status != PRECONDITION_FAILED)
     return _is_refusal_without_id(write) and not may_fail_early
 
 
 def _check_write(served: TracedResponses, write: ObjectOperation, found: Sequence[Acknowledged]) -> Iterator[Anomaly]:
-    """A decided write must match one of the attempts that its node acknowledged."""
+    """Yield anomalies unless the write matches at least one of the attempts that its node acknowledged."""
     differences = [_differences(served, write, each) for each in found]
     if all(differences):
         yield from (unserved(write, text) for text in differences[-1])
@@ -122,7 +132,10 @@ def _check_acknowledged(served: TracedResponses, write: ObjectOperation, windows
 
 
 def _was_complete(served: TracedResponses, write: ObjectOperation, windows: "_Windows") -> bool:
-    """May it be an upload that was already complete? The node finds that out by a read, and writes nothing."""
+    """Return whether the write may be the repeated completion of a multipart upload.
+
+    The node then finds by a read that the upload is complete, and writes nothing.
+    """
     generation, (after, before) = write.generation or 0, windows.of(write)
     reads = served.reads.get((write.node, write.path, write.request), ())
     is_read = any(found >= generation and after < place < before for place, found in reads)
@@ -130,7 +143,7 @@ def _was_complete(served: TracedResponses, write: ObjectOperation, windows: "_Wi
 
 
 def _makers(served: TracedResponses, write: ObjectOperation) -> list[TracedEvent]:
-    """The proposals, by any node, to make what this write was answered with."""
+    """Return the proposals, from any node, that match the write's kind and its returned generation and ETag."""
     return [
         proposal
         for proposal in served.applied.get((write.path, write.generation or 0), ())
@@ -139,7 +152,7 @@ def _makers(served: TracedResponses, write: ObjectOperation) -> list[TracedEvent
 
 
 def _differences(served: TracedResponses, write: ObjectOperation, found: Acknowledged) -> list[str]:
-    """The differences between the proposal and the client's request or response."""
+    """Return a message for each difference between an acknowledged proposal and the client's view of the write."""
     proposal = found.proposal
     if write.outcome == "ok" and found.outcome == "refused":
         return [f"{write.node} answered that it succeeded, but its trace says that it was refused"]
@@ -174,7 +187,7 @@ def _differences(served: TracedResponses, write: ObjectOperation, found: Acknowl
 
 
 def _was_applied(served: TracedResponses, write: ObjectOperation, replay: Acknowledged) -> bool:
-    """Is the response to a retry what an earlier proposal under the same write id made?"""
+    """Return whether the response to a retry matches an earlier proposal with the same write id."""
     return any(
         first.write_id == replay.proposal.write_id and first.generation <= replay.generation
         for first in _makers(served, write)
@@ -182,7 +195,10 @@ def _was_applied(served: TracedResponses, write: ObjectOperation, replay: Acknow
 
 
 def _check_once(served: TracedResponses, writes: Sequence[ObjectOperation]) -> Iterator[Anomaly]:
-    """A write id makes one generation, and one more for each later write that used it: nodes forget old ids."""
+    """Yield an anomaly for each write id that took effect too often.
+
+    A write id may make one generation, and one more for each later write that reused it, because nodes forget old ids.
+    """
     by_id: defaultdict[tuple[str, str], list[ObjectOperation]] = defaultdict(list)
     for write in filterfalse(is_existing, writes):  # that is imported again after each eviction
         by_id[write.path, write.sent_id].append(write)
@@ -200,7 +216,10 @@ def _check_once(served: TracedResponses, writes: Sequence[ObjectOperation]) -> I
 def _check_retries(
     served: TracedResponses, writes: Sequence[ObjectOperation], remembered_writes: int
 ) -> Iterator[Anomaly]:
-    """The same put under the same id is not applied again while its path must remember it, even if it is sent again."""
+    """Yield an anomaly for each resent put that was applied again while its write id had to be remembered.
+
+    A path remembers an id for `remembered_writes` generations, unless it is deleted in between.
+    """
     made: defaultdict[tuple[str, str, str | None], set[int]] = defaultdict(set)
     for (_, path, write_id), acknowledged in served.writes.items():
         for each in acknowledged:
@@ -215,9 +234,10 @@ def _check_retries(
 
 
 def _check_refusal(served: TracedResponses, write: ObjectOperation, windows: "_Windows") -> Iterator[Anomaly]:
-    """Without a write id to find it by, the node must have acknowledged a refusal, or have decided by a read.
+    """Yield an anomaly if a refused write without a traced write id has no event that justifies the refusal.
 
-    A read does not count if the node went on to propose the refusal: then it has to wait for the acknowledgement.
+    During the request, the node must have acknowledged a refusal or have read the path. A read does not count if the
+    node went on to propose the refusal, because it must then wait for the acknowledgement.
     """
     after, before = windows.of(write)
     key = write.node, write.path, write.request
@@ -234,9 +254,9 @@ def _check_refusal(served: TracedResponses, write: ObjectOperation, windows: "_W
 
 
 def _check_times(windows: "_Windows", writes: Sequence[tuple[ObjectOperation, Span]]) -> Iterator[Anomaly]:
-    """A write must be acknowledged while its client waits, as far as the node's other responses show.
+    """Yield an anomaly for each write whose acknowledgement, by the trace's order, precedes its request.
 
-    If one is acknowledged too late, another one is too early, so one side of the window is enough.
+    Checking one side is enough: if one write is acknowledged too late, another appears too early.
     """
     for write, (_, last) in writes:
         after, _ = windows.of(write)
@@ -247,9 +267,10 @@ def _check_times(windows: "_Windows", writes: Sequence[tuple[ObjectOperation, Sp
 def _check_unasked(
     served: TracedResponses, writes: Sequence[ObjectOperation], responses: ResponseEvents
 ) -> Iterator[Anomaly]:
-    """If the traces have the clients' write ids, each write that took effect must be as a client sent it.
+    """Yield an anomaly for each proposal to apply a write whose id or size no client sent.
 
-    That includes attempts that no node acknowledged, as a later one completed them.
+    Unacknowledged proposals count too, because a later proposal may complete them. Nothing is checked unless the traces
+    have the clients' ids for all writes.
     """
     if not all(write.is_id_traced for write in writes):
         return
@@ -278,7 +299,10 @@ def _is_repeat(proposal: TracedEvent, evicted: set[str]) -> bool:
 
 
 def _check_failed(served: TracedResponses, writes: Sequence[ObjectOperation]) -> Iterator[Anomaly]:
-    """A failed write must have no effect, unless it was sent again and may have succeeded then."""
+    """Yield an anomaly for each failed write that a node acknowledged as applied.
+
+    A write is exempt if another operation with the same write id may have succeeded.
+    """
     may_have_effect = {write.sent_id for write in writes if write.outcome != "failed"}
     for write in writes:
         if write.outcome != "failed" or not write.is_id_traced or write.sent_id in may_have_effect:
@@ -291,7 +315,11 @@ def _check_failed(served: TracedResponses, writes: Sequence[ObjectOperation]) ->
 
 
 def _check_given_up(served: TracedResponses, writes: Sequence[ObjectOperation]) -> Iterator[Anomaly]:
-    """A refusal is a decision, and supersedes earlier attempts. Other errors do not, so the outcome is unknown."""
+    """Yield an anomaly for each write that failed with an error other than a refusal, yet is on a replica.
+
+    A refusal is a decision, and supersedes earlier attempts. After any other error a stored write may still take
+    effect, so its outcome should have been unknown.
+    """
     excused = {write.sent_id for write in writes if write.outcome != "failed" or write.status in DECIDED}
     for write in (each for each in writes if each.is_id_traced and each.sent_id not in excused):
         if node := served.accepted.get((write.path, write.sent_id)):
@@ -299,10 +327,10 @@ def _check_given_up(served: TracedResponses, writes: Sequence[ObjectOperation]) 
 
 
 class _Windows:
-    """The interval of a node's events in which an operation must have been served."""
+    """An index that gives, for any operation, the interval of a node's trace in which it must have been served."""
 
     def __init__(self, pinned: Sequence[tuple[ObjectOperation, Span]]) -> None:
-        """`pinned` are operations, each with the first and the last place that its own event may have."""
+        """Build the index from operations whose events are known, each with its first and last trace position."""
         returned = sorted((write.return_us or _NEVER, first) for write, (first, _) in pinned)
         invoked = sorted((write.invoke_us, last) for write, (_, last) in pinned)
         self._returned_us = [at for at, _ in returned]
@@ -315,7 +343,7 @@ class _Windows:
         self._first.reverse()
 
     def of(self, operation: ObjectOperation) -> Span:
-        """The places between which the operation's event must be."""
+        """Return the exclusive bounds on the trace position of the operation's event."""
         assert operation.return_us is not None
         before = bisect_left(self._returned_us, operation.invoke_us)
         after = bisect_right(self._invoked_us, operation.return_us)
@@ -325,10 +353,11 @@ class _Windows:
 def _check_reads(
     events: Sequence[tuple[int, int]], reads: Sequence[ObjectOperation], windows: _Windows
 ) -> Iterator[Anomaly]:
-    """Match the reads of a path at a node with events, one to one; an anomaly for each read that is left without one.
+    """Match the reads of a path at a node one to one with events, and yield an anomaly for each unmatched read.
 
-    A response without a generation fits any event that the others leave. So does generation 0: after a tombstone was
-    forgotten, "nothing" is reported as 0, though the register continues above it.
+    `events` has (trace position, generation) pairs. A response without a generation fits any event that is left over.
+    So does a response with generation 0: after a tombstone is collected, clients get 0 although the register continues
+    above it.
     """
     places: defaultdict[int, list[int]] = defaultdict(list)
     for place, generation in sorted(events):
@@ -347,7 +376,10 @@ def _check_reads(
 
 
 def _unmatched(places: Sequence[int], reads: Sequence[ObjectOperation], windows: _Windows) -> list[ObjectOperation]:
-    """Match reads with events, one to one: each event goes to the read whose window ends first, which is optimal."""
+    """Match reads one to one with the events at these sorted trace positions, and return the unmatched reads.
+
+    Each event goes to the read whose window ends first, which is optimal.
+    """
     waiting = sorted(((*windows.of(read), number) for number, read in enumerate(reads)), reverse=True)
     open_now: list[tuple[int, int]] = []
     left = []

@@ -1,4 +1,4 @@
-"""The promises of shared buckets (docs/operate/cache.md), checked against the log of their origin.
+"""Checks the promises of shared buckets (docs/operate/cache.md) against the log of their origin.
 
 The origin has ordered the versions of each key, so nothing is searched. A response may fit several versions, as a 404
 does. It gets the oldest one that the promises allow, which leaves the most freedom to later responses.
@@ -18,18 +18,21 @@ from checker.operations import Operation
 from checker.verdict import Anomaly, Check
 
 VERSION: Final = "version"
-"""The function of a change in the origin's log. It takes no time."""
+"""The function name of an operation that records a change in the origin's log. Such a change is instant."""
 WRITES: Final = ("put", "copy", "delete")
 
 
 class Access(msgspec.Struct, frozen=True):
-    """An operation's argument and result together. Other functions than VERSION and WRITES are "read" and "list"."""
+    """The argument and the result of an operation on a shared bucket, decoded into one record.
+
+    The operation's function is "read", "list", "put", "copy", "delete", or "version" for a change at the origin.
+    """
 
     site: str = ""
     stamp: int | None = None
-    """Unique to a put or a copy, and stored in the object's metadata. A list does not show it."""
+    """The unique number of a put or copy, which is stored in the object's metadata. A list does not show it."""
     etag: str = ""
-    """Empty if there is no object."""
+    """The object's ETag, or "" if there is no object."""
     expected: str | None = None
     """The ETag that a conditional write is to replace."""
     ttl_us: int = 0
@@ -43,7 +46,11 @@ class _Shown(NamedTuple):
 
 
 class SharedCache(Model):
-    """Each site is one attachment of the origin."""
+    """The model for caches of a shared bucket: responses never go back, and lag by less than the TTL.
+
+    Conditional writes must be exact. The order of responses is checked for each site, meaning one attachment of the
+    origin.
+    """
 
     name = "shared-cache"
     promise = "A site's responses never go back, and lag the origin by less than the TTL; conditions are exact."
@@ -75,7 +82,7 @@ class SharedCache(Model):
 
 
 class _Origin:
-    """The versions of one key. In version 0, there is no object."""
+    """The successive versions of one key at the origin. In version 0, there is no object."""
 
     def __init__(self, log: Sequence[Operation]) -> None:
         self._versions = [Access(), *map(_access, log)]

@@ -1,4 +1,4 @@
-"""What each node answered, according to its own trace: acknowledged writes, reads and lists, in the node's order.
+"""Reads from each node's trace the writes, reads and lists that it answered, in the node's order.
 
 The section `history_options` of the manifest names these events. `served.py` checks the clients' histories against
 them.
@@ -22,26 +22,33 @@ from checker.trace.slots import HashName
 from checker.verdict import Anomaly
 
 OPERATIONS: Final = {"copy": "put", "tag": "amend"}
-"""The names of clients' operations in proposals, where they differ."""
+"""The name that proposals use for each kind of client operation, where the two names differ."""
 DECIDED: Final[dict[int | None, tuple[str, ...]]] = {
     NEVER_WRITTEN: ("unchanged",),
     GONE: ("unchanged",),
     CONFLICT: ("refused", "replayed"),
     PRECONDITION_FAILED: ("refused",),
 }
-"""Statuses of writes that failed because of what the replicas agreed that they found, and the outcomes behind each."""
+"""The traced outcomes that can explain each HTTP status of a refused write.
+
+These statuses are decisions: the write failed because of a state on which the replicas agreed.
+"""
 
 
 ProposalId = tuple[int | str, ...] | int | str | None
 
 
 class ScanEvents(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The events that show what replicas answered to lists, and had accepted by then (scans.py).
+    """The manifest's section `history_options.scans`, which names the replicas' events that scans.py checks.
 
-    `response` is the event of a response. One of the `steps` is taken for each change of what a replica has accepted,
-    and `lose` when it has lost everything. Then it answers no list until it is `back`. No two values of a path are
-    accepted with the same value in the field `stamp`. `hash` is that of the slots and of the responses' digests,
-    and `hash_tag` is as in `slot_of`.
+    Attributes:
+        response: The event with which a replica answers a list.
+        stamp: The field that identifies an accepted value. No two values of a path have the same stamp.
+        steps: The events that change what a replica has accepted.
+        lose: The event with which a replica loses its data. It must then answer no list until it has caught up.
+        back: The event with which the replica has caught up.
+        hash: The hash function for slots and for the digests of responses.
+        hash_tag: The hash tag for assigning paths to slots, as in `slot_of`.
     """
 
     response: str
@@ -54,14 +61,23 @@ class ScanEvents(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class ResponseEvents(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The events in a node's trace that account for its responses to clients (served.py).
+    """The manifest's section `history_options`, which names the trace events behind responses (served.py).
 
-    A write is decided by one of the `proposals`, and answered after an `acknowledgement` with the same value in the
-    field `known_by`. A read is answered after a `read`, or after the acknowledgement of a proposal whose operation is
-    `reading`. A page of a list is answered after a `list`. Other fields are named as in histories. Only the system
-    writes to paths that begin with `internal`. With one of the `acceptances`, a replica stores a write. A write-through
-    is answered after `archived`. A `read` may name its `replicas`, and in `write_replicas` how many a write needs.
-    Unless a path is deleted, it recognises the retry of a put for `remembered_writes` generations.
+    Fields of events that are not named here have the same names as in histories.
+
+    Attributes:
+        proposals: The events that decide a write.
+        acknowledgement: The event after which a proposal is answered.
+        known_by: The field that has the same value in a proposal and in its acknowledgement.
+        read: The event after which a read is answered. It may name the path's `replicas`.
+        reading: The `operation` of a proposal that only reads. Its acknowledgement counts as a read.
+        list: The event after which a page of a list is answered.
+        internal: The prefix of the paths that only the system writes.
+        acceptances: The events with which a replica stores a write.
+        archived: The event after which a write-through is answered.
+        write_replicas: The field of a read's event that says how many replicas a write needs.
+        remembered_writes: The number of generations for which a path recognises the retry of a put, unless it is
+            deleted.
     """
 
     proposals: tuple[str, ...]
@@ -79,7 +95,11 @@ class ResponseEvents(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     @classmethod
     def of(cls, manifest: Manifest) -> Self | None:
-        """The manifest's `history_options`, if it has any. Raises CannotCheck if they are wrong."""
+        """Parse the manifest's `history_options`, or return None if it has none.
+
+        Raises:
+            CannotCheck: The options are malformed, name an unknown event, or are combined with `[log]`.
+        """
         if not manifest.history_options:
             return None
         where = f"{manifest.path}: history_options"
@@ -98,7 +118,7 @@ class ResponseEvents(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Item(NamedTuple):
-    """A path on a page of a list, with its head."""
+    """An entry on a traced page of a list: a path, and a summary of its metadata record (head)."""
 
     path: str
     generation: int
@@ -121,7 +141,10 @@ class Page(NamedTuple):
 
 
 class TracedEvent(msgspec.Struct, gc=False):
-    """The fields of a trace line that are needed here. `known_by` links an acknowledgement to its proposal."""
+    """A trace event, reduced to the fields that are compared with clients' responses.
+
+    `known_by` links an acknowledgement to its proposal.
+    """
 
     event: str
     cause: tuple[str, ...] = ()
@@ -150,7 +173,10 @@ class TracedEvent(msgspec.Struct, gc=False):
 
 
 class Acknowledged(NamedTuple):
-    """A proposal that was answered, whether it took effect or not, and the place of the acknowledgement."""
+    """A proposal that a node answered, whether or not it took effect.
+
+    `place` is the position of the acknowledgement in the node's trace.
+    """
 
     place: int
     outcome: str
@@ -160,35 +186,38 @@ class Acknowledged(NamedTuple):
 
 
 class TracedResponses:
-    """What each node served, by its trace. A place orders the events of one node across all its incarnations."""
+    """Indexes of the writes, reads and lists that each node served, read from a run's traces.
+
+    A *place* is a position that orders the events of one node, also across restarts.
+    """
 
     def __init__(self, run: Path, responses: ResponseEvents) -> None:
         self.writes: defaultdict[tuple[str, str, str], list[Acknowledged]] = defaultdict(list)
-        """By node, path and write id."""
+        """The acknowledged writes, by (node, path, write id)."""
         self.made: defaultdict[tuple[str, str, int], list[Acknowledged]] = defaultdict(list)
-        """By node, path and generation."""
+        """The acknowledged writes that were not refused, by (node, path, generation that the client may get)."""
         self.reads: defaultdict[tuple[str, str, str], list[tuple[int, int]]] = defaultdict(list)
-        """Place and generation, by node, path and request id."""
+        """The (trace position, generation) of each read, by (node, path, request id)."""
         self.pages: defaultdict[tuple[str, str], list[tuple[int, Page]]] = defaultdict(list)
-        """Place and page, by node and request id."""
+        """The (trace position, page) of each page of a list, by (node, request id)."""
         self.nodes: set[str] = set()
         self.proposals: dict[tuple[str, ProposalId], TracedEvent] = {}
-        """By path and the value of `known_by`."""
+        """The proposals of all nodes, by (path, proposal id). The id is the event's `known_by`."""
         self.applied: defaultdict[tuple[str, int], list[TracedEvent]] = defaultdict(list)
-        """The proposals to make a generation, by path and generation. At most one of each was chosen."""
+        """The proposals to make each (path, generation). At most one in each list was chosen."""
         self.outcomes: defaultdict[tuple[str, str, str], list[tuple[int, str]]] = defaultdict(list)
-        """Place and outcome of each acknowledged write, by node, path and request id."""
+        """The (trace position, outcome) of each acknowledged write, by (node, path, request id)."""
         self.declined: dict[tuple[str, str, str], int] = {}
-        """The place of the last proposal not to apply a write, by node, path and request id, if there is an id."""
+        """The trace position of the last proposal not to apply a write, by (node, path, non-empty request id)."""
         self.requests: defaultdict[str, list[tuple[str, TracedEvent]]] = defaultdict(list)
-        """The events with each request id, and their nodes."""
+        """The (node, event) pairs that were traced under each request id."""
         self.replication: set[tuple[int, int]] = set()
-        """As reads had them: the number of replicas, and how many of them a write needs."""
+        """The (number of replicas, number that a write needs) pairs that occur in traced reads."""
         self._run, self._responses = run, responses
         self._join(self._read())
 
     def _read(self) -> list[tuple[str, int, TracedEvent]]:
-        """Record all events except the acknowledgements, which are returned."""
+        """Index all events except acknowledgements, and return those as (node, trace position, event)."""
         responses = self._responses
         acknowledged: list[tuple[str, int, TracedEvent]] = []
         kinds = (
@@ -246,12 +275,18 @@ class TracedResponses:
 
     @cached_property
     def accepted(self) -> dict[tuple[str, str | None], str]:
-        """A node that has stored a write, by path and write id. The traces are read again, as few runs need this."""
+        """The name of one node that has stored each write, by (path, write id).
+
+        Few runs need this, so the traces are read again on first use.
+        """
         events = _events(self._run, self._responses, self._responses.acceptances)
         return {(event.path, event.write_id): node for node, _, event in events if event.outcome in ("", "applied")}
 
     def returned(self, write: ObjectOperation) -> Sequence[Acknowledged]:
-        """What the node that answered acknowledged of this write: found by write id, or by the generation answered."""
+        """Return the acknowledgements of a write in the trace of the node that answered it.
+
+        They are found by write id if the traces have the client's id, and otherwise by the generation in the response.
+        """
         if write.is_id_traced:
             found = self.writes.get((write.node, write.path, write.sent_id), ())
         else:
@@ -260,13 +295,13 @@ class TracedResponses:
 
 
 def unserved(operation: ObjectOperation, text: str) -> Anomaly:
-    """The anomaly of an operation that the traces contradict."""
+    """Return a "served" anomaly for an operation that the traces contradict, with `text` as the explanation."""
     return operation.anomaly("served", text)
 
 
 @cache
 def _view(known_by: str, write_replicas: str) -> type[TracedEvent]:
-    """TracedEvent, with the names that the traces have for two of its fields."""
+    """Return a subclass of `TracedEvent` that reads these two fields from trace fields of the given names."""
     fields = [
         ("known_by", ProposalId, msgspec.field(default=None, name=known_by)),
         ("write_replicas", int, msgspec.field(default=0, name=write_replicas)),
@@ -275,7 +310,7 @@ def _view(known_by: str, write_replicas: str) -> type[TracedEvent]:
 
 
 def _events(run: Path, responses: ResponseEvents, kinds: Sequence[str]) -> Iterator[tuple[str, int, TracedEvent]]:
-    """The events of these kinds, with their nodes and places, in each node's order."""
+    """Yield (node, trace position, event) for each event of these kinds, in each node's order."""
     view, numbers = _view(responses.known_by, responses.write_replicas), count()
     for file in trace_files(run / "traces"):
         for event in select_events(file.path, kinds, view):

@@ -1,4 +1,4 @@
-"""Versions: each exists, with its content, from the generation that made it until a delete of it takes effect.
+"""Checks that each version exists from the generation that made it until a delete of it takes effect.
 
 A version is named by its generation, so a response about it at a generation is a fact about an interval. The null
 version has no such name: writes replace it, and it may come back, so only the traces can check it (contents.py).
@@ -11,18 +11,21 @@ from checker.history.amberio.operations import ObjectOperation
 from checker.history.amberio.order import GenerationOrder
 
 At = dict[int, tuple[int, ObjectOperation]]
-"""For each version a generation, and the operation whose response showed it."""
+"""A mapping from version ids to (generation, operation whose response showed the version's state there)."""
 
 
 def check(order: GenerationOrder) -> None:
-    """Check all responses about versions against each other, and against the deletes of versions."""
+    """Record anomalies where responses about a path's versions contradict each other or the deletes of versions."""
     alive, gone = _check_sightings(order)
     _check_gone(order, alive, gone)
     _check_current(order, alive)
 
 
 def _check_sightings(order: GenerationOrder) -> tuple[At, At]:
-    """For each version, the last generation at which it was seen, and the first at which it was gone."""
+    """Return two mappings by version: the last generation at which it existed, and the first at which it did not.
+
+    Record an anomaly for a version that was seen before it was made, or was missing without a delete.
+    """
     known = order.known
     alive: At = {version: (version, operation) for version, operation in known.made_versions.items()}
     gone: At = {}
@@ -48,7 +51,7 @@ def _check_sightings(order: GenerationOrder) -> tuple[At, At]:
 
 
 def _check_kept(order: GenerationOrder, sighting: Sighting) -> None:
-    """A version that no longer exists must have been deleted by its id, by a delete that had begun by then."""
+    """Record an anomaly if a version was missing before any delete of its id can have taken effect."""
     if not _may_be_gone(order, sighting.version, sighting.last, sighting.operation):
         made = order.known.made_versions[sighting.version]
         order.known.report(
@@ -61,7 +64,7 @@ def _check_kept(order: GenerationOrder, sighting: Sighting) -> None:
 
 
 def _may_be_gone(order: GenerationOrder, version: int, generation: int, reader: ObjectOperation) -> bool:
-    """Can a delete have removed this version by the time the reader found this generation?"""
+    """Return whether a delete can have removed this version by the time the reader found this generation."""
     for delete in order.known.version_deletes.get(version, ()):
         if delete.generation is None and delete.invoke_us <= returned_us(reader):
             return True
@@ -84,7 +87,7 @@ def _check_gone(order: GenerationOrder, alive: At, gone: At) -> None:
 
 
 def _check_current(order: GenerationOrder, alive: At) -> None:
-    """The current version is the newest one that exists."""
+    """Record an anomaly for each read that found a version current although a newer one must have existed."""
     known = order.known
     versions = sorted(alive)
     for (number, current), reader in known.currents.items():

@@ -18,9 +18,15 @@ SNIFFED_BYTES: Final = 64 * 1024
 
 
 def read_any(run_or_file: Path, model: Model, deadline_s: float = math.inf) -> tuple[History, list[str]]:
-    """A history for this model, and notes on how it was interpreted. A directory is a run of ours, or of Jepsen.
+    """Read a history in any supported format, and return it with notes on how it was interpreted.
 
-    Raises CannotCheck with the file and the line that is wrong, and if reading takes longer than `deadline_s`.
+    Args:
+        run_or_file: A history file, or the directory of a run of `tracegen` or Jepsen.
+        model: The model into whose functions Jepsen's operations are translated.
+        deadline_s: The number of seconds that reading may take.
+
+    Raises:
+        CannotCheck: Time ran out, or the file is unreadable or malformed. The message names the line that is wrong.
     """
     file = run_or_file
     if run_or_file.is_dir():

@@ -1,4 +1,4 @@
-"""Parses the files in which Jepsen keeps a history. Each yields its events: maps with `type`, `f`, `value` and so on.
+"""Parses Jepsen's history files into events, which are maps with `type`, `f`, `value` and so on.
 
 All values become JSON values: keywords and symbols are strings, sets are lists, and the keys of maps are strings.
 """
@@ -29,7 +29,7 @@ class Event(NamedTuple):
 
 
 class Malformed(Exception):
-    """What is wrong at a line, and what to do."""
+    """An error at a numbered line of a Jepsen history. The message says what is wrong and how to repair it."""
 
     def __init__(self, line: int, message: str) -> None:
         super().__init__(message)
@@ -37,7 +37,10 @@ class Malformed(Exception):
 
 
 def parser_for(beginning: str) -> Callable[[str], Iterator[Event]] | None:
-    """The parser for a text that begins so; None if it is not one of Jepsen's. Each raises Malformed."""
+    """Return the parser for a file that starts with this text, or None if it is in none of Jepsen's formats.
+
+    The parser takes the whole text, and raises `Malformed` for invalid input.
+    """
     if _JSON.match(beginning):
         return parse_json
     if not beginning.lstrip().startswith("{") and _LOG_LINE.search(beginning):
@@ -46,7 +49,11 @@ def parser_for(beginning: str) -> Callable[[str], Iterator[Event]] | None:
 
 
 def parse_json(text: str) -> Iterator[Event]:
-    """Objects in an array, or one after another."""
+    """Yield the events of a JSON history, whose objects are in an array or follow one another.
+
+    Raises:
+        Malformed: The text is not JSON, is cut short, or has a value that is not an object.
+    """
     decoder, lines, at = json.JSONDecoder(), _Lines(text), 0
     while (between := _BETWEEN_JSON.match(text, at)) and (start := between.end()) < len(text):
         try:
@@ -60,7 +67,13 @@ def parse_json(text: str) -> Iterator[Event]:
 
 
 def parse_log(text: str) -> Iterator[Event]:
-    """Lines of process, type, function and value, as in history.txt and jepsen.log. Other lines are ignored."""
+    """Yield the events in Jepsen's history.txt or jepsen.log, ignoring all other lines.
+
+    An event's line has a process, a type, a function and a value, as in `3 :invoke :write 4`.
+
+    Raises:
+        Malformed: An event's value is missing or is not EDN.
+    """
     lines = _Lines(text)
     for found in _LOG_LINE.finditer(text):
         process, kind, function, rest = found.groups()
@@ -75,7 +88,11 @@ def parse_log(text: str) -> Iterator[Event]:
 
 
 def parse_edn(text: str) -> Iterator[Event]:
-    """Maps in a vector or a list, or one after another."""
+    """Yield the events of an EDN history, whose maps are in a vector or a list, or follow one another.
+
+    Raises:
+        Malformed: The text is not EDN, is cut short, or has a value that is not a map.
+    """
     for line, value in _values(text, is_unwrapped=True):
         yield _event(line, value)
 
@@ -92,7 +109,7 @@ def _first_value(text: str) -> Any:
 
 
 class _Lines:
-    """The line numbers of rising positions in a text."""
+    """A converter from offsets in a text to line numbers. Offsets must be queried in ascending order."""
 
     def __init__(self, text: str) -> None:
         self._text, self._position, self._line = text, 0, 1
@@ -104,7 +121,7 @@ class _Lines:
 
 
 class _Open(NamedTuple):
-    """A collection whose end has not come yet; or, without a kind, a `#_` whose value has not."""
+    """An EDN collection that is not yet closed. If `kind` is "", it is a `#_` that awaits the value to discard."""
 
     kind: str
     position: int
@@ -119,9 +136,10 @@ def _lexer() -> Any:
 
 
 def _values(text: str, *, is_unwrapped: bool) -> Iterator[tuple[int, Any]]:
-    """The outermost values and their lines; if `is_unwrapped`, the items of an outermost vector or list instead.
+    """Parse EDN, and yield (line number, value) for each outermost value.
 
-    The library finds the tokens. Its parser knows no lines, and refuses tags such as #jepsen.history.Op.
+    If `is_unwrapped` is true, an outermost vector or list yields its items instead. Only the lexer of `edn_format` is
+    used, because its parser reports no lines and refuses tags such as #jepsen.history.Op.
     """
     lines, opened = _Lines(text), list[_Open]()
     for kind, value, position in _tokens(text):
@@ -153,7 +171,7 @@ def _values(text: str, *, is_unwrapped: bool) -> Iterator[tuple[int, Any]]:
 
 
 def _tokens(text: str) -> Iterator[tuple[str, Any, int]]:
-    """The kind, the JSON value and the position of each token."""
+    """Yield (kind, JSON value, offset) for each EDN token. Raise `Malformed` for text that is not EDN."""
     lexer = _lexer().clone()
     lexer.input(text)
     try:

@@ -41,7 +41,12 @@ class _Call(NamedTuple):
 
 
 def history_of(events: Iterable[Event], model: Model, deadline_s: float = math.inf) -> tuple[History, list[str]]:
-    """The history, and notes on how it was interpreted. Raises Malformed, and CannotCheck at the deadline."""
+    """Convert Jepsen's events into a history for this model, and return it with notes on its interpretation.
+
+    Raises:
+        Malformed: Invocations and completions do not pair up, or the events do not suit the model.
+        CannotCheck: Reading the events took more than `deadline_s` seconds.
+    """
     calls, of_nemesis = _paired(events, time.monotonic() + deadline_s)
     if (
         model.functions
@@ -61,7 +66,10 @@ def history_of(events: Iterable[Event], model: Model, deadline_s: float = math.i
 
 
 def _paired(events: Iterable[Event], end_s: float) -> tuple[list[_Call], list[tuple[str, int]]]:
-    """The calls of clients, and the function and time of each event of the nemesis."""
+    """Pair invocations with completions, and return the clients' calls and the nemesis's events.
+
+    Each event of the nemesis is (function, time in microseconds). `end_s` is a deadline on the monotonic clock.
+    """
     calls: list[_Call] = []
     of_nemesis: list[tuple[str, int]] = []
     pending: dict[str, int] = {}
@@ -98,7 +106,10 @@ def _require_same(invocation: Event, completion: Event) -> None:
 
 
 def _has_independent_keys(calls: Sequence[_Call]) -> bool:
-    """Is each argument a pair, though that of a plain `cas` would be one anyway?"""
+    """Return whether every argument is a [key value] pair, as `jepsen.independent` writes it.
+
+    Plain `cas` calls alone are no evidence, because their arguments are pairs anyway.
+    """
     if not all(isinstance(call.argument, list) and len(call.argument) == 2 for call in calls):
         return False
     return any(call.function != "cas" or isinstance(call.argument[1], list) for call in calls)
@@ -140,14 +151,20 @@ def _operation(call: _Call, model: Model, is_keyed: bool) -> Operation:
 
 
 def _steps(value: Any) -> Any:
-    """A transaction with our names of its steps. The model's signature refuses what is none."""
+    """Return a transaction with its steps "r" and "w" renamed to "read" and "write".
+
+    A value that is not a transaction is returned unchanged, for the model's signature to refuse.
+    """
     if not isinstance(value, list) or not all(isinstance(step, list) and step for step in value):
         return value
     return [[_STEPS.get(str(kind), kind), *rest] for kind, *rest in value]
 
 
 def _opening(operations: Sequence[Operation]) -> Operation | None:
-    """Jepsen sets its bank up before the history begins."""
+    """Return a synthetic `open` operation with the balances of a bank's first read.
+
+    Jepsen sets its bank up before the history begins. Return None if there is an `open` already, or no read.
+    """
     if any(each.function == "open" for each in operations):
         return None
     first = next((each for each in operations if each.function == "read" and each.result), None)
@@ -155,7 +172,10 @@ def _opening(operations: Sequence[Operation]) -> Operation | None:
 
 
 def _faults(events: Sequence[tuple[str, int]]) -> Iterator[Fault]:
-    """The nemesis has two events for each of its operations. A `start-x` lasts until its `stop-x`."""
+    """Yield the faults that the nemesis's (function, time in microseconds) events describe.
+
+    The nemesis has two events for each of its operations. A `start-x` lasts until its `stop-x`.
+    """
     begun: dict[str, int] = {}
     for (function, start_us), (_, end_us) in zip(events[::2], events[1::2], strict=False):
         if function.startswith("start"):

@@ -21,7 +21,7 @@ _Steps = list[tuple[Literal["append", "read"], Value, Value | list[Value] | None
 
 
 class AppendLists(Model):
-    """Transactions at one isolation level."""
+    """The model that checks transactions of list appends and list reads against an isolation level, as Elle does."""
 
     functions: ClassVar = {"txn": Signature(_Steps, _Steps)}
     per_key = False
@@ -43,10 +43,12 @@ class AppendLists(Model):
 
 @dataclass(slots=True)
 class _List:
-    """What is known of one list. Transactions are positions in the history.
+    """The appends and reads of one list. A transaction is identified by its index in the history.
 
-    Each of `reads` is a reader, what it saw, and how many values came before its own appends.
-    `order` is the longest read, and `observer` its transaction.
+    Attributes:
+        reads: A (reader, values seen, number of values before the reader's own appends) triple for each read.
+        order: The values of the longest read.
+        observer: The transaction that made the longest read.
     """
 
     writers: dict[Value, int] = field(default_factory=dict)
@@ -108,7 +110,7 @@ class _Analysis:
         known.appends.setdefault(number, []).append(value)
 
     def _bad_order(self, key: Value, known: _List) -> Anomaly | None:
-        """What is wrong with the longest read. The transactions in it are noted as committed."""
+        """Return the first anomaly in a list's longest read, or None. Mark the writers of its values as committed."""
         reader = known.observer
         if len(set(known.order)) < len(known.order):
             return self._anomaly("duplicate", f"A read of {key} has a value twice.", reader)
@@ -176,7 +178,10 @@ class _Analysis:
             yield from self._anti_dependencies(key, known, unread)
 
     def _anti_dependencies(self, key: Value, known: _List, unread: dict[int, Value]) -> Iterator[Dependency]:
-        """A read precedes the next append; a read of the whole order precedes all appends that were never read."""
+        """Yield the rw edges of a list, which order each read before the first append that it did not see.
+
+        A read of the whole known order precedes all appends that were never read (`unread`: a value by transaction).
+        """
         junction, updater = next(self._junctions), None
         for reader, _, length in known.reads:
             if length < len(known.order):
@@ -218,7 +223,11 @@ class _Analysis:
 
 
 def _steps(transaction: Operation) -> Any:
-    """The steps as they were answered, or else as they were asked. Raises CannotCheck if they are malformed."""
+    """Return a transaction's steps: its result if it succeeded, and otherwise its argument.
+
+    Raises:
+        CannotCheck: A step is malformed, or the result does not match the argument.
+    """
     steps = transaction.result if transaction.outcome == "ok" else transaction.argument
     if len(steps) != len(transaction.argument):
         raise CannotCheck(f"{transaction} must return one step for each step of its argument")

@@ -1,4 +1,4 @@
-"""Transfers between accounts, as in Jepsen's bank test. Snapshot isolation keeps its invariants; less does not."""
+"""Checks transfers between accounts, as Jepsen's bank test does. Its invariants need snapshot isolation."""
 
 from collections.abc import Iterator, Sequence
 from typing import ClassVar, TypedDict
@@ -13,7 +13,10 @@ _Transfer = TypedDict("_Transfer", {"from": Value, "to": Value, "amount": int})
 
 
 class Bank(Model):
-    """Reads of all balances may be stale, but must be consistent."""
+    """The model of a bank, in which each read must show all accounts, the opening total and no overdraft.
+
+    Reads may be stale. The history needs an `open` operation with the initial balances.
+    """
 
     name = "bank"
     promise = "Every read has all accounts, the same total, and no negative balance."

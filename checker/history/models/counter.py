@@ -1,4 +1,4 @@
-"""A counter, checked by bounds as in Jepsen: to decide which additions make up a sum is NP-complete."""
+"""Checks a counter by bounds, as Jepsen does, because deciding which additions make up a sum is NP-complete."""
 
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
@@ -12,7 +12,11 @@ from checker.verdict import Anomaly
 
 
 class Counter(Model):
-    """Additions of any sign, and reads."""
+    """The model of a counter, whose reads must include all acknowledged additions and none that had not begun.
+
+    Additions may be negative. Only the lower and upper bound of each read are checked. If no addition is negative,
+    reads must also never decrease.
+    """
 
     name = "counter"
     promise = "A read counts every addition acknowledged before it, and at most those that had begun."
@@ -40,13 +44,13 @@ class _Sums:
         self._totals = [0, *accumulate(addition.argument for _, addition in self._timed)]
 
     def before(self, time_us: float) -> tuple[int, list[Operation]]:
-        """The total, and its last addition if it has one."""
+        """Return the sum of the additions that count before this time, and a list with the last of them, if any."""
         count = bisect_left(self._timed, time_us, key=lambda each: each[0])
         return self._totals[count], [self._timed[count - 1][1]] if count else []
 
 
 def _beyond_bound(additions: Sequence[Operation], reads: Sequence[Operation], sign: int) -> Iterator[Anomaly]:
-    """Reads below the lower bound if `sign` is 1, above the upper one if it is -1."""
+    """Yield an anomaly for each read below its lower bound (`sign` is 1) or above its upper bound (-1)."""
     certain = _Sums((each.latest_us, each) for each in additions if each.argument * sign > 0)
     possible = _Sums((each.invoke_us, each) for each in additions if each.argument * sign < 0)
     name, limit = ("count-too-low", "at least") if sign > 0 else ("count-too-high", "at most")

@@ -16,7 +16,12 @@ from checker.verdict import Anomaly
 
 
 class KeyValue(SequentialModel):
-    """Each key begins empty. With `seen`, which is sorted, the state None is any string that none begins with."""
+    """The model in which each key is a linearizable string, initially empty, with `get`, `put` and `append`.
+
+    Args:
+        seen: The sorted results of all gets, which `check` supplies to prune its search. Every string that is a prefix
+            of none of them is then represented by the state None.
+    """
 
     name = "kv"
     promise = "Each key is a linearizable string with get, put and append."

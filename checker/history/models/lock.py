@@ -14,7 +14,10 @@ from checker.verdict import Anomaly
 
 
 class Lease(Model):
-    """A lock that may expire at any time, so that only its tokens protect the resource."""
+    """The model of a lock that may expire at any time, so that only its fencing tokens protect the resource.
+
+    Each grant must have a higher token than earlier grants, and the resource must never go back to an older token.
+    """
 
     name = "lock:lease"
     promise = "Each grant has a higher token than all before it, and the resource never goes back to an older token."
@@ -43,7 +46,7 @@ class Lease(Model):
 
 
 class Lock(Lease):
-    """A lock that is held until it is released."""
+    """The model of a lock with fencing tokens, as in `Lease`, that has only one holder until it is released."""
 
     name = "lock"
     promise = f"The lock has one holder at a time. {Lease.promise}"

@@ -18,7 +18,10 @@ from checker.verdict import Anomaly
 
 
 class LongFork(Model):
-    """Transactions that write keys, or read a group of keys, or both."""
+    """The model that forbids two reads of the same keys to see their writes in opposite orders.
+
+    A transaction may write keys, read a group of keys, or both. Each key must be written only once.
+    """
 
     name = "long-fork"
     promise = "All reads of a group of keys agree on the order in which these were written."
@@ -46,7 +49,7 @@ class LongFork(Model):
 
 
 def _reads(transaction: Operation) -> dict[Value, Value | None]:
-    """What it found at each key that it read before writing it."""
+    """Return the value that a transaction found at each key whose first step in the transaction is a read."""
     first: dict[Value, tuple[str, Value | None]] = {}
     for kind, key, value in transaction.result:
         first.setdefault(key, (kind, value))

@@ -10,7 +10,10 @@ from checker.operations import Operation
 
 
 class Mutex(SequentialModel):
-    """An attempt that is turned down is `failed`."""
+    """The model of a linearizable mutex, in which successful `acquire` and `release` operations alternate.
+
+    Record an attempt that was turned down with the outcome "failed".
+    """
 
     name = "mutex"
     promise = "Each key is a linearizable mutex: acquisitions and releases alternate."

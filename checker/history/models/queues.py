@@ -18,7 +18,10 @@ from checker.verdict import Anomaly
 
 
 class AtLeastOnceQueue(Model):
-    """Any order, and duplicates. Only a drain shows that a value is lost."""
+    """The model of a queue that delivers every acknowledged value at least once, in any order.
+
+    The history should end with a `drain`, because only a drain can show that a value is lost.
+    """
 
     name = "queue:at-least-once"
     promise = "Every acknowledged value is delivered, and nothing is invented."
@@ -58,7 +61,7 @@ class AtLeastOnceQueue(Model):
 
 
 class UnorderedQueue(AtLeastOnceQueue):
-    """Any order, without duplicates."""
+    """The model of a queue that delivers every acknowledged value exactly once, in any order."""
 
     name = "queue:unordered"
     promise = "Every acknowledged value is delivered exactly once, and nothing is invented."
@@ -66,7 +69,7 @@ class UnorderedQueue(AtLeastOnceQueue):
 
 
 class FifoQueue(UnorderedQueue):
-    """First in, first out."""
+    """The model of a linearizable first-in, first-out queue of unique values."""
 
     name = "queue"
     promise = "Each key is a linearizable first-in, first-out queue."
@@ -74,9 +77,10 @@ class FifoQueue(UnorderedQueue):
 
 
 class _Contents:
-    """Until when each acknowledged value was certainly in the queue.
+    """The time until which each acknowledged value was certainly in the queue, and the checks that use it.
 
-    The earliest dequeues of unknown outcome are credited with the oldest undelivered values, which excuses the most.
+    The earliest dequeues of unknown outcome are assumed to have taken the oldest undelivered values, which is the most
+    lenient assumption.
     """
 
     def __init__(
@@ -93,7 +97,7 @@ class _Contents:
         self._until_us |= {value: each.invoke_us for value, each in deliveries.items()}
 
     def remove_lost(self, drain: Operation) -> Iterator[Anomaly]:
-        """Report the values that the last drain should have found, and leave them out of the other checks."""
+        """Yield an anomaly for each value that the last drain wrongly missed, and exclude it from other checks."""
         for value in self.undelivered:
             if self._enqueues[value].latest_us < drain.invoke_us and self._until_us[value] > drain.latest_us:
                 del self._until_us[value]
@@ -101,7 +105,7 @@ class _Contents:
                 yield Anomaly("lost-write", text, (self._enqueues[value], drain))
 
     def overtaken(self, drains: Sequence[Operation]) -> Iterator[Anomaly]:
-        """Values that were delivered while an older one was still queued."""
+        """Yield an anomaly for each value that was delivered while an older value was still queued."""
         longest = self._longest_staying()
         pairs = [
             (older, self._enqueues[value])
@@ -116,7 +120,7 @@ class _Contents:
             yield Anomaly("out-of-order", text, self._with_deliveries([older, newer]))
 
     def falsely_empty(self, empty: Sequence[Operation]) -> Iterator[Anomaly]:
-        """Operations that found nothing, although at each moment some value was queued."""
+        """Yield an anomaly for each operation that found the queue empty, though it never was during the call."""
         longest = self._longest_staying()
         for each in empty:
             cover: list[Operation] = []
@@ -149,7 +153,10 @@ def _delivered(operation: Operation) -> Sequence[Value]:
 
 
 def _unknown_removals_us(operations: Sequence[Operation]) -> Iterator[float]:
-    """From when a first, second, … value may have been taken without any client learning of it. It never ends."""
+    """Yield the earliest times at which operations of unknown outcome can have removed 1, 2, 3, ... values.
+
+    The iterator is endless: once those operations are used up, it yields infinity.
+    """
     for each in operations:
         if each.outcome == "unknown" and each.function != "enqueue":
             yield from repeat(each.invoke_us) if each.function == "drain" else [each.invoke_us]

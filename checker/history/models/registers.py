@@ -24,7 +24,10 @@ _UNSEEN: Final = object()  # stands for every value that no operation mentions a
 
 
 class Register(SequentialModel):
-    """Reads and writes."""
+    """The model in which each key is a linearizable register, initially None, with `read` and `write`.
+
+    The check is much faster if no value is written twice to a key.
+    """
 
     name = "register"
     promise = "Each key is a linearizable register."
@@ -53,7 +56,10 @@ class Register(SequentialModel):
 
 
 class CasRegister(Register):
-    """Reads, writes and compare-and-set."""
+    """The model of a linearizable register with `read`, `write` and compare-and-set.
+
+    The function `cas` takes `[expected, new]`, and returns whether the comparison succeeded.
+    """
 
     name = "cas-register"
     promise = "Each key is a linearizable register with compare-and-set."
@@ -83,7 +89,10 @@ class CasRegister(Register):
 
 
 class _Chains:
-    """A history of unique values. A value's proof is the first "ok" operation to show that the register has held it."""
+    """The analysis of a register whose values are unique, so that compare-and-set links them into chains.
+
+    The *proof* of a value is the first successful operation to show that the register has held the value.
+    """
 
     def __init__(self, operations: Sequence[Operation], writers: Mapping[Hashable, Operation]) -> None:
         self._operations = operations
@@ -101,7 +110,7 @@ class _Chains:
         self._effective = certain + [each for each in self._uncertain if _value(each) in self._proofs]
 
     def anomalies(self) -> Iterator[Anomaly]:
-        """Only the first one counts: each check relies on those before it."""
+        """Yield the anomalies that need no search. Take only the first: each check assumes that earlier ones passed."""
         for value, proof in self._proofs.items():
             if bad_origin(value, proof, self._writers.get(value)) and (
                 found := _origin(value, proof, self._operations)
@@ -116,7 +125,11 @@ class _Chains:
         yield from self._false_failures()
 
     def with_proofs(self, anomaly: Anomaly) -> Anomaly:
-        """The anomaly, with proofs that its "unknown" operations took effect and other writes of its values did not."""
+        """Return the anomaly with a witness that is extended to stand on its own.
+
+        The added operations prove that the witness's operations of unknown outcome took effect, and that other attempts
+        to write its values did not.
+        """
         proofs = [self._proofs[_value(each)] for each in anomaly.witness if each.outcome == "unknown"]
         values = {_value(each) for each in anomaly.witness}
         values |= {_seen(each) for each in map(self._writers.get, values) if each and each.function == "cas"}
@@ -124,7 +137,7 @@ class _Chains:
         return replace(anomaly, witness=(*anomaly.witness, *proofs, *attempts))
 
     def explain_failures(self) -> bool:
-        """Whether an order explains the failed comparisons, too.
+        """Return whether some order of the operations also explains every compare-and-set that returned false.
 
         The state counts the operations that have yet to see the value, so the search never overwrites it too early.
         """
@@ -148,7 +161,7 @@ class _Chains:
         return Search(machine, list(self._simplified())).run([Configuration((None, observers[None]))]) is None
 
     def _simplified(self) -> Iterator[Operation]:
-        """An equivalent history with fewer choices."""
+        """Yield the operations of an equivalent history that leaves the search fewer choices."""
         yield from self._failures
         for each in self._effective:
             proof = each if each.function == "read" else self._proofs[_value(each)]
@@ -200,14 +213,14 @@ def _is_failed_cas(operation: Operation) -> bool:
 
 
 def _value(operation: Operation) -> Any:
-    """What the register holds after the operation has succeeded."""
+    """Return the value that the register holds after the operation has succeeded."""
     if operation.function == "cas":
         return operation.argument[1]
     return operation.result if operation.function == "read" else operation.argument
 
 
 def _seen(operation: Operation) -> Any:
-    """What a read returned, or a comparison expected."""
+    """Return the value that a read returned, or that a compare-and-set expected."""
     return operation.result if operation.function == "read" else operation.argument[0]
 
 
@@ -226,7 +239,10 @@ def _origin(value: Hashable, reader: Operation, operations: Sequence[Operation])
 
 
 def _disorder(witness: Sequence[Operation]) -> Anomaly:
-    """Explain operations, sorted by invocation, that force each of two values before the other."""
+    """Return a "stale-read" anomaly for operations that force each of two values to precede the other.
+
+    The operations must be sorted by invocation.
+    """
     last = witness[-1]
     newer = [each for each in witness if _value(each) != _value(last) and each.latest_us < last.invoke_us]
     if last.function == "read" and newer and all(each.function != "cas" for each in witness):

@@ -13,12 +13,18 @@ Ranked = tuple[float, Operation]
 
 
 def successful(operations: Iterable[Operation], *functions: str) -> list[Operation]:
-    """The "ok" operations of these functions."""
+    """Return the operations of the named functions whose outcome is "ok", in their given order."""
     return [each for each in operations if each.outcome == "ok" and each.function in functions]
 
 
 def unique_writes(operations: Iterable[Operation], function: str) -> dict[Value, Operation]:
-    """The operations of a function by their argument. Raises CannotCheck if two share one and neither was refused."""
+    """Return the operations of one function, keyed by their argument, which is the value written.
+
+    If several have the same value, the one that did not fail is returned.
+
+    Raises:
+        CannotCheck: Two operations have the same value, and neither failed.
+    """
     writes: dict[Value, Operation] = {}
     for each in operations:
         if each.function == function:
@@ -31,7 +37,11 @@ def unique_writes(operations: Iterable[Operation], function: str) -> dict[Value,
 
 
 def bad_origin(value: object, reader: Operation, write: Operation | None) -> Anomaly | None:
-    """The anomaly, if `reader` cannot have seen `value` from `write`, the only operation that tried to write it."""
+    """Return an anomaly if no write can be the source of the value that `reader` saw, and otherwise None.
+
+    `write` is the only operation that tried to write the value. The anomaly is "garbage-read" if `write` is None,
+    "aborted-read" if it failed, and "future-read" if it began after the reader had returned.
+    """
     if write is None:
         return Anomaly("garbage-read", f"#{reader.id} saw {brief(value)}, which no operation wrote.", (reader,))
     if write.outcome == "failed":
@@ -42,7 +52,7 @@ def bad_origin(value: object, reader: Operation, write: Operation | None) -> Ano
 
 
 class Highest:
-    """Finds the operation of highest rank among those that have returned by some time."""
+    """An index of (rank, operation) pairs that finds the highest-ranked operation to return before a given time."""
 
     def __init__(self, ranked: Iterable[Ranked]) -> None:
         by_return = sorted(ranked, key=lambda each: each[1].latest_us)
@@ -50,13 +60,17 @@ class Highest:
         self._highest = list(accumulate(by_return, _higher))
 
     def above(self, rank: float, before_us: float) -> Operation | None:
-        """The highest of those that returned before this time, if it is higher than `rank`."""
+        """Return the highest-ranked operation that returned before `before_us`, or None unless it exceeds `rank`."""
         count = bisect_left(self._times_us, before_us)
         return self._highest[count - 1][1] if count and self._highest[count - 1][0] > rank else None
 
 
 def inversions(ranked: Sequence[Ranked]) -> Iterator[tuple[Operation, Operation]]:
-    """Pairs of which the first returned before the second began, although it has the higher rank."""
+    """Yield (earlier, later) pairs of operations whose ranks contradict real time.
+
+    The earlier operation returned before the later one began, but has the higher rank. `ranked` has (rank, operation)
+    pairs. Each later operation is reported once, with the highest-ranked earlier one.
+    """
     highest = Highest(ranked)
     for rank, later in ranked:
         if earlier := highest.above(rank, later.invoke_us):

@@ -1,9 +1,10 @@
 """Transactions that write unique values to registers and read them, checked as Elle does (see cycles.py).
 
-A read names the transaction that wrote its value, but nothing shows the whole order of a register's versions. Only what
-is certain is used: the initial state comes first, and a write follows what its transaction has read of that key; for
-strict serializability, also what any transaction had there that returned before. So an anomaly is real, but some go
-unnoticed: to decide is NP-complete (Papadimitriou, JACM 26, 1979). `append` finds more.
+A read identifies the transaction that wrote its value, but nothing shows the whole order of a register's versions. The
+model uses only what is certain: the initial state comes first, and a write follows the version that its transaction has
+read. For strict serializability, a write also follows the versions that were read or written by transactions that had
+already returned. Every reported anomaly is therefore real, but some go unnoticed, because the full problem is
+NP-complete (Papadimitriou, JACM 26, 1979). The model `append` finds more.
 """
 
 from collections import defaultdict
@@ -22,7 +23,7 @@ TRANSACTION: Final = Signature(_Steps, _Steps)
 
 
 class RwRegisters(Model):
-    """Transactions at one isolation level."""
+    """The model that checks transactions of register reads and writes against an isolation level, as Elle does."""
 
     functions: ClassVar = {"txn": TRANSACTION}
     per_key = False
@@ -43,7 +44,11 @@ class RwRegisters(Model):
 
 
 def steps_of(transaction: Operation) -> Any:
-    """The steps as they were answered, or else as they were asked. Raises CannotCheck if these do not agree."""
+    """Return a transaction's [kind, key, value] steps: its result if it succeeded, and otherwise its argument.
+
+    Raises:
+        CannotCheck: The result does not match the argument, or a step writes null.
+    """
     steps = transaction.result if transaction.outcome == "ok" else transaction.argument
     asked, answered = (
         [(kind, key, kind == "write" and value) for kind, key, value in each] for each in (transaction.argument, steps)
@@ -55,10 +60,12 @@ def steps_of(transaction: Operation) -> Any:
 
 @dataclass(slots=True)
 class _Register:
-    """What is known of one register. Transactions are positions in the history, and a version is its value.
+    """The writes and reads of one register. A transaction is its index in the history, and a version its value.
 
-    `last` has the version that each transaction has left or last seen. `readers` are those that have read a version
-    of another transaction, or the initial one, None.
+    Attributes:
+        last: The version that each transaction last wrote or read.
+        readers: For each version, the transactions that read it before any write of their own. None is the initial
+            version.
     """
 
     writers: dict[Value, int] = field(default_factory=dict)
@@ -74,9 +81,12 @@ class _Analysis:
         self._registers = defaultdict[Value, _Register](_Register)
         self._committed = {number for number, each in enumerate(transactions) if each.outcome == "ok"}
         self._proofs: dict[int, int] = {}
-        """For a transaction of unknown outcome that has committed, one that has read from it."""
+        """A reader of each transaction whose write was read. It proves a commit whose outcome is unknown."""
         self._evidence: dict[Dependency, tuple[Value | None, int | None]] = {}
-        """For ww and rw, the earlier version, and the transaction that shows its order; None for the initial one."""
+        """The (earlier version, transaction that shows the order) of each ww and rw edge.
+
+        The initial version is None, and needs no such transaction.
+        """
 
     def anomalies(self) -> Iterator[Anomaly]:
         for number, transaction in enumerate(self._transactions):
@@ -112,7 +122,10 @@ class _Analysis:
                     known.last[number] = value
 
     def _bad_reads(self, key: Value, known: _Register) -> Iterator[Anomaly]:
-        """Reports and forgets the reads of versions that were never committed."""
+        """Yield an anomaly for each version that was read without being committed, and discard its reads.
+
+        The writers of all other versions that were read are marked as committed.
+        """
         for value in [value for value in known.readers if value is not None]:
             reader, writer = known.readers[value][0], known.writers.get(value)
             read = f"{self._name(reader)} read {brief(value)} in {key}"
@@ -149,7 +162,7 @@ class _Analysis:
                 yield edge
 
     def _successions(self, known: _Register) -> Iterator[tuple[Value | None, int, int | None]]:
-        """A version, a transaction that has written a later one, and the transaction that shows this."""
+        """Yield (version, transaction that wrote a later version, transaction that shows this order or None)."""
         writers = [number for number in known.written if number in self._committed]
         found = [
             (value, reader, reader)
@@ -164,7 +177,10 @@ class _Analysis:
         yield from ((None, writer, None) for writer in writers if writer not in followers)
 
     def _successions_in_time(self, known: _Register, writers: list[int]) -> Iterator[tuple[Value, int, int]]:
-        """For each writer, the latest versions of the transactions that had returned when it began."""
+        """Yield the orderings that real time implies, as (version, later writer, transaction that shows the order).
+
+        Each writer follows the latest versions among the transactions that had returned when it began.
+        """
         versions = {known.written[writer] for writer in writers}
         last = ((n, value) for n, value in known.last.items() if value in versions and n in self._committed)
         returned = [(self._transactions[n].latest_us, n, value) for n, value in last]

@@ -19,7 +19,7 @@ from checker.verdict import Anomaly
 
 
 class SessionGuarantee(StrEnum):
-    """What a session can rely on."""
+    """A session guarantee of Terry et al. (PDIS 1994): a promise about the writes that one client observes."""
 
     READ_YOUR_WRITES = "read-your-writes"
     MONOTONIC_READS = "monotonic-reads"
@@ -28,7 +28,7 @@ class SessionGuarantee(StrEnum):
 
 
 class _Reason(NamedTuple):
-    """Why a write must be known: by a guarantee, after an operation, which may have had a reason of its own."""
+    """The guarantee and the operation that oblige a session to know of a write. `before` chains earlier reasons."""
 
     guarantee: SessionGuarantee
     operation: Operation
@@ -42,11 +42,14 @@ class _Reason(NamedTuple):
 
 
 _Known = dict[str, dict[Value, _Reason]]
-"""By key and value, the writes that must be known. The inner dictionaries are shared, and never changed."""
+"""The writes that must be known, as {key: {value: reason}}. Inner dictionaries are shared and never changed."""
 
 
 class Sessions(Model):
-    """Reads and writes of any keys, with some of the guarantees."""
+    """The model that checks session guarantees, by default all four, over reads and writes of all keys.
+
+    Each client is one session, so its operations must not overlap. The values written to a key must be unique.
+    """
 
     functions: ClassVar = {"read": Signature(result=Value | None), "write": Signature(Value)}
     per_key = False
@@ -72,12 +75,13 @@ class _Analysis:
             by_key[each.key].append(each)
         self._writes = {key: unique_writes(own, "write") for key, own in by_key.items()}
         self._for_reads = defaultdict[str, _Known](dict)
+        """The writes that each session's next read must know of."""
         self._for_writes = defaultdict[str, _Known](dict)
-        """By session, what its next read must know, and what any read must that knows its next write."""
+        """The writes that any read must know of if it knows of a session's next write, by session."""
         self._with_write: dict[tuple[str, Value], _Known] = {}
         self._last_writes: dict[tuple[str, str], Value] = {}
         self._order = defaultdict[str, dict[tuple[Value, Value], _Reason | None]](dict)
-        """By key, pairs of values in their order. A reason ends with the read that shows it."""
+        """The (earlier, later) pairs of each key's values. A pair's reason ends with the operation that shows it."""
 
     def anomalies(self) -> Iterator[Anomaly]:
         _require_sessions(self._operations)

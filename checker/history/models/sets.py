@@ -13,7 +13,7 @@ from checker.verdict import Anomaly
 
 
 class GrowOnlySet(Model):
-    """Additions of unique values, and reads of the whole set."""
+    """The model of a linearizable set, in which `add` inserts a unique value and `read` returns all values."""
 
     name = "set"
     promise = "Each key is a linearizable set: a value that was acknowledged or read is in every later read."
@@ -48,7 +48,10 @@ class GrowOnlySet(Model):
 def _missing(
     reads: Sequence[Operation], additions: Mapping[Value, Operation], proofs: Mapping[Value, Operation]
 ) -> Iterator[Anomaly]:
-    """One anomaly for each value that a read lacks after its proof, the first operation to show it, has returned."""
+    """Yield one anomaly for each value that a read lacks although the value was known to be in the set.
+
+    `proofs` has, for each value, the first operation whose return showed that the value was in the set.
+    """
     due = sorted(proofs, key=lambda value: proofs[value].latest_us)
     due_us = [proofs[value].latest_us for value in due]
     began_us = {value: additions[value].invoke_us for value in proofs}

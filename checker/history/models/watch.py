@@ -14,7 +14,11 @@ _Event = tuple[int, Value]
 
 
 class Watch(Model):
-    """Writes of unique values, and watchers that report the events after a revision."""
+    """The model of a change feed, whose watchers must see each write exactly once, in the order of revisions.
+
+    `write` takes a unique value, and returns its revision. `watch` and `catch-up` take a revision, and return the later
+    (revision, value) events. A `watch` may stop at any point, but a `catch-up` must end up to date.
+    """
 
     name = "watch"
     promise = "Watchers see every acknowledged write exactly once, in the order of revisions, which follows real time."
@@ -64,7 +68,7 @@ def _conflicts(proofs: Mapping[_Event, Operation]) -> Iterator[Anomaly]:
 
 
 def _positions(watch: Operation) -> list[int]:
-    """Where a watcher started, and each revision that it received."""
+    """Return the revision after which a watcher started, followed by each revision that it received."""
     return [watch.argument, *(revision for revision, _ in watch.result)]
 
 

@@ -43,7 +43,7 @@ PIECE_BYTES_MAX: Final = 64 * 1024 * 1024
 
 
 class Piece(NamedTuple):
-    """The bytes that `yes LABEL | head -c SIZE` prints."""
+    """A piece of a test body: a label and a newline, repeated to a size, as by `yes LABEL | head -c SIZE`."""
 
     label: str
     size_bytes: Annotated[int, msgspec.Meta(ge=0, le=PIECE_BYTES_MAX)]
@@ -53,50 +53,54 @@ Body = tuple[Piece, ...]
 
 
 def content(body: Body) -> bytes:
-    """The bytes of a body."""
+    """Return the bytes of a body, by expanding and concatenating its pieces."""
     return b"".join((f"{label}\n".encode() * (size // (len(label) + 1) + 1))[:size] for label, size in body)
 
 
 def digest(payload: bytes) -> str:
-    """What a history keeps of bytes that were received: their SHA-256, in hex."""
+    """Return the SHA-256 of the bytes in hex, which histories record in place of a received body."""
     return hashlib.sha256(payload).hexdigest()
 
 
 @lru_cache(maxsize=4096)
 def body_digest(body: Body) -> str:
-    """The digest that a read of this body has."""
+    """Return the SHA-256, in hex, of the bytes that a body's pieces expand to."""
     return digest(content(body))
 
 
 class Request(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """A request. `key` is the prefix of a list. ETags have no quotes."""
+    """An S3 request as a history records it. In a list request, `key` is the prefix. ETags have no quotes."""
 
     action: Action
     key: str = ""
     body: Body = ()
-    """What is sent; for a copy or a completion, what the result must be. No body is written to a key twice."""
+    """The body to send, or the expected result of a copy or completion. No body is written to a key twice."""
     if_match: str = ""
     if_none_match: bool = False
     range: Annotated[str, msgspec.Meta(pattern=r"^(\d+-\d*|-[1-9]\d*)?$")] = ""
     version: str = ""
     source: str = ""
     keys: tuple[str, ...] = ()
-    """Of DeleteObjects."""
+    """The keys that a DeleteObjects request deletes."""
     upload: str = ""
     part: int = 0
     parts: tuple[str, ...] = ()
-    """The ETags of parts 1, 2 and so on."""
+    """The ETags of the parts with which a multipart upload is completed, from part 1 on."""
     metadata: dict[str, str] = {}
     checksum: Literal["", "md5", "sha256"] = ""
-    """The checksum that a write carries, or that a read asks for."""
+    """The kind of checksum that a write carries or a read asks for, or "" for none."""
     delivery: Literal["normal", "slow", "damaged", "cut", "unheard"] = "normal"
-    """A pause in the body; a checksum of other bytes; a connection closed in mid-body; one closed before the reply."""
+    """The way in which the client deliberately disturbs the request.
+
+    "slow" pauses in the body, "damaged" sends the checksum of other bytes, "cut" closes the connection in the middle of
+    the body, and "unheard" closes it before the reply.
+    """
     limit: int = 0
     delimiter: str = ""
     after: str = ""
-    """The name after which a page begins, even if only `token` is sent."""
+    """The name after which a page of a list begins. It is recorded even if only `token` is sent."""
     token: str = ""
-    """Of any page but the first: the continuation token, the marker, or the id that goes with `after`."""
+    """The continuation token, the marker, or the id that goes with `after`. It is "" for a list's first page."""
     after_faults: bool = False
     """Whether this read comes after injected faults have been healed."""
 
@@ -116,7 +120,11 @@ class ListedItem(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Reply(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A reply. `code` is S3's error code, which a 200 may have, too; with NO_REPLY it says what happened instead."""
+    """An S3 reply as a history records it, with a digest in place of the body.
+
+    `code` is S3's error code, which even the status 200 may have. If `status` is `NO_REPLY`, `code` says what happened
+    instead.
+    """
 
     status: int
     code: str = ""
@@ -139,7 +147,7 @@ class Reply(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class S3Exchange(msgspec.Struct, frozen=True, eq=False):
-    """The typed view of an operation: a request and its reply. `url` is that of the bucket."""
+    """An S3 request and its reply, with the client and the times. `url` is the URL of the bucket."""
 
     id: int | str
     client: str
@@ -159,7 +167,10 @@ class S3Exchange(msgspec.Struct, frozen=True, eq=False):
 
     @property
     def is_missing(self) -> bool:
-        """Does the store say that there is no such object? Another 404 may come from a proxy, or be an outage."""
+        """Whether the store replied that there is no such object or version.
+
+        A 404 with another error code does not count, because it may come from a proxy or an outage.
+        """
         is_bare = self.request.action == "HeadObject" and not self.reply.code
         return self.reply.status == 404 and (is_bare or self.reply.code in ("NoSuchKey", "NoSuchVersion"))
 
@@ -174,7 +185,11 @@ class S3Exchange(msgspec.Struct, frozen=True, eq=False):
 
     @property
     def outcome(self) -> Outcome:
-        """Only errors that the request provokes count as refusals. Any other may have come after the effect."""
+        """The outcome of the request: "ok", "failed" if it must have had no effect, or "unknown".
+
+        Only errors that the request itself provokes, such as a false condition, count as "failed". Any other error may
+        have occurred after the request took effect.
+        """
         if self.request.delivery == "cut":
             return "failed"
         if self.is_ok:
@@ -191,17 +206,24 @@ class S3Exchange(msgspec.Struct, frozen=True, eq=False):
 
     @property
     def latest_us(self) -> float:
-        """The last moment at which it can take effect."""
+        """The last time at which the request can take effect: its return, or infinity if the outcome is unknown."""
         return math.inf if self.outcome == "unknown" else self.return_us
 
     @property
     def folder(self) -> str:
-        """The first two segments of its key. No request touches two folders, so each has a history of its own."""
+        """The first two directories of the request's key, such as "run/1" for "run/1/a".
+
+        No request touches two folders, so each folder has an independent history.
+        """
         return "/".join((self.request.keys or (self.request.key,))[0].split("/")[:-1][:2])
 
     @staticmethod
     def of(operation: Operation) -> "S3Exchange":
-        """The inverse of `as_operation`. Raises CannotCheck."""
+        """Decode a generic operation from a history. This is the inverse of `as_operation`.
+
+        Raises:
+            CannotCheck: The operation is not a well-formed S3 request and reply.
+        """
         request = operation.decode(Request, operation.argument, {"action": operation.function, "key": operation.key})
         has_reply = operation.result is not None and operation.return_us is not None
         reply = operation.decode(Reply, operation.result) if has_reply else Reply(NO_REPLY)
@@ -211,7 +233,7 @@ class S3Exchange(msgspec.Struct, frozen=True, eq=False):
         )
 
     def as_operation(self) -> Operation:
-        """The line of the history."""
+        """Convert to the generic `Operation` that histories store."""
         argument = msgspec.to_builtins(self.request)
         is_expected = self.is_ok or self.is_missing or self.is_condition_false or self.is_conflict
         return Operation(
@@ -232,16 +254,16 @@ class S3Exchange(msgspec.Struct, frozen=True, eq=False):
         return f"{_describe_request(self)} -> {_describe_reply(self)}"
 
     def precedes(self, other: "S3Exchange") -> bool:
-        """Was it certainly over before the other was sent?"""
+        """Return whether this request ended with a known outcome before the other was sent."""
         return self.return_us < other.invoke_us and self.outcome != "unknown"
 
     def overlaps(self, other: "S3Exchange") -> bool:
-        """May the store have worked on both at the same time?"""
+        """Return whether the store may have worked on both requests at once. A request does not overlap itself."""
         return self is not other and not self.precedes(other) and not other.precedes(self)
 
 
 def grouped(calls: Iterable[S3Exchange], by: Callable[[S3Exchange], str]) -> dict[str, list[S3Exchange]]:
-    """The calls by some name, in their order."""
+    """Group calls by the result of the function `by`, keeping their order within each group."""
     groups: dict[str, list[S3Exchange]] = defaultdict(list)
     for call in calls:
         groups[by(call)].append(call)
@@ -249,7 +271,7 @@ def grouped(calls: Iterable[S3Exchange], by: Callable[[S3Exchange], str]) -> dic
 
 
 def _describe_request(call: S3Exchange) -> str:
-    """For example: PutObject a, body000017, If-None-Match: *."""
+    """Return a one-line summary of the request, such as "PutObject a, body000017, If-None-Match: *"."""
     request = call.request
     details = (
         f"{request.action} {_short(call, request.key)}".strip(),
@@ -265,7 +287,7 @@ def _describe_request(call: S3Exchange) -> str:
 
 
 def _describe_reply(call: S3Exchange) -> str:
-    """For example: 200, ETag 9b2c…, 100 bytes of body000017."""
+    """Return a one-line summary of the reply, such as "200, ETag 9b2c…, 100 bytes of body000017"."""
     reply = call.reply
     names = [
         _short(call, each.key) if call.request.action in LISTS else each.id + " (latest)" * each.is_latest

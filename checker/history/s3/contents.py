@@ -9,7 +9,11 @@ from checker.history.s3.promises import Findings
 
 
 def check_contents(key: KeyHistory, keys: Mapping[str, KeyHistory], findings: Findings) -> None:
-    """Check every successful read of a key against the write that it returns. `keys` are all of its folder."""
+    """Record in `findings` whether each successful read of a key has the bytes and headers of some write.
+
+    Also check that writes with a wrong checksum were refused. `keys` has all keys of the same folder, among which the
+    sources of copies are looked up.
+    """
     for owners in key.by_etag.values():
         if len(owners) > 1:
             findings.violate("one-etag", "different bytes have the same ETag", *owners[:2])
@@ -31,7 +35,11 @@ def check_contents(key: KeyHistory, keys: Mapping[str, KeyHistory], findings: Fi
 
 
 def check_etag(key: KeyHistory, call: S3Exchange, etag: str, findings: Findings) -> S3Exchange | None:
-    """Check an ETag that came without bytes. Returns its write, if that is known."""
+    """Record in `findings` whether an ETag from a HEAD or a list belongs to an acknowledged write of the key.
+
+    Return that write, or None unless exactly one write has the ETag. Nothing is recorded if some write's ETag is
+    unknown, or if no write precedes the call.
+    """
     last = key.last_write(call)
     if last is not None and all(put.is_ok and put.reply.etag for put in key.puts.values()):
         reason = f"no write of the key was acknowledged with the ETag {etag!r}"
@@ -60,7 +68,7 @@ def _body_promise(key: KeyHistory, put: S3Exchange) -> str:
 
 
 def _explain_body(key: KeyHistory, read: S3Exchange) -> tuple[str, str, list[S3Exchange]]:
-    """The promise, the reason and the writes behind bytes that no successful write has sent."""
+    """Return (broken promise, reason, related writes) for a read of bytes that no successful write has sent."""
     earlier = [call for call in key.calls if call.request.body and not read.precedes(call)]
     senders = [call for call in earlier if any(piece.label in read.reply.labels for piece in call.request.body)]
     for call in senders:
@@ -86,7 +94,10 @@ def _check_range(key: KeyHistory, read: S3Exchange, findings: Findings) -> S3Exc
 
 
 def _is_range_of(put: S3Exchange, read: S3Exchange) -> bool:
-    """RFC 9110, section 14.1.2. A range that covers the whole object may be answered with 200."""
+    """Return whether a read returned exactly its requested range of this put's body (RFC 9110, section 14.1.2).
+
+    A range that covers the whole object may be answered with 200.
+    """
     whole = content(put.request.body)
     first, _, last = read.request.range.partition("-")
     start = int(first) if first else max(0, len(whole) - int(last))
@@ -109,7 +120,10 @@ def _check_headers(put: S3Exchange, read: S3Exchange, findings: Findings) -> Non
 
 
 def _metadata_origin(key: KeyHistory, put: S3Exchange, keys: Mapping[str, KeyHistory]) -> S3Exchange | None:
-    """The call that gave an object its metadata: the creation of its upload, the write of its source, or the put."""
+    """Return the call that gave an object its metadata, or None if that call is not in the history.
+
+    It is the creation of the multipart upload, the write of a copy's source, or the put itself.
+    """
     request = put.request
     if request.upload:
         return next((call for call in key.calls if call.reply.upload == request.upload), None)
@@ -127,7 +141,10 @@ def _check_metadata(origin: S3Exchange | None, put: S3Exchange, read: S3Exchange
 
 
 def _check_damaged(key: KeyHistory, put: S3Exchange, findings: Findings) -> None:
-    """A refusal counts only if the store accepts the same kind of checksum when it is right."""
+    """Record whether the store refused a write that was sent with a wrong checksum.
+
+    A refusal counts only if the store accepts the same kind of checksum when it is right.
+    """
     promise = "content-md5" if put.request.checksum == "md5" else "checksums"
     if not put.is_ok:
         alike = (call for call in key.calls if call.request.action == put.request.action)

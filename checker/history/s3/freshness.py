@@ -13,11 +13,14 @@ from checker.history.s3.order import contradiction, has_order
 from checker.history.s3.promises import Findings
 
 SHRUNK_MAX: Final = 5
-"""How many violations of a promise are reduced to a few calls. Further ones are only counted."""
+"""The number of violations of one promise whose witnesses are reduced to a few calls."""
 
 
 def check_freshness(key: KeyHistory, findings: Findings, states_max: int) -> None:
-    """Check all reads and conditions of a key. A search for an order gives up after `states_max` states."""
+    """Record in `findings` whether the reads and conditional writes of a key saw current, linearizable values.
+
+    A search for an order gives up after `states_max` states, and leaves its promise undecided.
+    """
     _check_reads(key, findings)
     _check_monotonic(key, findings)
     _check_winners(key, findings)
@@ -31,7 +34,7 @@ def check_freshness(key: KeyHistory, findings: Findings, states_max: int) -> Non
 
 
 def condition_promise(*calls: S3Exchange) -> str:
-    """The promise that is at stake when these conditional writes compete."""
+    """Return the name of the promise, such as "one-creator", that these competing conditional writes test."""
     if any(call.request.upload for call in calls):
         return "one-completion"
     if any(call.request.delivery == "slow" for call in calls):
@@ -52,7 +55,11 @@ def _check_reads(key: KeyHistory, findings: Findings) -> None:
 
 
 def _read_promise(key: KeyHistory, read: S3Exchange, damaged: Sequence[S3Exchange]) -> tuple[str, list[S3Exchange]]:
-    """The promise that a read tests, by what happened last before it, and the call if that was not a write."""
+    """Return the name of the promise that a read tests, and any further call that its witness needs.
+
+    The promise depends on the last call before the read. That call is returned if it was a broken request or the upload
+    of a part, and not an effective write.
+    """
     last = key.last_write(read)
     if read.request.after_faults:
         return "durable-writes", []
@@ -118,7 +125,10 @@ def _check_losers(key: KeyHistory, findings: Findings) -> None:
 
 
 def _has_winner(key: KeyHistory, loser: S3Exchange) -> bool:
-    """A store that refuses every conditional write has not shown that it lets just one through."""
+    """Return whether some write succeeded with the same condition as this refused write.
+
+    A store that refuses every conditional write has not shown that it lets just one through.
+    """
     return any(
         step.found and step.call.is_ok and step.call.request.if_match == loser.request.if_match for step in key.writes
     )

@@ -1,4 +1,4 @@
-"""The history of one key as that of a register: what each call found there, and what it left.
+"""Presents the history of one S3 key as a register: the value that each call found, and the value that it left.
 
 A value is the digest of a body, or ABSENT. Each body is written once, so a value names its write.
 """
@@ -15,7 +15,10 @@ ABSENT: Final = ""
 
 
 class ObservedValue(NamedTuple):
-    """What a reply says about a key: that it had this value, or that it had any other."""
+    """A reply's evidence about a key: that it had `value` or, if `is_equal` is false, any other value.
+
+    A value is the digest of a body, or `ABSENT` for no object.
+    """
 
     value: str
     is_equal: bool = True
@@ -29,7 +32,13 @@ SOMETHING: Final = ObservedValue(ABSENT, is_equal=False)
 
 
 class Step(NamedTuple):
-    """A call as an atomic step, between its invocation and `latest_us`. An optional step may never have happened."""
+    """An S3 call as an atomic step on one key, which takes effect between its invocation and `latest_us`.
+
+    Attributes:
+        found: The value that the step must find, or None if any value will do.
+        leaves: The value that the step writes, or None if it writes nothing.
+        is_optional: Whether the step may never have taken effect.
+    """
 
     call: S3Exchange
     latest_us: float
@@ -39,10 +48,14 @@ class Step(NamedTuple):
 
 
 class KeyHistory:
-    """The calls of one key, by the time of their invocation. The key must not exist before the first of them.
+    """The S3 calls on one key, classified as steps that write, read, or were refused for their condition.
 
-    Deleting a version can restore an older value, so steps end there (`end_us`); versions.py checks the rest.
-    Raises CannotCheck if a body is written twice.
+    The calls must be sorted by invocation, and the key must not exist before the first. Deleting a version can restore
+    an older value, so reads and conditions count only until the first such delete (`end_us`). versions.py checks the
+    rest.
+
+    Raises:
+        CannotCheck: A body is written twice.
     """
 
     def __init__(self, calls: Sequence[S3Exchange]) -> None:
@@ -62,17 +75,20 @@ class KeyHistory:
         self.refusals = [Step(call, call.return_us, found) for call in in_time if (found := self._refusal(call))]
 
     def with_etag(self, etag: str) -> ObservedValue:
-        """What it means to find this ETag. One that is not of exactly one acknowledged write says little."""
+        """Return the value that a reply with this ETag has observed.
+
+        Unless exactly one acknowledged write has the ETag, the result is `SOMETHING`: some object exists.
+        """
         owners = self.by_etag.get(etag, ())
         return ObservedValue(body_digest(owners[0].request.body)) if len(owners) == 1 else SOMETHING
 
     def last_write(self, call: S3Exchange) -> S3Exchange | None:
-        """Of the writes that certainly took effect before the call, the one that was sent last."""
+        """Return the last write to be sent among those that certainly took effect before the call, or None."""
         earlier = (step for step in reversed(self.writes) if step.latest_us < call.invoke_us)
         return next((step.call for step in earlier if not step.is_optional), None)
 
     def may_find(self, call: S3Exchange, found: ObservedValue) -> bool:
-        """Is there such a value that was not certainly replaced before the call? Spec: Fresh in S3Promises."""
+        """Return whether a value that matches `found` can have been current during the call (`Fresh` in S3Promises)."""
         last = self.last_write(call)
         if call.return_us >= self.end_us or (last is None and found.admits(ABSENT)):
             return True
@@ -84,11 +100,14 @@ class KeyHistory:
         )
 
     def witness(self, call: S3Exchange, found: ObservedValue) -> list[S3Exchange]:
-        """The calls that show why `may_find` is false: the write that was found, the last write, and the call."""
+        """Return the calls that show why `may_find` is false: the write found, the last write, and the call itself."""
         return [each for each in (self.puts.get(found.value), self.last_write(call), call) if each is not None]
 
     def rivals(self, call: S3Exchange, among: Sequence[S3Exchange]) -> list[S3Exchange]:
-        """The writes that may interfere with this one. For a completion, those since its upload was created."""
+        """Return the other writes in `among` that may have been concurrent with this call.
+
+        The completion of a multipart upload is taken to last from the creation of the upload.
+        """
         upload = call.request.upload
         first = next((each for each in self.calls if each.reply.upload == upload), call) if upload else call
         writes = (each for each in among if each.request.action in WRITES and each is not call)
@@ -123,7 +142,11 @@ class KeyHistory:
 
 
 def key_histories(calls: Sequence[S3Exchange]) -> dict[str, KeyHistory]:
-    """The history of each key that these calls name, other than as a prefix."""
+    """Split calls, which must be sorted by invocation, into a history for each key. Lists are left out.
+
+    Raises:
+        CannotCheck: A body is written twice to one key.
+    """
     by_key: dict[str, list[S3Exchange]] = defaultdict(list)
     for call in calls:
         if not call.request.action.startswith("List"):

@@ -20,7 +20,10 @@ Names = Mapping[str, Sequence[KeyHistory]]
 
 
 def listings(pages: Iterable[S3Exchange]) -> list[list[S3Exchange]]:
-    """The successful pages, by listing. A page with a token continues its client's last listing."""
+    """Group the successful pages of list requests into listings, each a first page and its continuations.
+
+    A page with a token continues its client's last listing. An unsuccessful page ends that listing.
+    """
     every: list[list[S3Exchange]] = []
     last: dict[str, list[S3Exchange]] = {}
     for page in pages:
@@ -35,7 +38,7 @@ def listings(pages: Iterable[S3Exchange]) -> list[list[S3Exchange]]:
 
 
 def check_listings(calls: Sequence[S3Exchange], keys: Mapping[str, KeyHistory], findings: Findings) -> None:
-    """Check the lists of objects in one folder."""
+    """Record in `findings` whether one folder's lists of objects are current, complete, sorted and well paged."""
     for pages in listings(call for call in calls if call.request.action in LISTS):
         request = pages[0].request
         names: dict[str, list[KeyHistory]] = defaultdict(list)
@@ -60,7 +63,10 @@ def _names(page: S3Exchange) -> list[str]:
 
 
 def _paging_promise(request: Request) -> str:
-    """A list that begins in the middle relies on the order of keys."""
+    """Return the name of the promise that wrong paging of this list request would break.
+
+    A list that begins after a given key relies on the order of keys, so its promise is "sorted-lists".
+    """
     if request.after:
         return "sorted-lists"
     return "paged-lists" if request.action == "ListObjectsV2" else "paged-lists-v1"
@@ -73,7 +79,7 @@ def _freshness_promise(last: S3Exchange | None) -> str:
 
 
 def _check_pages(pages: Sequence[S3Exchange], names: Names, findings: Findings) -> bool:
-    """Whether the pages are sound, whichever keys exist at the time."""
+    """Return whether a listing's pages are well formed and free of duplicates, and record that in `findings`."""
     promise, seen = _paging_promise(pages[0].request), dict[str, S3Exchange]()
     for page in pages:
         if flaw := _flaw(page, names):

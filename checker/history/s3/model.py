@@ -20,7 +20,10 @@ from checker.operations import Operation
 from checker.verdict import Anomaly
 
 ROUNDS: Final = (500, STATES_MAX)
-"""The states that each search may visit. The first round reports before hard keys use up the deadline."""
+"""The maximum number of states that a search may visit, for each round of checking.
+
+The quick first round reports its anomalies before hard keys use up the deadline.
+"""
 
 _NEEDED_FOR: Final = {
     "DeleteObjects": ("bulk-deletes",),
@@ -37,7 +40,10 @@ _NEEDED_FOR: Final = {
 
 
 def folders_of(calls: Sequence[S3Exchange]) -> dict[str, list[S3Exchange]]:
-    """The calls of each folder that can be trusted, by the time of their invocation."""
+    """Group calls by their `folder`, each group sorted by invocation.
+
+    If any 404 seems to come from a proxy or an outage, all HEAD requests that got a 404 are dropped as unreliable.
+    """
     # A reply to HEAD has no error code. If a proxy or a starting store has sent a 404, those to HEAD may be such, too.
     if any(call.reply.status == 404 and call.outcome == "unknown" and not call.is_missing for call in calls):
         calls = [call for call in calls if not (call.request.action == "HeadObject" and call.is_missing)]
@@ -47,9 +53,16 @@ def folders_of(calls: Sequence[S3Exchange]) -> dict[str, list[S3Exchange]]:
 def check_calls(
     calls: Sequence[S3Exchange], findings: Findings, states_max: int = STATES_MAX, until_s: float = math.inf
 ) -> None:
-    """Add to the findings what these calls show. They must be all the calls of their folders. Raises CannotCheck.
+    """Check S3 calls against every promise, and add the results to `findings`.
 
-    After `until_s` on the monotonic clock, every rule is still applied, but searches get only `ROUNDS[0]` states.
+    Args:
+        calls: All calls of one or more folders. No folder may be incomplete.
+        states_max: The number of states after which a search for an order gives up.
+        until_s: A time on the monotonic clock. After it, every rule is still applied, but searches get only `ROUNDS[0]`
+            states.
+
+    Raises:
+        CannotCheck: A body is written twice to one key.
     """
     for own in folders_of(calls).values():
         keys = key_histories(own)
@@ -66,7 +79,7 @@ def check_calls(
 
 
 def _needed_for(call: S3Exchange) -> tuple[str, ...]:
-    """The promises that a store cannot keep without supporting this request."""
+    """Return the names of the promises that a store cannot keep without supporting this request."""
     request = call.request
     if request.is_conditional:
         return (condition_promise(call) if request.action in PUTS else "conditional-reads",)
@@ -76,7 +89,10 @@ def _needed_for(call: S3Exchange) -> tuple[str, ...]:
 
 
 class S3Bucket(Model):
-    """An anomaly is a broken promise of promises.py, with its smallest witness."""
+    """The model that checks a history of S3 requests against the promises in promises.py.
+
+    Each broken promise is reported as one anomaly, with the smallest witness that was found.
+    """
 
     name = "s3"
     promise = "A bucket keeps the promises of Amazon S3 about reads, lists, conditional writes, uploads and versions."

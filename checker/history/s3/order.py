@@ -18,11 +18,14 @@ SHRINKING_STATES_MAX: Final = 2_000
 _UNSEEN: Final = "a body that no step mentions"
 
 _State = tuple[int, str]
-"""The steps that are left, as bits, and the key's value."""
+"""A state of the search: a bit mask of the remaining steps, and the key's value."""
 
 
 def has_order(steps: Sequence[Step], states_max: int = STATES_MAX) -> bool | None:
-    """Whether some order agrees with real time and with what each step found; None if the search is too large."""
+    """Return whether the steps of a key are linearizable, or None if the search exceeds `states_max` states.
+
+    They are linearizable if some order agrees with real time and with the value that each step found.
+    """
     search = _Search(steps)
     stack: list[_State] = [((1 << len(steps)) - 1, ABSENT)]
     visited = set(stack)
@@ -39,7 +42,10 @@ def has_order(steps: Sequence[Step], states_max: int = STATES_MAX) -> bool | Non
 
 
 def contradiction(steps: Sequence[Step]) -> list[Step]:
-    """Of steps without an order, a few that have none whether or not the other writes took effect."""
+    """Reduce steps that are not linearizable to a small subset that proves it.
+
+    The subset has no valid order, whether or not the omitted writes took effect.
+    """
     relaxed = [step._replace(found=None, is_optional=True) for step in steps]
     kept = set(range(len(steps)))
     size = len(steps)
@@ -90,7 +96,7 @@ class _Search:
             yield left ^ bit, value
 
     def _ready(self, left: int) -> list[tuple[int, Step]]:
-        """The steps that no other of those left precedes, each with its bit, by their ends."""
+        """Return (bit, step) for each remaining step that no other remaining step precedes, earliest end first."""
         ready, end_us = [], math.inf
         while left:
             bit = left & -left

@@ -7,7 +7,7 @@ from checker.history.s3.calls import S3Exchange
 
 
 class S3Promise(NamedTuple):
-    """One sentence for an operator, and the theorem of spec/s3/S3Promises.tla that implies it."""
+    """A promise of S3: a sentence for operators, and the theorem of spec/s3/S3Promises.tla that implies it."""
 
     statement: str
     theorem: str
@@ -129,14 +129,23 @@ PROMISES: Final = {
 
 
 class Violation(NamedTuple):
-    """Why a promise is broken, and the calls that show it, in the order in which they were sent."""
+    """A breach of a promise: the reason, and the calls that show it, in the order in which they were sent."""
 
     reason: str
     calls: tuple[S3Exchange, ...]
 
 
 class Findings:
-    """How often each promise held, and the fewest calls that break it. `broken_folders` have any violation."""
+    """The accumulated results of checking S3's promises. Each mapping is keyed by the name of a promise.
+
+    Attributes:
+        held: The number of observations in which the promise held.
+        broken: The number of violations.
+        smallest: The violation with the fewest calls.
+        not_offered: The evidence that the store lacks a feature which the promise needs.
+        undecided: The reason why the check gave up.
+        broken_folders: The folders that have any violation.
+    """
 
     def __init__(self) -> None:
         self.held: Counter[str] = Counter()
@@ -147,7 +156,7 @@ class Findings:
         self.broken_folders: set[str] = set()
 
     def check(self, promise: str, holds: bool, reason: str, *calls: S3Exchange) -> bool:
-        """Record one observation, and return `holds`. The reason and the calls matter only if it is false."""
+        """Record that a promise held or was violated, and return `holds`. `reason` and `calls` describe a violation."""
         if holds:
             self.held[promise] += 1
         else:
@@ -155,7 +164,10 @@ class Findings:
         return holds
 
     def violate(self, promise: str, reason: str, *calls: S3Exchange) -> None:
-        """Record a violation. The first one with the fewest calls is kept; keys in its reason lose their folder."""
+        """Count a violation of a promise, and keep it as the example if it has fewer calls than any before.
+
+        At least one call is required. The folder's prefix is removed from the keys that `reason` quotes.
+        """
         self.broken[promise] += 1
         self.broken_folders.add(calls[0].folder)
         ordered = tuple(sorted(set(calls), key=lambda call: (call.invoke_us, str(call.id))))

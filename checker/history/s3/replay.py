@@ -21,14 +21,20 @@ from checker.verdict import Status
 
 SPEC: Final = specs() / "s3"
 UNKNOWN_WRITES_MAX: Final = 3
-"""Each write with an unknown outcome at least doubles TLC's search, so a folder with more is skipped."""
+"""The maximum number of writes of unknown outcome in a replayed folder. Each at least doubles TLC's search."""
 HEAP_MB: Final = 1024
 _CONFIG: Final = "INIT TraceInit NEXT TraceNext VIEW TraceView CONSTANTS Id = {} Call = {} AnyRequest = {}"
 _UNWRITTEN: Final = "<<-1>>"
 
 
 def replay(calls: Sequence[S3Exchange], tool: tlc.Tool, timeout_s: float) -> dict[str, Status]:
-    """TLC's verdict on each folder. Those that it has not accepted in time are unchecked. Raises CannotCheck."""
+    """Have TLC replay S3 calls against spec/s3/S3.tla, and return the status of each folder, by name.
+
+    A folder is "unchecked" if unknown outcomes prevent its replay, or if time ran out before TLC had accepted it.
+
+    Raises:
+        CannotCheck: TLC failed for a reason other than the timeout.
+    """
     folders = {name: _Folder(own) for name, own in folders_of(calls).items() if name}
     chosen = {name: folder for name, folder in folders.items() if folder.is_replayable()}
     verdicts: dict[str, Status] = dict.fromkeys(folders, "unchecked")
@@ -46,7 +52,10 @@ def replay(calls: Sequence[S3Exchange], tool: tlc.Tool, timeout_s: float) -> dic
 
 
 def _write_modules(folders: Sequence["_Folder"], directory: Path) -> Path:
-    """The histories are a definition, which TLC evaluates once; it would evaluate a constant at every use."""
+    """Write the TLA+ modules and the configuration for a replay, and return the path of the main module.
+
+    The histories are a definition, which TLC evaluates once; it would evaluate a constant at every use.
+    """
     histories = _tuple(f"\n {folder.history()}" for folder in folders)
     text = f"---- MODULE S3Histories ----\nEXTENDS Integers, S3Requests\nHistories == {histories}\n====\n"
     (directory / "S3Histories.tla").write_text(text)
@@ -64,7 +73,7 @@ def _set(items: Iterable[object]) -> str:
 
 
 class _Folder:
-    """Translates the calls of one folder into TLA+."""
+    """A translator from the S3 calls of one folder to TLA+."""
 
     def __init__(self, calls: Sequence[S3Exchange]) -> None:
         self._calls = calls
@@ -81,7 +90,10 @@ class _Folder:
         self._by_etag |= {call.reply.etag: call.request.body for call in puts if call.reply.etag}
 
     def is_replayable(self) -> bool:
-        """Not with too many unknown outcomes, nor with one that hides an id or an ETag that the replay needs."""
+        """Return whether TLC can replay this folder.
+
+        It cannot if too many writes have an unknown outcome, or if a lost reply hides an id or an ETag that is needed.
+        """
         unknown = {call.request.action for call in self._calls if call.outcome == "unknown"}
         lost_writes = sum(not call.is_ok for call in self._writes)
         lists_uploads = any(call.request.action == "ListMultipartUploads" for call in self._calls)
@@ -96,7 +108,10 @@ class _Folder:
         return lost_writes <= UNKNOWN_WRITES_MAX and all(entry.etag in self._by_etag for entry in seen)
 
     def history(self) -> str:
-        """An element of Histories in S3Trace. At equal times, calls are sent before others return."""
+        """Return the folder's calls as a TLA+ record, which is one element of `Histories` in S3Trace.tla.
+
+        At equal times, invocations are ordered before returns.
+        """
         pairs: list[str] = []
         events: list[tuple[int, bool, int]] = []
         for call in filter(self._is_replayed, self._calls):

@@ -10,7 +10,7 @@ from checker.history.s3.promises import Findings
 
 
 def check_uploads(calls: Sequence[S3Exchange], findings: Findings) -> None:
-    """Check the uploads of one folder."""
+    """Record in `findings` whether a folder's multipart uploads end when aborted, and are listed while open."""
     by_upload = grouped(calls, lambda call: call.request.upload)
     lists = [call for call in calls if call.request.action == "ListMultipartUploads" and call.is_ok]
     for created in calls:

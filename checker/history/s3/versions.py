@@ -16,7 +16,10 @@ Versions = Mapping[str, S3Exchange]
 
 
 def check_versions(calls: Sequence[S3Exchange], keys: Mapping[str, KeyHistory], findings: Findings) -> None:
-    """Check those keys of a folder whose versions were listed, with the key as the prefix."""
+    """Record in `findings` whether lists and reads of versions agree with the writes in one folder.
+
+    A key is checked only if some ListObjectVersions request has exactly that key as its prefix.
+    """
     pages = (call for call in calls if call.request.action == "ListObjectVersions" and call.request.key in keys)
     for name, own in grouped(pages, lambda call: call.request.key).items():
         writes = [call for call in keys[name].calls if call.request.action in WRITES and call.outcome != "failed"]
@@ -38,7 +41,10 @@ def _promise(*writes: S3Exchange) -> str:
 
 
 def _check_ids(writes: Sequence[S3Exchange], findings: Findings) -> bool:
-    """Whether each write has a version id of its own. Puts may lack one while versioning is being enabled."""
+    """Return whether each acknowledged write has its own version id, and record any violation.
+
+    A put without an id is no violation, because it may have run while versioning was being enabled.
+    """
     made = grouped((call for call in writes if call.is_ok and not call.request.version), lambda c: c.reply.version)
     if unnamed := made.get(""):
         if len(made) > 1 and all(call.request.action == "DeleteObject" for call in unnamed):

@@ -1,1 +1,1 @@
-"""Benchmarks of the cache: beside its peers behind a slow link, and its eviction beside libcachesim."""
+"""Benchmarks that compare the cache with other caches behind a slow link, and its eviction with libcachesim."""

@@ -1,4 +1,4 @@
-"""Starts the origin, the link to it, and each cache in front of that. Each yields its `host:port`."""
+"""Context managers that run an origin behind a slow link, and each of the compared caches in front of the link."""
 
 import json
 import subprocess
@@ -20,7 +20,7 @@ NAME = BUCKET.lstrip("/")
 
 @contextmanager
 def origin(home: Path) -> Iterator[tuple[str, str]]:
-    """MinIO with an empty bucket: its own address, and that of the slow link to it."""
+    """Run MinIO with an empty bucket, and yield its direct `host:port` and its `host:port` through a slow link."""
     (far,) = free_ports(1)
     with minio(home, KEY_ID, SECRET) as port:
         link = [sys.executable, "-m", "ci.bench.cache.link", str(far), str(port)]
@@ -31,7 +31,7 @@ def origin(home: Path) -> Iterator[tuple[str, str]]:
 
 @contextmanager
 def amberio(count: int, mode: str, home: Path, far: str) -> Iterator[str]:
-    """A cluster with the bucket attached in this mode."""
+    """Run `count` nodes that cache the origin at `far` in the given mode, and yield the first node's `host:port`."""
     keys = (account_key("AKIAROOT", "root"), {"access_key_id": KEY_ID, "secret": SECRET, "root": True})
     settings = {"url": f"s3://{NAME}", "endpoint_url": f"http://{far}", "mode": mode, "ttl_s": 3600}
     settings["accepts_ignored_conditions"] = True  # MinIO ignores If-Match on DELETE
@@ -46,7 +46,10 @@ def amberio(count: int, mode: str, home: Path, far: str) -> Iterator[str]:
 
 @contextmanager
 def rclone(home: Path, far: str) -> Iterator[str]:
-    """`rclone serve s3` with its full cache, parallel reads, and the options that spare it a HEAD for each read."""
+    """Run `rclone serve s3` as a cache of the origin at `far`, and yield its `host:port`.
+
+    rclone gets its full cache mode, parallel reads, and the options that save it a HEAD request for each read.
+    """
     host = f"127.0.0.1:{free_ports(1)[0]}"
     remote = f":s3,provider=Minio,endpoint='http://{far}',access_key_id={KEY_ID},secret_access_key={SECRET}:"
     options = (
@@ -60,7 +63,10 @@ def rclone(home: Path, far: str) -> Iterator[str]:
 
 @contextmanager
 def remote_mount(home: Path, far: str) -> Iterator[str]:
-    """SeaweedFS with the bucket as a remote mount, which copies all metadata first."""
+    """Run SeaweedFS with the bucket of the origin at `far` as a remote mount, and yield its `host:port`.
+
+    Mounting copies all of the bucket's metadata first.
+    """
     with seaweedfs(home, KEY_ID, SECRET) as (port, shell):
         commands = (
             f"remote.configure -name=cloud -type=s3 -s3.access_key={KEY_ID} -s3.secret_key={SECRET} "

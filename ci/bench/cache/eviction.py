@@ -1,7 +1,7 @@
-"""`python -m ci.bench eviction`: our miss ratio beside that of S3-FIFO and LRU in libcachesim, which must be installed.
+"""A benchmark of the cache's miss ratio, compared with the policies S3-FIFO and LRU in libcachesim.
 
-The traces follow Zipf's law, and a quarter of their requests are scans. Both get the same bytes, of which our file also
-pays its metadata.
+Install libcachesim, and run `python -m ci.bench eviction`. The requests follow Zipf's law, except that a quarter of
+them are scans. All caches get the same number of bytes, but ours must also store its metadata in them.
 """
 
 import random
@@ -24,7 +24,7 @@ PAGE: Final = bytes(ADVANCED_DEFAULTS.cache_page_bytes)
 
 
 def main() -> None:
-    """Print a row for each skew."""
+    """Print the miss ratios of our cache, S3-FIFO and LRU, for three skews of the Zipf distribution."""
     if find_spec("libcachesim") is None:
         print("not measured: pip install libcachesim")
         return

@@ -1,4 +1,7 @@
-"""A TCP proxy that stands for the link to a cloud: `python -m ci.bench.cache.link PORT TARGET_PORT`."""
+"""A TCP proxy that imitates the latency and bandwidth of a link to a cloud.
+
+Run it as `python -m ci.bench.cache.link PORT TARGET_PORT`.
+"""
 
 import asyncio
 import sys
@@ -8,7 +11,7 @@ from typing import Final
 
 ROUND_TRIP_S: Final = 0.030
 BYTES_PER_S: Final = 25e6
-"""For each connection and direction."""
+"""The bandwidth of the link, which applies separately to each connection and direction."""
 PIECE_BYTES: Final = 256 * 1024
 PIECES_IN_FLIGHT: Final = 16
 

@@ -1,4 +1,7 @@
-"""SlateDB's part of `peers.py`, run by the Python that has it: HOST BUCKET KEY_ID SECRET. Prints JSON."""
+"""A script that times SlateDB's writes and reads at an S3 endpoint for `peers.py`, and prints JSON.
+
+Run it with a Python that has SlateDB, as `on_slatedb.py HOST BUCKET KEY_ID SECRET`.
+"""
 
 import asyncio
 import json

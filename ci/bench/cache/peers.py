@@ -1,9 +1,10 @@
-"""`python -m ci.bench cache`: an attached bucket beside direct access, rclone and SeaweedFS, behind one slow link.
+"""A benchmark that compares the cache with direct access, rclone and SeaweedFS, all behind the same slow link.
 
-The origin is MinIO. Everything shares this machine's cores. It needs wrk, and the three programs or micromamba. The
-peers acknowledge a write before the origin has it, so writes and SlateDB are compared with direct access only.
+Run it with `python -m ci.bench cache`. The origin is MinIO, and all programs share this machine's cores. The benchmark
+needs wrk, and either MinIO, rclone and SeaweedFS or micromamba to install them. rclone and SeaweedFS acknowledge a
+write before the origin has it, so writes and SlateDB are compared only with direct access.
 
-For a part of the table: `python -m ci.bench.cache.peers --rows 'GET 1|PUT' --columns 'exclusive|rclone'`.
+To measure part of the table: `python -m ci.bench.cache.peers --rows 'GET 1|PUT' --columns 'exclusive|rclone'`.
 """
 
 import http.client
@@ -53,14 +54,20 @@ Figures = dict[str, float]
 
 
 class _Workload(NamedTuple):
-    """Both functions take a `host:port`. `fill` gives the origin what is read; a workload without it writes."""
+    """A workload of the cache benchmark, as two functions that each take a `host:port`.
+
+    `fill` stores the objects at the origin that `measure` then reads. It is None if the workload measures writes.
+    """
 
     measure: Callable[[str], Figures]
     fill: Callable[[str], object] | None = None
 
 
 def main(rows: str = "", columns: str = "") -> None:
-    """Print each figure, with its ratio to direct access. Regular expressions select the workloads and the caches."""
+    """Print a table of each cache's results, with their ratios to direct access to the origin.
+
+    The options are regular expressions: --rows selects the workloads, and --columns selects the caches.
+    """
     if not (workloads := [each for name, each in _workloads().items() if re.search(rows, name)]):
         raise SystemExit(f"bench: {rows!r} matches none of: {'; '.join(_workloads())}")
     table = {name: Figures() for name in CACHES if name == "direct" or re.search(columns, name)}
@@ -116,7 +123,7 @@ def _under_load(host: str) -> Figures:
 
 
 def _put(name: str, size_bytes: int, count: int, host: str) -> Figures:
-    """To new keys, so that no cache meets what another one wrote."""
+    """Return the median latency of `count` PUTs, made to new keys so that no cache finds another cache's objects."""
     targets = _targets(secrets.token_hex(4), size_bytes)[:count]
     return {f"PUT {name}, median ms": _median_ms(Load("PUT", targets, size_bytes, connections=1), host)}
 
@@ -141,7 +148,7 @@ def _write_table(host: str) -> None:
 
 
 def _query_ms(host: str) -> float:
-    """One of five columns, in a quarter of the row groups."""
+    """Return the duration of a Parquet query that reads one of five columns from a quarter of the row groups."""
     began_s = time.perf_counter()
     found = pyarrow.parquet.read_table(TABLE, filesystem=_files(host), columns=["c"], filters=[("id", "<", ROWS // 4)])
     assert len(found) == ROWS // 4

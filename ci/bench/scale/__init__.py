@@ -1,1 +1,1 @@
-"""Costs that must not grow with the number of objects, versions or deletions."""
+"""Benchmarks of costs that must not grow with the number of objects, versions or deletions."""

@@ -1,6 +1,7 @@
-"""What a request costs as objects, connections and buckets grow in number; and the time to recover.
+"""A benchmark of a node's CPU time per request as the numbers of objects, connections and buckets grow.
 
-`python -m ci.bench growth`. Costs are the CPU time of the node. For the number of nodes, see `nodes.py`.
+Run it with `python -m ci.bench growth`. The time to restart after a crash is also measured. For growth in the number of
+nodes, see `nodes.py`.
 """
 
 import hashlib
@@ -29,7 +30,7 @@ LIST = Load("GET", [f"{stores.BUCKET}?list-type=2"], connections=1)
 
 
 def main() -> None:
-    """Print a line for each size."""
+    """Print a node's CPU time per request for several numbers of objects, connections and buckets."""
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     with tempfile.TemporaryDirectory() as directory:
         for count in (1000, 1_000_000):
@@ -38,7 +39,10 @@ def main() -> None:
 
 
 def _objects(home: Path, count: int) -> None:
-    """The rows are written directly into the database, as the API would take a quarter of an hour."""
+    """Print the request costs, peak memory and crash recovery time of a node that stores `count` objects.
+
+    The rows are written directly into the database, because the API would take a quarter of an hour.
+    """
     targets = keys("objects", count)
     fill(DiskLayout(home / "disks/n1").database, [target[1:] for target in targets])
     with stores.amberio(home, 1, limits={"cache_bytes": 100_000}) as target:  # so that all reads come from SQLite
@@ -74,7 +78,7 @@ def _cost(target: stores.S3Store, load: Load, seconds: int) -> str:
 
 
 def fill(file: Path, paths: list[str], body: bytes | None = bytes(BODY_BYTES)) -> None:
-    """Write an object at each path into a database; without a body, a tombstone."""
+    """Write an object at each path directly into a node's SQLite database, or a tombstone if `body` is None."""
     file.parent.mkdir(parents=True, exist_ok=True)
     connection = database.open_database(file, is_fsynced=False)
     etag = None if body is None else hashlib.sha256(body).hexdigest()[:32]
@@ -86,7 +90,7 @@ def fill(file: Path, paths: list[str], body: bytes | None = bytes(BODY_BYTES)) -
 
 
 def row(path: str, body: bytes | None, etag: str | None) -> SqlRow:
-    """The row of an object that was written or deleted once."""
+    """Return the database row of a path that was written once, or deleted if `body` is None."""
     is_deleted, size_bytes, now_ms = body is None, len(body or b""), int(time.time() * 1000)
     recent = (Applied(f"write-{path}", 1, etag, size_bytes, is_deleted),)
     head = Head(1, is_deleted, etag, size_bytes, "application/octet-stream", now_ms, body, (), recent)

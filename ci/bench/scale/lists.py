@@ -1,4 +1,7 @@
-"""The CPU time of listing 10,000 keys in one process, from SQLite to XML: packed pages vs. the general merge."""
+"""A benchmark of the CPU time to list 10,000 keys in one process, from SQLite to XML.
+
+The benchmark compares the two ways to build a listing: packed pages and the general merge.
+"""
 
 import asyncio
 import gc
@@ -26,7 +29,7 @@ Page = Callable[[str, int, str | None], Awaitable[ObjectListing]]
 
 
 def main() -> None:
-    """Print the best and the median of each way, and their ratio."""
+    """Print the best and median CPU time of a listing with packed pages and with merging, and their ratio."""
     with tempfile.TemporaryDirectory() as home:
         fill(Path(home) / "n1/registers.db", [f"bench/{number:06}" for number in range(KEYS)])
         pairs = asyncio.run(_pairs(Path(home) / "n1"))

@@ -1,8 +1,10 @@
-"""What a request costs in a cluster of 16 nodes, against one of 3, at equal load for each node.
+"""A benchmark that compares the cost of a request in clusters of 3 and of 16 nodes.
 
-`python -m ci.bench nodes`. Every node gets the same number of connections, with keys of its own. The clusters take
-turns. The cost is the CPU time of all nodes. On one machine, each of 16 nodes gets far fewer requests a second than
-each of 3, so its idle time weighs more than it would on a machine of its own: the cost is also given without that.
+Run it with `python -m ci.bench nodes`. Every node gets the same number of connections, and keys of its own. The
+clusters take turns, and the cost is the CPU time of all their nodes.
+
+On one machine, each of 16 nodes gets far fewer requests per second than each of 3. Its background work therefore weighs
+more than it would on a machine of its own, so the cost is also given without the CPU time of an idle cluster.
 """
 
 import re
@@ -24,22 +26,25 @@ SIZES = (3, 16)
 ROUNDS = 3
 IDLE_S = 4
 REQUESTS = 960
-"""In each run, divided equally among the nodes and their connections."""
+"""The number of requests in each run, which are divided equally among the nodes and their connections."""
 LISTS = 96
 CONNECTIONS = 4
 BODY_BYTES = 100
 LISTED_KEYS = 1600
-"""So many that every node has more rows than it is asked for."""
+"""The number of keys under the listed prefix, enough for every node to have more rows than it is asked for."""
 OLD_KEYS = 20
-"""For each node."""
+"""The number of existing keys that are read and overwritten through each node."""
 COUNTERS = ('link_frames_total{direction="sent"', "link_sent_bytes_total", "commit_seconds_count")
 
 Workload = Callable[[Nodes, str, int], Load]
-"""The requests for a node of a cluster, in the round with this number."""
+"""A function that returns the requests for one node, given the cluster, the node's name and the round."""
 
 
 class Cost(NamedTuple):
-    """What all nodes together spend on one request. `net_cpu_ms` is less what they take in that time when idle."""
+    """The mean cost of one request, summed over all nodes.
+
+    `net_cpu_ms` is `cpu_ms` minus the CPU time that an idle cluster would have used in the same period.
+    """
 
     cpu_ms: float
     net_cpu_ms: float
@@ -81,7 +86,7 @@ WORKLOADS: Mapping[str, Workload] = {
 
 
 def main() -> None:
-    """Print the medians of each workload and size, and the ratios of the CPU times."""
+    """Print the median cost of each kind of request on 3 and on 16 nodes, and the ratios of the CPU times."""
     with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
         small, large = (_start(stack, Path(directory) / str(count), count) for count in SIZES)
         idle = {nodes.count: _idle_cores(nodes) for nodes in (small, large)}
@@ -103,7 +108,10 @@ def main() -> None:
 
 
 def measure(nodes: Nodes, workload: Workload, number: int, idle_cores: float) -> Cost:
-    """Load all nodes at once. A request that fails ends the benchmark."""
+    """Run round `number` of a workload on all nodes at once, and return the cost per request.
+
+    `idle_cores` is the CPU usage of the idle cluster, in cores. A failed request raises `SystemExit`.
+    """
     loads = {nodes.address(node): workload(nodes, node, number) for node in nodes.names}
     counted, cpu_s, began_s = _counters(nodes), nodes.cpu_s(), time.perf_counter()
     with ThreadPoolExecutor(len(loads)) as threads:
@@ -115,7 +123,7 @@ def measure(nodes: Nodes, workload: Workload, number: int, idle_cores: float) ->
 
 
 def _start(stack: ExitStack, home: Path, count: int) -> Nodes:
-    """A cluster that has the objects which the workloads read and overwrite."""
+    """Start and return a cluster that contains the objects which the workloads read, list and overwrite."""
     nodes = stack.enter_context(stores.amberio(home, count)).nodes
     assert nodes is not None
     send_once(nodes.address(), Load("PUT", _keys("listed", LISTED_KEYS), BODY_BYTES))

@@ -1,7 +1,7 @@
-"""The time from `amberio recover` to the first read, for sites with 1,000 and with 100,000 objects.
+"""A benchmark of the time from `amberio recover` to the first read, with 1,000 and with 100,000 objects.
 
-`python -m ci.bench recovery`; OBJECTS in the environment sets the larger number. One object in ten is in a versioned
-bucket. The origin is a directory, and 3 s of each time are the wait for the fence.
+Run it with `python -m ci.bench recovery`. The environment variable `OBJECTS` sets the larger number. One object in ten
+is in a versioned bucket. The origin is a directory, and each time includes a wait of 3 s for the origin's fence.
 """
 
 import os
@@ -22,7 +22,7 @@ CONNECTIONS: Final = 16
 
 
 def main() -> None:
-    """Print the best time for each size, and their ratio."""
+    """Print the best time to recover a lost cluster with few and with many objects, and the ratio of the two."""
     with tempfile.TemporaryDirectory() as directory:
         origins = [_lost_site(Path(directory, str(size)), size) for size in SIZES]
         rounds = [[_first_read_s(origin, turn) for origin in origins] for turn in range(ROUNDS)]

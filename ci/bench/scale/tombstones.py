@@ -1,8 +1,9 @@
-"""What deleted objects cost a list and DeleteBucket: a few live keys among 120,000 deleted ones, and without any.
+"""A benchmark of listing and DeleteBucket with a few live keys, with and without 120,000 deleted ones.
 
-`python -m ci.bench tombstones`. The objects are written directly into the databases of three nodes, and deleted through
-S3; the first page is requested as soon as the last delete is answered. For a third bucket the tombstones themselves are
-written into the databases, so that no node has learned that they are chosen, as after an upgrade.
+Run it with `python -m ci.bench tombstones`. The objects are written directly into the databases of three nodes, and
+deleted through S3. The first page is requested as soon as the last delete is answered. For a third bucket, the
+tombstones themselves are written into the databases, so that no node knows yet that a quorum has them, as after an
+upgrade.
 """
 
 import time
@@ -28,7 +29,7 @@ UPGRADED: Final = "upgraded"
 
 
 def main() -> None:
-    """Print how long a page and DeleteBucket take in each bucket, and the ratios."""
+    """Print how long a listing and DeleteBucket take with and without many deleted keys, and the ratios."""
     with temporary(3, preset=presets.S3) as nodes:
         s3 = nodes.client(read_timeout=TIMEOUT_S)
         for bucket in (PLAIN, QUEUE, UPGRADED):
@@ -76,7 +77,7 @@ def _measure(s3: Any) -> None:
 
 
 def _delete(s3: Any, first: int) -> None:
-    """Delete a batch, and retry what an overloaded machine did not delete in time."""
+    """Delete `BATCH` keys from the number `first` on, retrying any that an overloaded machine fails to delete."""
     keys = [{"Key": _key(number)} for number in range(first, first + BATCH)]
     while keys:
         response = s3.delete_objects(Bucket=QUEUE, Delete={"Objects": keys, "Quiet": True})
@@ -92,7 +93,7 @@ def _page_s(s3: Any, bucket: str) -> float:
 
 
 def _delete_bucket_s(s3: Any, bucket: str) -> float:
-    """The best time of a few runs; the bucket is created again after each."""
+    """Return the shortest time of `TRIES` DeleteBucket requests, creating the bucket again after each."""
     taken_s = []
     for _ in range(TRIES):
         began_s = time.perf_counter()

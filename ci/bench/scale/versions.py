@@ -1,7 +1,8 @@
-"""What a request costs at 100,000 versions of its key, against keys with ten; in a plain and in a logged bucket.
+"""A benchmark that compares requests to a key with 100,000 versions and to keys with ten.
 
-`python -m ci.bench versions`; VERSIONS in the environment sets their number. Both kinds of key are in the same node,
-and take turns. Bytes are all that the node reads and writes, by its system calls.
+Run it with `python -m ci.bench versions`. The environment variable `VERSIONS` sets the larger number. The benchmark
+covers an ordinary bucket and one in the log tier. Both kinds of key are on the same node, and take turns. Byte counts
+cover all of the node's read and write system calls.
 """
 
 import os
@@ -20,7 +21,10 @@ VERSIONS: Final = int(os.environ.get("VERSIONS", "100000"))
 FEW: Final = 10
 ROUNDS: Final = 3
 KEYS: Final = 40
-"""Keys with few versions in each round. Each gets REQUESTS of a kind, so that PUTs include their share of flushes."""
+"""The number of keys with few versions that each round uses.
+
+Each key gets `REQUESTS` requests of each kind, so that PUTs include their share of flushes of older versions.
+"""
 REQUESTS: Final = 8
 BODY_BYTES: Final = 1024
 PRESET: Final = replace(presets.NATIVE, keys=({"access_key_id": KEY_ID, "secret": SECRET},))
@@ -31,7 +35,7 @@ LOGGED: Final = {
 
 
 def main() -> None:
-    """Print CPU time and bytes for each kind of request, and their ratios."""
+    """Print the CPU time and I/O of each kind of request with few and with many versions, and their ratios."""
     print(f"| bucket | request | CPU ms at {FEW} | at {VERSIONS:,} | ratio | KiB at {FEW} | at {VERSIONS:,} | ratio |")
     print("|---" * 8 + "|")
     for name, sections in (("plain", {}), ("logged", LOGGED)):
@@ -71,12 +75,12 @@ def _loads(versions: list[tuple[str, int]]) -> Iterator[tuple[str, Load]]:
 
 
 def _cost(node: Nodes, load: Load) -> tuple[float, float]:
-    """Milliseconds of CPU time, and KiB, for one request."""
+    """Send a load, and return the node's mean CPU time in milliseconds and its I/O in KiB per request."""
     cpu_s, size_bytes = node.cpu_s(), _io_bytes(node)
     count = send_once(node.address(), load).requests
     return 1000 * (node.cpu_s() - cpu_s) / count, (_io_bytes(node) - size_bytes) / 1024 / count
 
 
 def _io_bytes(node: Nodes) -> int:
-    """`rchar` and `wchar` of proc(5)."""
+    """Return the bytes that n1 has read and written through system calls (`rchar` plus `wchar` in proc(5))."""
     return sum(map(int, Path(f"/proc/{node.pid('n1')}/io").read_text().split()[1:4:2]))

@@ -1,6 +1,4 @@
-"""Parses what a request claims about its signature, from the Authorization header or the query. Nothing is verified
-here.
-"""
+"""Parsing of the Signature Version 4 fields in an Authorization header or a query. Nothing is verified here."""
 
 import re
 from collections.abc import Mapping
@@ -39,16 +37,19 @@ ONLY_SIGV4: Final = (
     "Config(signature_version='s3v4'); with the AWS CLI: aws configure set default.s3.signature_version s3v4; in the "
     "configuration of s3cmd: signature_v2 = False"
 )
-"""Includes the settings for clients that choose version 2 by default."""
+"""The error message for an unsupported signature version, with settings for clients that default to version 2."""
 
 
 class SignedCredentials(msgspec.Struct, frozen=True):
-    """A signature and what it claims to cover.
+    """The Signature Version 4 fields of a request, parsed but not yet verified.
 
-    `timestamp` is YYYYMMDDTHHMMSSZ, `time_s` the same in seconds since 1970. `signed` are the lower-case names of the
-    signed headers, in signing order. `payload` is the value of x-amz-content-sha256, or "", which only a presigned URL
-    may have. Such a URL is valid for `expires_s` seconds; for a header this is None. `malformed` is the error to raise
-    for a wrong scope.
+    Attributes:
+        timestamp: The time of signing, as YYYYMMDDTHHMMSSZ.
+        time_s: The time of signing, in seconds since 1970.
+        signed: The lower-case names of the signed headers, in signing order.
+        payload: The value of x-amz-content-sha256. A presigned URL may omit it, which gives "".
+        malformed: The class of the error to raise if the scope is wrong.
+        expires_s: The number of seconds for which a presigned URL is valid, or None for an Authorization header.
     """
 
     access_key_id: str
@@ -63,10 +64,18 @@ class SignedCredentials(msgspec.Struct, frozen=True):
 
 
 def header_claim(headers: Mapping[bytes, bytes], body_sha256: str = "") -> SignedCredentials:
-    """Parse the Authorization header. Services other than S3 sign the digest of the body without declaring it.
+    """Parse a request's Signature Version 4 Authorization header, without verifying the signature.
 
-    Raises AuthorizationHeaderMalformed, AccessDenied without a date, InvalidRequest without x-amz-content-sha256 or for
-    an AWS scheme other than SigV4, InvalidArgument for any other scheme.
+    Args:
+        headers: The request's headers by lower-case name. They must include `authorization`.
+        body_sha256: The hexadecimal digest of the body, for services other than S3, which sign it without declaring it.
+            If it is "", the header x-amz-content-sha256 is required.
+
+    Raises:
+        AuthorizationHeaderMalformed: The header or its credential cannot be parsed.
+        AccessDenied: The request has no valid date.
+        InvalidRequest: x-amz-content-sha256 is missing, or the header uses another AWS scheme.
+        InvalidArgument: The header uses a scheme that is not AWS's.
     """
     text = headers[b"authorization"].decode("latin-1")
     match = _HEADER.fullmatch(text)
@@ -91,8 +100,9 @@ def header_claim(headers: Mapping[bytes, bytes], body_sha256: str = "") -> Signe
 
 
 def _unreadable(text: str) -> S3Error:
-    """The error for an Authorization header that is not SigV4. It never quotes the header, which may contain a
-    password.
+    """Return the error for an Authorization header that is not valid Signature Version 4.
+
+    The error never quotes the header, which may contain a password.
     """
     if text.startswith(f"{ALGORITHM} ") or text == ALGORITHM:
         return AuthorizationHeaderMalformed(
@@ -105,7 +115,11 @@ def _unreadable(text: str) -> S3Error:
 
 
 def header_time(headers: Mapping[bytes, bytes]) -> tuple[str, int]:
-    """The time of a request, as YYYYMMDDTHHMMSSZ and in seconds since 1970. Raises AccessDenied."""
+    """Return the time in the header x-amz-date, or else Date, as (YYYYMMDDTHHMMSSZ, seconds since 1970).
+
+    Raises:
+        AccessDenied: The date is missing or invalid.
+    """
     date = headers.get(b"x-amz-date") or headers.get(b"date")
     if not date:
         raise AccessDenied("AWS authentication requires a valid Date or x-amz-date header")
@@ -122,12 +136,16 @@ def header_time(headers: Mapping[bytes, bytes]) -> tuple[str, int]:
 
 
 def is_presigned(pairs: Pairs) -> bool:
-    """Whether this canonical query has any parameter of a presigned URL."""
+    """Return whether a canonical query has any signature parameter of a URL presigned with version 4."""
     return any(name in _QUERY_NAMES for name, _ in pairs)
 
 
 def query_claim(pairs: Pairs, headers: Mapping[bytes, bytes]) -> SignedCredentials:
-    """Parse a presigned URL from its canonical query. Raises AuthorizationQueryParametersError."""
+    """Parse the signature parameters in the canonical query of a presigned URL, without verifying them.
+
+    Raises:
+        AuthorizationQueryParametersError: A parameter is missing, repeated or invalid.
+    """
     wrong = AuthorizationQueryParametersError
     parameters: dict[str, str] = {}
     for name, value in pairs:
@@ -159,7 +177,12 @@ def query_claim(pairs: Pairs, headers: Mapping[bytes, bytes]) -> SignedCredentia
 
 
 def read_credential(text: str, timestamp: str, wrong: type[S3Error]) -> tuple[str, Scope]:
-    """Parse `KEY/DATE/REGION/SERVICE/aws4_request` into access key id and scope. Raises `wrong`."""
+    """Parse `KEY/DATE/REGION/SERVICE/aws4_request`, and return the access key id and the scope.
+
+    Args:
+        timestamp: The request's time as YYYYMMDDTHHMMSSZ. DATE must be the same day.
+        wrong: The class of the error to raise if the text is malformed or has another date.
+    """
     if len(text) > CREDENTIAL_CHARACTERS_MAX:
         raise wrong(f"the credential has more than {CREDENTIAL_CHARACTERS_MAX} characters")
     access_key_id, scope, problem = _split_credential(text)
@@ -172,7 +195,7 @@ def read_credential(text: str, timestamp: str, wrong: type[S3Error]) -> tuple[st
 
 @memoize()
 def _split_credential(text: str) -> tuple[str, Scope, str]:
-    """Access key id, scope, and what is wrong with it ("" if nothing)."""
+    """Split a credential into its access key id, its scope, and an error message, which is "" if it is valid."""
     access_key_id, *scope = text.rsplit("/", 4)
     if len(scope) != 4 or not access_key_id:
         return "", Scope("", "", ""), f"the credential is mal-formed; use KEY/YYYYMMDD/REGION/{SERVICE}/{TERMINATOR}"

@@ -1,4 +1,4 @@
-"""How the body of a request must be checked, according to its x-amz-content-sha256."""
+"""The rules by which a request's body is checked, according to its header x-amz-content-sha256."""
 
 import hmac
 import re
@@ -16,7 +16,7 @@ _SHA256: Final = re.compile(r"[0-9a-fA-F]{64}")
 
 
 class PayloadKind(Enum):
-    """The possible values of x-amz-content-sha256; EXACT stands for a digest."""
+    """The ways in which a body can be signed, by the value of x-amz-content-sha256. `EXACT` stands for any digest."""
 
     EXACT = "sha256"
     UNSIGNED = UNSIGNED
@@ -36,14 +36,18 @@ class PayloadKind(Enum):
 
 
 class Payload(msgspec.Struct, frozen=True):
-    """What the body must match. `sha256` is lower-case hex for EXACT, else ""; `chain` is set if chunks are signed."""
+    """The checks that the body of a request must pass.
+
+    `sha256` is the expected digest in lower-case hexadecimal if `kind` is `EXACT`, and otherwise "". `chain` verifies
+    the signatures of the chunks, and is None if they are not signed.
+    """
 
     kind: PayloadKind
     sha256: str = ""
     chain: ChunkChain | None = None
 
     def check_digest(self, sha256: str) -> None:
-        """Raises XAmzContentSHA256Mismatch if `sha256`, the hex digest of the whole body, is not the signed one."""
+        """Raise `XAmzContentSHA256Mismatch` if the request declared a digest other than the body's `sha256` (hex)."""
         if self.kind is PayloadKind.EXACT and not hmac.compare_digest(self.sha256.encode(), sha256.lower().encode()):
             raise XAmzContentSHA256Mismatch(
                 "the body does not have the digest of x-amz-content-sha256; nothing was written",
@@ -58,15 +62,21 @@ _UNSIGNED_CHUNKS: Final = Payload(PayloadKind.UNSIGNED_CHUNKS_TRAILER)
 
 
 def declared_payload(headers: Mapping[bytes, bytes]) -> str:
-    """The value of x-amz-content-sha256, "" if it is missing or empty."""
+    """Return the value of the header x-amz-content-sha256, or "" if it is missing or empty."""
     return headers.get(b"x-amz-content-sha256", b"").strip().decode("latin-1")
 
 
 def payload_of(declared: str, content_encoding: bytes, chain: ChunkChain | None) -> Payload:
-    """How to check the body, given x-amz-content-sha256 (`declared`, "" if it is missing).
+    """Return the checks that a request's body must pass, according to its x-amz-content-sha256.
 
-    `chain` is None if the request has no signature; its chunks cannot be signed then. Without the header the body is
-    unsigned, and aws-chunked if its content encoding includes that. Raises InvalidArgument, InvalidRequest.
+    Args:
+        declared: The value of that header, or "" if it is missing. In that case the body is unsigned, and is chunked if
+            `content_encoding` includes aws-chunked.
+        chain: The verifier for signed chunks, or None if the request has no version 4 signature.
+
+    Raises:
+        InvalidArgument: `declared` is neither a digest nor a known keyword.
+        InvalidRequest: `declared` announces signed chunks, but `chain` is None.
     """
     if _SHA256.fullmatch(declared):
         return Payload(PayloadKind.EXACT, declared.lower())

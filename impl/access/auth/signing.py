@@ -34,11 +34,10 @@ _EMPTY_SHA256: Final = hashlib.sha256(b"").hexdigest()
 
 
 def canonical_path(path: str) -> str:
-    """Encode a path as sent (percent-encoded, each character one byte) strictly: everything but unreserved characters
-    and `/`.
+    """Return a path in its canonical form, in which only unreserved characters and `/` are not percent-encoded.
 
-    A `+` is a space, as when the key is decoded (`names.decode_path`); otherwise a signature for one would be valid for
-    the other.
+    `path` is as it was sent: percent-encoded, with one character for each byte. A `+` is read as a space, just as when
+    the object key is decoded. Otherwise a signature for one key would also be valid for another.
     """
     if _PLAIN_PATH.fullmatch(path):
         return path
@@ -46,7 +45,7 @@ def canonical_path(path: str) -> str:
 
 
 def canonical_pairs(query: str) -> Pairs:
-    """The names and values of a query as sent, re-encoded and sorted. A name without `=` has the value ""."""
+    """Return the (name, value) pairs of a raw query, canonically encoded and sorted. A missing value is ""."""
     if not query:
         return []
     pairs = (pair.partition("=") for pair in query.split("&") if pair)
@@ -74,7 +73,13 @@ def canonical_request(
     headers: Mapping[bytes, bytes],
     payload_hash: bytes,
 ) -> bytes:
-    """The canonical request. `pairs` are canonical; all names in `signed` must be in `headers`."""
+    """Return the canonical request of Signature Version 4.
+
+    Args:
+        path: The path in the form in which it was signed. It is used unchanged.
+        pairs: The query, as `canonical_pairs` returns it.
+        signed: The lower-case names of the signed headers, all of which must be in `headers`.
+    """
     query = "&".join([f"{name}={value}" for name, value in pairs])
     lines = [f"{method}\n{path}\n{query}".encode("latin-1")]
     lines += [name + b":" + b" ".join(headers[name].split()) for name in signed]
@@ -92,12 +97,12 @@ class Scope(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, date: str, region: str, service: str = SERVICE) -> "Scope":
-        """The scope of a service in a region on a day."""
+        """Return the scope for a day (YYYYMMDD), a region and a service, with its `text` filled in."""
         return cls(date, region, f"{date}/{region}/{service}/{TERMINATOR}", service)
 
 
 def signing_key(secret: str, scope: Scope) -> bytes:
-    """The key that signs within a scope."""
+    """Derive the Signature Version 4 signing key for a secret access key and a scope."""
     key = b"AWS4" + secret.encode()
     for part in (scope.date, scope.region, scope.service, TERMINATOR):
         key = hmac.digest(key, part.encode(), "sha256")
@@ -105,7 +110,7 @@ def signing_key(secret: str, scope: Scope) -> bytes:
 
 
 def sign(key: bytes, text: bytes) -> str:
-    """The signature of a text, 64 lower-case hex digits."""
+    """Return the HMAC-SHA256 of a text under a signing key, as 64 lower-case hexadecimal digits."""
     mac = _keyed(key).copy()  # hmac.digest would hand the GIL to another thread, and wait for it
     mac.update(text)
     return mac.hexdigest()
@@ -117,12 +122,12 @@ def _keyed(key: bytes) -> hmac.HMAC:
 
 
 def fits(key: bytes, text: bytes, signature: str) -> bool:
-    """Whether this is the signature of the text, in constant time."""
+    """Return whether `signature` is the correct signature of a text. The comparison takes constant time."""
     return hmac.compare_digest(sign(key, text).encode(), signature.encode())
 
 
 def string_to_sign(timestamp: str, scope: Scope, canonical_request: bytes) -> bytes:
-    """The string to sign for a request."""
+    """Return the "string to sign" of Signature Version 4 for a request. `timestamp` is YYYYMMDDTHHMMSSZ."""
     digest = hashlib.sha256(canonical_request).hexdigest()
     return f"{ALGORITHM}\n{timestamp}\n{scope.text}\n{digest}".encode()
 
@@ -141,12 +146,12 @@ class SigningKeys:
         return f"SigningKeys({len(self._keys)} cached)"
 
     def get(self, credential: Credential, scope: Scope) -> bytes:
-        """The signing key of a credential in a scope, cached or derived."""
+        """Return the signing key for a credential and a scope. If it is not cached, derive it without caching it."""
         known = self._keys.get((credential.secret, scope.text))
         return signing_key(credential.secret, scope) if known is None else known
 
     def keep(self, credential: Credential, scope: Scope, key: bytes) -> None:
-        """Cache a key; if there are too many, the cache is cleared first."""
+        """Cache a signing key that has verified a correct signature. A full cache is cleared first."""
         place = (credential.secret, scope.text)
         if place not in self._keys:
             if len(self._keys) >= CACHED_KEYS_MAX:
@@ -156,8 +161,10 @@ class SigningKeys:
 
 @dataclass(frozen=True, slots=True)
 class ChunkChain:
-    """The start of a body's chain of chunk signatures: each covers the previous one, and the first covers the request's
-    (`seed`).
+    """The verifier of the chunk signatures in an aws-chunked body.
+
+    Each signature covers the previous one, and the first covers `seed`, the signature of the request. The caller keeps
+    track of the previous signature.
     """
 
     key: bytes = field(repr=False)
@@ -166,13 +173,23 @@ class ChunkChain:
     seed: str
 
     def check_chunk(self, previous: str, sha256: str, signature: str) -> None:
-        """Raises SignatureDoesNotMatch unless `signature` is that of a chunk with this digest after `previous`."""
+        """Raise `SignatureDoesNotMatch` unless `signature` is correct for a chunk.
+
+        Args:
+            previous: The signature of the previous chunk, or `seed` for the first chunk.
+            sha256: The hexadecimal digest of the chunk's data.
+        """
         text = f"{ALGORITHM}-PAYLOAD\n{self.timestamp}\n{self.scope.text}\n{previous}\n{_EMPTY_SHA256}\n{sha256}"
         if not fits(self.key, text.encode(), signature):
             raise SignatureDoesNotMatch("the signature of a chunk does not match its data and the previous chunk")
 
     def check_trailer(self, previous: str, sha256: str, signature: str) -> None:
-        """Raises SignatureDoesNotMatch unless `signature` is that of trailing headers with this digest."""
+        """Raise `SignatureDoesNotMatch` unless `signature` is correct for the trailing headers.
+
+        Args:
+            previous: The signature of the last chunk.
+            sha256: The hexadecimal digest of the trailing headers.
+        """
         text = f"{ALGORITHM}-TRAILER\n{self.timestamp}\n{self.scope.text}\n{previous}\n{sha256}"
         if not fits(self.key, text.encode(), signature):
             raise SignatureDoesNotMatch(

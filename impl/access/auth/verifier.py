@@ -1,4 +1,4 @@
-"""Determines who sent a request. This is the only place where a claim becomes an identity."""
+"""Authentication of requests. This is the only place where claimed credentials become a verified identity."""
 
 import hashlib
 import hmac
@@ -47,7 +47,10 @@ from impl.base.s3_errors import (
 )
 
 SAMPLE_EVERY: Final = 61
-"""A prime, so that a client that repeats a few requests has each of them sampled."""
+"""The number of requests for each one whose verification is timed.
+
+The number is prime, so that if a client repeats a short cycle of requests, each of them is eventually sampled.
+"""
 
 Stage = Literal["parse", "validate", "credential", "signature"]
 
@@ -57,12 +60,15 @@ SIMPLE_KEY: Final = b"x-access-key"
 SIMPLE_SECRET: Final = b"x-secret-key"
 BEARER: Final = b"bearer "
 AT_SEQ: Final = b"x-amberio-at-seq"
-"""It chooses what is read, so it must be signed, or a presigned URL would expose its key's whole history."""
+"""The header that reads an object as of an earlier sequence number of the log.
+
+The header must be signed. Otherwise a presigned URL would expose the whole history of its key.
+"""
 _TOKEN: Final = b"x-amz-security-token"
 
 
 class StageTimes(Collector):
-    """The times of one verifier."""
+    """A Prometheus collector that times the stages of signature verification for a sample of the requests."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -70,12 +76,15 @@ class StageTimes(Collector):
         self._times = defaultdict[tuple[str], metrics.Distribution](metrics.SIGV4_STAGE_SECONDS.series)
 
     def begin(self) -> Callable[[Stage], None]:
-        """A request begins. Returns what it calls at the end of each stage."""
+        """Start timing a request, and return the function to call at the end of each stage.
+
+        The function does nothing unless the request is in the sample.
+        """
         self._requests += 1
         return self._stopwatch() if self._requests % SAMPLE_EVERY == 1 else _untimed
 
     def collect(self) -> Iterator[Metric]:
-        """The metric of the stages, for Prometheus."""
+        """Yield the histogram of the durations of the verification stages."""
         yield metrics.SIGV4_STAGE_SECONDS.by(self._times)
 
     def _stopwatch(self) -> Callable[[Stage], None]:
@@ -90,11 +99,11 @@ class StageTimes(Collector):
 
 
 def _untimed(stage: Stage) -> None:
-    """For a request that is not in the sample."""
+    """Do nothing. This is the stage callback of requests that are not sampled."""
 
 
 class AuthKind(Enum):
-    """How a request was authenticated; the values are those of the policy condition s3:authType."""
+    """The way in which a request was authenticated. The values are those of the condition key s3:authType."""
 
     ANONYMOUS = ""
     HEADER = "REST-HEADER"
@@ -105,10 +114,11 @@ class AuthKind(Enum):
 
 
 class Verified(msgspec.Struct, frozen=True):
-    """The verified facts about a request: who sent it, how that was proved, and what its body must match.
+    """The result of authenticating a request: the sender, the method, and the checks that the body must still pass.
 
-    `algorithm` is that of its signature. `signed_at_s` is in seconds since 1970. Version 2 does not say when a URL or a
-    form was signed, so it stays 0, and such a signature exceeds every limit on its age.
+    `algorithm` is the signature's algorithm, or None without a signature. `signed_at_s` is in seconds since 1970. It is
+    0 for Signature Version 2, which does not say when a URL or a form was signed, so such a signature exceeds every
+    limit on its age.
     """
 
     identity: Identity
@@ -119,7 +129,7 @@ class Verified(msgspec.Struct, frozen=True):
 
     @property
     def signature(self) -> Signature | None:
-        """What policies can test of this; None for an anonymous request."""
+        """The facts about the authentication that policy conditions can test, or None for an anonymous request."""
         if self.kind is AuthKind.ANONYMOUS:
             return None
         signed_at_s = self.signed_at_s if self.kind in (AuthKind.QUERY, AuthKind.FORM) else None
@@ -127,11 +137,14 @@ class Verified(msgspec.Struct, frozen=True):
 
 
 class Verifier:
-    """Verifies requests against the current keys in `keys` and `directory`, so a revoked key is refused immediately.
+    """The authenticator of requests. It always uses the current keys, so a revoked key is refused immediately.
 
-    `region` is the only region that a scope may name; None allows any. `simple_keys` allows plain-text credentials in
-    the headers x-access-key and x-secret-key. `signature_v2` allows Signature Version 2 when `verify` is given a
-    resource.
+    Args:
+        keys: The keys of the credentials file.
+        region: The only region that an S3 signature may name, or None to allow any.
+        simple_keys: Whether to accept plain-text credentials in the headers x-access-key and x-secret-key.
+        signature_v2: Whether to accept Signature Version 2, provided that `verify` is given a resource.
+        directory: The keys and sessions of IAM, or None if only the credentials file is used.
     """
 
     def __init__(
@@ -160,11 +173,21 @@ class Verifier:
         now_s: float,
         resource: str | None = None,
     ) -> Verified:
-        """Determine who sent a request, at the time `now_s` (seconds since 1970).
+        """Authenticate a request by its signature, presigned URL, bearer token or plain-text key.
 
-        `path` and `query` are as on the wire, percent-encoded, each character one byte. Header names are lower-case,
-        and repeated headers are joined with ",". `resource` is the path including the bucket, even if the host names
-        it, as version 2 signs it; None if only version 4 is acceptable. Raises S3Error, and the errors of reads.
+        A request without credentials is not an error, and gets the anonymous identity. The body is not checked here:
+        the caller must check it against the result's `payload`. Errors from reading an IAM account propagate.
+
+        Args:
+            path: The path as it was sent: percent-encoded, with one character for each byte.
+            query: The query string, in the same form.
+            headers: The headers by lower-case name. Repeated headers are joined with ",".
+            now_s: The current time in seconds since 1970.
+            resource: The path that Signature Version 2 signs, which includes the bucket even if the host names it. None
+                refuses version 2.
+
+        Raises:
+            S3Error: The credentials are malformed, unknown, expired or wrong.
         """
         pairs = canonical_pairs(query)
         presigned = bool(pairs) and is_presigned(pairs)
@@ -193,7 +216,10 @@ class Verifier:
     async def verify_query(
         self, method: str, query: str, headers: Mapping[bytes, bytes], body: bytes, now_s: float
     ) -> Identity:
-        """Like `verify`, for IAM and STS. Their signatures always cover the body, and may name any region."""
+        """Authenticate a request to the IAM or STS API, and return its sender, who may be `ANONYMOUS`.
+
+        These signatures always cover the body, and may name any region. Arguments and errors are as for `verify`.
+        """
         pairs, digest = canonical_pairs(query), hashlib.sha256(body).hexdigest()
         if headers.get(b"authorization", b"")[: len(BEARER)].lower() == BEARER:
             return self._bearer(headers[b"authorization"])
@@ -214,7 +240,11 @@ class Verifier:
     async def verify_rest(
         self, method: str, path: str, query: str, headers: Mapping[bytes, bytes], body: bytes, now_s: float
     ) -> Verified:
-        """Like `verify_query`, for the Authorization header of a catalog's client, which encodes the path twice."""
+        """Authenticate a request to the table catalog by its Signature Version 4 Authorization header.
+
+        The signature must cover the body and name one of `REST_SERVICES`, in any region. Unlike S3's clients, these
+        clients encode the path twice for signing. Arguments and errors are as for `verify`.
+        """
         claim, pairs = header_claim(headers, hashlib.sha256(body).hexdigest()), canonical_pairs(query)
         if claim.scope.service not in REST_SERVICES:
             raise SignatureDoesNotMatch(f"Credential should be scoped to correct service: one of {REST_SERVICES}")
@@ -225,22 +255,41 @@ class Verifier:
         return Verified(credential.identity, AuthKind.HEADER, payload_of(claim.payload, b"", None), ALGORITHM)
 
     async def check_secret(self, access_key_id: str, secret: str, token: str = "") -> Identity:
-        """Who sent a secret in plain text. Raises AccessDenied, InvalidAccessKeyId, InvalidToken, ExpiredToken."""
+        """Authenticate a secret that was sent in plain text, and return the identity of its key.
+
+        Args:
+            token: The session token, or "" for a long-term key.
+
+        Raises:
+            AccessDenied: The secret is wrong.
+            InvalidAccessKeyId: The key is unknown or inactive.
+            InvalidToken: The session token is invalid or revoked.
+            ExpiredToken: The session has expired.
+        """
         credential = await self._credential(access_key_id, token)
         if not hmac.compare_digest(credential.secret.encode(), secret.encode(errors="replace")):
             raise AccessDenied("x-secret-key is not the secret of x-access-key")
         return credential.identity
 
     def add_reference(self, error: Exception, request_id: str) -> None:
-        """If an error is a denial by the evaluator, give it the reference by which it can be explained."""
+        """If `error` is a `Denied`, attach the encrypted reference by which the denial can be explained later."""
         if isinstance(error, Denied) and self.directory is not None:
             error.add_reference(self.directory.keys.keys, request_id)
 
     async def check(self, claim: SignedCredentials, texts: Iterable[bytes], token: str = "") -> tuple[Identity, bytes]:
-        """Return who signed and the signing key, if the claim's signature matches one of `texts`, which are UTF-8.
+        """Verify a version 4 signature for S3, and return the signer's identity and the signing key.
 
-        Raises InvalidAccessKeyId, InvalidToken, ExpiredToken, SignatureDoesNotMatch, and the claim's own error if the
-        scope is not that of our S3.
+        The time of the signature is not checked. A wrong service or region raises `claim.malformed`.
+
+        Args:
+            texts: The UTF-8 strings that the client may have signed. One of them must match.
+            token: The session token, or "" for a long-term key.
+
+        Raises:
+            SignatureDoesNotMatch: The signature matches none of the texts.
+            InvalidAccessKeyId: The key is unknown or inactive.
+            InvalidToken: The session token is invalid or revoked.
+            ExpiredToken: The session has expired.
         """
         self._check_scope(claim)
         credential = await self._credential(claim.access_key_id, token)
@@ -269,7 +318,10 @@ class Verifier:
         return key
 
     async def check_v2(self, claim: version_2.Version2Credentials, texts: Sequence[bytes], token: str = "") -> Identity:
-        """Like `check`, for Signature Version 2. Raises InvalidRequest if that is disabled."""
+        """Verify that a version 2 signature matches one of `texts`, and return the signer's identity.
+
+        The errors are those that `check` lists, and `InvalidRequest` if Signature Version 2 is disabled.
+        """
         if not self._signature_v2:
             raise InvalidRequest(ONLY_SIGV4)
         credential = await self._credential(claim.access_key_id, token)
@@ -349,7 +401,7 @@ class Verifier:
 
 
 def _token(pairs: Pairs, headers: Mapping[bytes, bytes]) -> str:
-    """The session token in the headers or in the query; "" for none."""
+    """Return the session token from the headers or else the query, or "" if there is none."""
     if _TOKEN in headers:
         return headers[_TOKEN].decode("latin-1")
     for name, value in pairs:
@@ -365,9 +417,9 @@ def _signed_pairs(pairs: Pairs) -> Pairs:
 def _texts(
     claim: SignedCredentials, method: str, path: str, pairs: Pairs, headers: Mapping[bytes, bytes]
 ) -> Iterator[bytes]:
-    """The strings that the client may have signed: with S3's canonical path, or with the equivalent path as sent.
+    """Yield the strings that the client may have signed: with the canonical path, and with the path as it was sent.
 
-    S3's form turns `%2F` into `/`, and some clients sign what they send.
+    Both are needed because the canonical form turns `%2F` into `/`, while some clients sign exactly what they send.
     """
     payload = (claim.payload or UNSIGNED).encode("latin-1")
     strict = canonical_path(path)

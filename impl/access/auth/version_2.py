@@ -27,13 +27,14 @@ _SUB_RESOURCES: Final = """
 """
 _OVERRIDES: Final = "content-type content-language content-disposition content-encoding cache-control expires"
 SIGNED_ARGUMENTS: Final = frozenset((*_SUB_RESOURCES.split(), *(f"response-{name}" for name in _OVERRIDES.split())))
-"""The query arguments that are signed."""
+"""The names of the query arguments that a version 2 signature covers as part of the resource."""
 _QUERY: Final = ("AWSAccessKeyId", "Signature", "Expires")
 
 
 class Version2Credentials(msgspec.Struct, frozen=True):
-    """A signature and the key it claims to be from. A URL is valid until `expires_s` (since 1970); for a header this is
-    None.
+    """The access key id and the version 2 signature of a request, parsed but not yet verified.
+
+    `expires_s` is the time at which a presigned URL expires, in seconds since 1970, or None for a signed header.
     """
 
     access_key_id: str
@@ -42,7 +43,7 @@ class Version2Credentials(msgspec.Struct, frozen=True):
 
 
 def header_claim(authorization: bytes) -> Version2Credentials:
-    """Parse `AWS KEY:SIGNATURE`. Raises InvalidArgument."""
+    """Parse the Authorization header `AWS KEY:SIGNATURE`. Raise `InvalidArgument` if it is malformed."""
     access_key_id, colon, signature = authorization[len(SCHEME) :].decode("latin-1").strip().rpartition(":")
     if not colon or not access_key_id:
         raise InvalidArgument(
@@ -52,12 +53,12 @@ def header_claim(authorization: bytes) -> Version2Credentials:
 
 
 def is_presigned(arguments: Mapping[str, str]) -> bool:
-    """Whether this decoded query is that of a URL presigned with version 2."""
+    """Return whether decoded query arguments belong to a URL that is presigned with Signature Version 2."""
     return "AWSAccessKeyId" in arguments and "Signature" in arguments
 
 
 def query_claim(arguments: Mapping[str, str]) -> Version2Credentials:
-    """Parse a presigned URL. Raises AccessDenied."""
+    """Parse the signature parameters of a presigned URL. Raise `AccessDenied` if one is missing or invalid."""
     missing = [name for name in _QUERY if not arguments.get(name)]
     if missing:
         raise AccessDenied(
@@ -71,7 +72,7 @@ def query_claim(arguments: Mapping[str, str]) -> Version2Credentials:
 
 
 def arguments_of(query: str) -> dict[str, str]:
-    """Decode the arguments of a query, each character one byte. If a name is repeated, the first value counts."""
+    """Decode a query into its values by name, with one character for each byte. The first of repeated names wins."""
     arguments: dict[str, str] = {}
     for pair in query.split("&") if query else ():
         name, _, value = pair.partition("=")
@@ -80,7 +81,10 @@ def arguments_of(query: str) -> dict[str, str]:
 
 
 def spellings(resource: str) -> tuple[str, ...]:
-    """The forms of the resource that clients may have signed: a bucket with and without a trailing slash."""
+    """Return the forms of a resource that a client may have signed.
+
+    A bucket has two forms, "/bucket" and "/bucket/". Any other resource has only the given form.
+    """
     bucket = resource.rstrip("/")
     return (bucket, f"{bucket}/") if bucket.count("/") == 1 and len(resource) - len(bucket) <= 1 else (resource,)
 
@@ -88,10 +92,10 @@ def spellings(resource: str) -> tuple[str, ...]:
 def string_to_sign(
     method: str, resource: str, query: str, headers: Mapping[bytes, bytes], claim: Version2Credentials
 ) -> bytes:
-    """The string to sign. `resource` is the path as sent, including the bucket even if the host names it.
+    """Return the "string to sign" of Signature Version 2 for a request.
 
-    Presigned URLs may carry headers in the query, which are signed like headers. If one is in both places, the header
-    counts.
+    `resource` is the path as it was sent, including the bucket even if the host names it. A presigned URL may carry
+    headers in its query, and these are signed like real headers. If a header is in both places, the real one is used.
     """
     moved = {name.lower().encode("latin-1"): value for name, value in arguments_of(query).items()}
     named = {name: value.encode("latin-1") for name, value in moved.items() if _is_signed(name)} | dict(headers)
@@ -123,6 +127,6 @@ def _decoded(encoded: str) -> bytes:
 
 
 def fits(secret: str, text: bytes, signature: str) -> bool:
-    """Whether this is the signature of the text, in constant time."""
+    """Return whether `signature` is the correct version 2 signature of a text. The comparison takes constant time."""
     right = base64.b64encode(hmac.digest(secret.encode(), text, "sha1"))
     return hmac.compare_digest(right, signature.encode("latin-1", "replace"))

@@ -1,9 +1,11 @@
-"""The identities that the cluster itself keeps: users, groups, roles, policies, keys, sessions. Spec: Access.tla.
+"""The identities that the cluster itself manages: users, groups, roles, policies, keys and sessions.
 
-records.py     what an account consists of
-account.py     an account at one moment, and a draft of the next
-store.py       one register for each account
-sessions.py    temporary credentials, which are not stored
-principals.py  from records and sessions to what the evaluator needs
-directory.py   looks up the credential of a request, and issues sessions
+    records.py     the records of which an account consists
+    account.py     a snapshot of an account, and changes to it
+    store.py       the storage of each account in one register
+    sessions.py    temporary credentials, which are not stored
+    principals.py  the conversion of records and sessions to the evaluator's principals
+    directory.py   the lookup of a request's credential, and the issuing of sessions
+
+Spec: Access.tla.
 """

@@ -22,7 +22,7 @@ _IAM_READS: Final = ("iam:Get*", "iam:List*", "iam:Simulate*")
 R = TypeVar("R", bound=Record)
 E = TypeVar("E", bound=Entity)
 Changes = dict[str, Record | None]
-"""New records by their place; None for one that is deleted."""
+"""Changes to an account: the new record for each key from `place_of`, or None to delete the record."""
 _KEY_ID: Final = re.compile("A[KS]IA[A-Z2-7]{16}")
 _ID_BYTES: Final = 5
 
@@ -48,55 +48,61 @@ BUILT_IN: Final = {
         _policy("ReadOnlyAccess", *_S3_READS, *_IAM_READS),
     )
 }
-"""By ARN."""
+"""The read-only managed policies that every account has, by ARN."""
 
 
 def place_of(kind: type[Record], name: str) -> str:
-    """Where an account keeps a record."""
+    """Return the key of a record in `Account.records`: its kind and lower-case name, such as "user/alice"."""
     return f"{kind.kind}/{name.lower()}"
 
 
 @dataclass(frozen=True)
 class Account:
-    """The records of an account by place. `key` is what the secrets of its access keys are derived from."""
+    """An immutable snapshot of an account's IAM records.
+
+    `records` is keyed by `place_of`. The secrets of the account's access keys are derived from the secret `key`.
+    """
 
     name: str
     records: Mapping[str, Record] = field(default_factory=dict, repr=False)
     key: bytes = field(default=b"", repr=False)
 
     def find(self, kind: type[R], name: str) -> R | None:
-        """The record of this kind and name, or None."""
+        """Return the record of this kind and name, ignoring case, or None if there is none."""
         record = self.records.get(place_of(kind, name))
         return record if isinstance(record, kind) else None
 
     def get(self, kind: type[R], name: str) -> R:
-        """The record of this kind and name. Raises NoSuchEntity."""
+        """Return the record of this kind and name, ignoring case. Raise `NoSuchEntity` if there is none."""
         if (record := self.find(kind, name)) is None:
             raise NoSuchEntity(f"The {kind.kind} with name {name} cannot be found.")
         return record
 
     def every(self, kind: type[R]) -> list[R]:
-        """All records of a kind, in no particular order."""
+        """Return all records of a kind, including its subclasses, in no particular order."""
         return [record for record in self.records.values() if isinstance(record, kind)]
 
     def arn(self, entity: Entity) -> str:
-        """The ARN of one of its entities, or of a built-in policy."""
+        """Return the ARN of an entity of this account, or of a built-in policy."""
         if BUILT_IN.get(BUILT_IN_ARN + entity.name) is entity:
             return BUILT_IN_ARN + entity.name
         return iam_arn(self.name, f"{entity.kind}{entity.path}{entity.name}")
 
     def at(self, kind: type[E], arn: str) -> E | None:
-        """The entity with exactly this ARN. Another spelling could slip past a policy that names the ARN."""
+        """Return the entity or built-in policy of this kind with exactly this ARN, or None if there is none.
+
+        Case and path must match, because another spelling could evade a policy that names the ARN.
+        """
         # the name of a provider may contain slashes, and so may the path of anything else
         found = (BUILT_IN.get(arn), self.find(kind, arn.rpartition("/")[2]), self.find(kind, arn.partition("/")[2]))
         return next((entity for entity in found if isinstance(entity, kind) and self.arn(entity) == arn), None)
 
     def secret_of(self, key: AccessKey) -> str:
-        """The secret of an access key."""
+        """Return the secret of one of this account's access keys. The secret is derived, not stored."""
         return derive_secret(self.key, f"{key.name} {key.salt}")
 
     def changed(self, changes: Changes) -> "Account":
-        """The account after these changes."""
+        """Return a copy of the account with the changes applied."""
         records = dict(self.records)
         for place, record in changes.items():
             if record is None:
@@ -107,18 +113,25 @@ class Account:
 
 
 def derive_secret(key: bytes, purpose: str) -> str:
-    """40 characters of base64, like AWS's secrets."""
+    """Derive a secret from a key and a purpose by HMAC. Like AWS's secrets, it has 40 characters of base 64."""
     return base64.b64encode(hmac.digest(key, purpose.encode(), "sha256")[:30]).decode()
 
 
 def new_key_id(prefix: str, account: str, random_hex: str) -> str:
-    """An access key id. As in AWS it contains the account's id, so no index of all keys is needed."""
+    """Return a new access key id for the named account.
+
+    As in AWS, the key id encodes the account's id, so no index of all keys is needed.
+
+    Args:
+        prefix: "AKIA" for a long-term key, or "ASIA" for a session.
+        random_hex: At least five random bytes, in hexadecimal.
+    """
     packed = int(account_id(account)).to_bytes(_ID_BYTES) + bytes.fromhex(random_hex)[-_ID_BYTES:]
     return prefix + base64.b32encode(packed).decode()
 
 
 def account_id_in(access_key_id: str) -> str | None:
-    """The account's id in an id from `new_key_id`; None if it has another form."""
+    """Return the account id that is encoded in an access key id, or None if the key id does not have IAM's format."""
     if not _KEY_ID.fullmatch(access_key_id):
         return None
     return f"{int.from_bytes(base64.b32decode(access_key_id[4:])[:_ID_BYTES]):012d}"

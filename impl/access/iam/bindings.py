@@ -1,7 +1,7 @@
-"""Binds the users and roles that a resource's policy names to their unique ids, when the policy is put.
+"""Binding of the users and roles that a resource's policy names to the unique ids they have when it is stored.
 
-So a later user or role of the same name gains nothing (IAM User Guide, "AWS JSON policy elements: Principal"). Denials
-apply to both: to a later one of the name, and to the same one under another name.
+A user or role that is created later under the same name therefore gains nothing (IAM User Guide, "AWS JSON policy
+elements: Principal"). A denial applies both to a later entity of that name and to the original user after a renaming.
 """
 
 import re
@@ -19,15 +19,19 @@ from impl.base.memoize import memoize
 from impl.base.s3_errors import MalformedPolicy
 
 FindAccount = Callable[[str], Awaitable[Account | None]]
-"""Returns the account with an id; None if the cluster has none."""
+"""A function that returns the account with a given 12-digit id, or None if the cluster has no such account."""
 
 _ENTITY: Final = re.compile(r"arn:aws:(?:iam|sts)::([0-9]{12}):(user|role|assumed-role)/([^/]*).*", re.DOTALL)
 
 
 async def bind(policy: Policy, find_account: FindAccount) -> Bindings:
-    """The bindings to store with a policy. An ARN in an account that the cluster does not have is bound to nobody.
+    """Return the (ARN, current unique id) of each user and role that a policy names, to be stored with the policy.
 
-    Raises MalformedPolicy for a grant to a user or role that does not exist, and the errors of reads.
+    An ARN in an account that the cluster does not have gets the id "", which matches nobody. Errors from reading
+    accounts propagate.
+
+    Raises:
+        MalformedPolicy: The policy grants something to a user or role that does not exist.
     """
     granted = {name for statement in policy.statements for name in _grantees(statement)}
     named = {name for statement in policy.statements if statement.principals for name in statement.principals.names}
@@ -49,7 +53,11 @@ async def bind(policy: Policy, find_account: FindAccount) -> Bindings:
 
 @memoize()
 def bound(parser: Callable[[Text, str], Policy], document: Text, name: str, bindings: Bindings) -> Policy:
-    """Like `or_deny_all`; but the policy grants only to the users and roles that had their ARNs when it was put."""
+    """Parse a stored policy, and restrict its grants to the users and roles that `bindings` identifies.
+
+    An entity that was deleted and created again under the same ARN gets no grant. A document that cannot be parsed
+    gives a policy that denies everything. `name` is passed to `parser`.
+    """
     policy = or_deny_all(parser, document, name)
     if not bindings:
         return policy
@@ -68,6 +76,6 @@ def bound(parser: Callable[[Text, str], Policy], document: Text, name: str, bind
 
 
 def _grantees(statement: Statement) -> frozenset[str]:
-    """The principals that a statement allows something, or exempts from a denial."""
+    """Return the names of the principals to which a statement allows something, or which it exempts from a denial."""
     principals = statement.principals
     return principals.names if principals and (statement.effect is ALLOW or principals.negated) else frozenset()

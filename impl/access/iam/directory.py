@@ -29,7 +29,7 @@ _REVOKED: Final = "The session was revoked: the key, role or provider that it de
 
 
 class _Cached(msgspec.Struct, frozen=True):
-    """A credential, and what it was made from: the keys file, and a generation of each of some registers."""
+    """A cached credential, valid while the credentials file and each (account path, generation) are unchanged."""
 
     credential: Credential
     file: Credentials
@@ -38,7 +38,10 @@ class _Cached(msgspec.Struct, frozen=True):
 
 
 class Directory:
-    """The identities of the cluster, as one node sees them. `ring` has the keys of its file."""
+    """The service through which a node looks up access keys, sessions and accounts, and issues new sessions.
+
+    `ring` holds the keys of the node's credentials file. IAM's keys are read from the replicated accounts.
+    """
 
     def __init__(self, node: AccountRegisters, ring: KeyRing, keys: ClusterKeys, clock: Clock, random: Random) -> None:
         self.accounts = AccountStore(node, keys, random)
@@ -50,9 +53,15 @@ class Directory:
         self._cached: dict[tuple[str, str], _Cached] = {}
 
     async def credential(self, access_key_id: str, token: str = "") -> Credential:
-        """The current credential of a key, or of a session with its token.
+        """Return the secret and the current rights of an access key, or of a session if `token` is not "".
 
-        Raises InvalidAccessKeyId, InvalidToken, ExpiredToken, and the errors of reads.
+        The result reflects every IAM change that was acknowledged before the call. Errors from reading accounts
+        propagate.
+
+        Raises:
+            InvalidAccessKeyId: The key is unknown or inactive, or its account is suspended.
+            InvalidToken: The token is invalid, or the key, role or provider behind it was revoked.
+            ExpiredToken: The session has expired.
         """
         cached = self._cached.get((access_key_id, token))
         for path, generation in () if cached is None else cached.generations:
@@ -66,39 +75,58 @@ class Directory:
         return cached.credential
 
     async def refreshed(self, identity: Identity) -> Identity:
-        """An authenticated caller with the rights that it has now. Raises like `credential`."""
+        """Look up an authenticated caller again, and return its identity with its current rights.
+
+        The errors are those of `credential`, for example if the key has been revoked in the meantime.
+        """
         return (await self.credential(identity.access_key_id, identity.token)).identity
 
     async def account(self, id_: str) -> Account | None:
-        """The account with this id, if it has records and is in service."""
+        """Return the active account with this id, or None if it has no IAM records or is not active.
+
+        An account is active if it is a tenant that is not suspended, or has a key in the credentials file.
+        """
         return await _Lookup(self.accounts, self.ring.keys).account(id_)
 
     async def stored_account(self, id_: str) -> Account | None:
-        """The account with this id, even if it is suspended or has no records yet; None if there is none."""
+        """Return the account with this id, even if it is suspended or has no records yet, or None if it is unknown."""
         if (revision := await self.accounts.read(id_)) is not None:
             return revision.account
         name = self.ring.keys.account_with_id(id_)
         return None if name is None else Account(name)
 
     async def session_of(self, identity: Identity) -> IamSession:
-        """The caller's session; for a long-term key, the start of one with the same rights."""
+        """Return the session in a caller's token, or for a long-term key, an unissued session with the key's rights."""
         if identity.token:
             return open_session(self.keys, identity.access_key_id, identity.token)[0]
         credential = await self.credential(identity.access_key_id)
         return IamSession(origin=identity.access_key_id, fingerprint=_fingerprint(credential))
 
     async def issue(self, account: str, session: IamSession, duration_s: int) -> Temporary:
-        """Credentials for a session that the caller has authorised. Raises PackedPolicyTooLarge, KeyUnavailable."""
+        """Create temporary credentials for a session in the named account, valid for `duration_s` from now.
+
+        No permission is checked, so the caller must already have authorised the session.
+
+        Raises:
+            PackedPolicyTooLarge: The session does not fit in a token.
+            KeyUnavailable: The master key that seals tokens is not available.
+        """
         now_s = self.clock.now_ms() // 1000
         session = replace(session, issued_s=session.issued_s or now_s, expires_s=now_s + duration_s)
         secret = derive_secret(self.random.token().encode(), self.random.token())
         return await seal_session(self.keys, session, new_key_id("ASIA", account, self.random.token()), secret)
 
     async def vend(self, identity: Identity, policy: str | None, duration_s: int) -> Temporary:
-        """Credentials with which a caller can do what both its own rights and `policy` allow; this needs no permission.
+        """Create temporary credentials that allow only what both the caller's own rights and `policy` allow.
 
-        For APIs that hand out access, such as a catalog for the files of one table. They expire no later than the
-        caller's own. Raises MalformedPolicy, and like `issue`.
+        This method is for APIs that hand out access, as a catalog does for the files of one table. It requires no
+        permission. The new credentials expire no later than the caller's own. The errors of `issue` also apply.
+
+        Args:
+            policy: The JSON of a session policy, or None for no further restriction.
+
+        Raises:
+            MalformedPolicy: The policy is invalid.
         """
         session = await self.session_of(identity)
         if policy is not None:
@@ -126,7 +154,7 @@ class Directory:
 
 
 class _Lookup:
-    """One lookup, which reads each account once and notes its generation."""
+    """The state of a single credential lookup, which reads each account once and records its generation."""
 
     def __init__(self, store: AccountStore, file: Credentials) -> None:
         self.file = file
@@ -179,7 +207,10 @@ class _Lookup:
         return account, entity
 
     def _is_in_service(self, account: Account) -> bool:
-        """Removing an account from the keys file also locks out its users."""
+        """Return whether an account is a tenant that is not suspended, or has a key in the credentials file.
+
+        Removing an account from the file therefore also locks out its users.
+        """
         tenant = account.find(Tenant, account.name)
         return self.file.has_account(account.name) if tenant is None else not tenant.is_suspended
 
@@ -188,5 +219,5 @@ class _Lookup:
 
 
 def _fingerprint(credential: Credential) -> str:
-    """Changes when a key of the file gets another secret or another account."""
+    """Return a short hash of a key's secret and account. A session becomes invalid if its key's hash changes."""
     return derive_secret(credential.secret.encode(), f"fingerprint {credential.identity.name}")[:16]

@@ -4,13 +4,13 @@ from impl.base.s3_errors import S3Error
 
 
 class DeleteConflict(S3Error, status=409):
-    """Something still belongs to the entity, or refers to it."""
+    """The entity cannot be deleted, because something still belongs to it or refers to it."""
 
     remedy = "First remove what the message names."
 
 
 class EntityAlreadyExists(S3Error, status=409):
-    """The account has an entity of this kind and name, perhaps in another case."""
+    """The account already has an entity of this kind with this name. Names are not case-sensitive."""
 
     remedy = "Use another name."
 
@@ -34,7 +34,7 @@ class InvalidAction(S3Error, status=400):
 
 
 class InvalidAuthorizationMessageException(S3Error, status=400):
-    """This is not the reference of a denial in this cluster."""
+    """The encoded message is not the reference of a request that this cluster has denied."""
 
     remedy = "Copy the whole reference."
 

@@ -1,4 +1,4 @@
-"""Collects what the evaluator needs to know about a user, a role, a key or a session from its account. Pure."""
+"""Pure functions that build the evaluator's `Principal` for a user, a role, an access key or a session."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
@@ -13,7 +13,12 @@ from impl.access.principal import BOUNDARY, Limit, Principal, bound_name, descri
 
 
 def of_holder(account: Account, holder: PolicyHolder, is_operator: bool) -> Principal:
-    """A user with its groups, or a role; for simulations also a group."""
+    """Return the principal for a user or a role, with its policies, its groups' policies and its boundary.
+
+    Args:
+        holder: The user or role. The policy simulator may also pass a group.
+        is_operator: Whether the account has only root keys, so that its policies can grant `admin:` actions.
+    """
     arn = account.arn(holder)
     context = {
         **described(account.name, "AssumedRole" if isinstance(holder, Role) else "User", arn, holder.unique_id),
@@ -30,7 +35,7 @@ def of_holder(account: Account, holder: PolicyHolder, is_operator: bool) -> Prin
 
 
 def of_key(account: Account, key: AccessKey, is_operator: bool) -> Principal:
-    """The owner of a key, within the key's own policy."""
+    """Return the principal for an IAM access key: its user or account, limited by the key's own policy, if any."""
     if key.user:
         owner = of_holder(account, account.get(User, key.user), is_operator)
     else:
@@ -40,14 +45,20 @@ def of_key(account: Account, key: AccessKey, is_operator: bool) -> Principal:
 
 
 def assumed(role: Principal, caller: Principal) -> Principal:
-    """A role as assumed by a caller. What narrows the caller also narrows the role, or it could escape its limits."""
+    """Return the principal of an assumed role, further limited by the caller's session and key policies.
+
+    Without these limits, a caller could escape its restrictions by assuming a role.
+    """
     return replace(role, limits=(*role.limits, *caller.narrowing))
 
 
 def of_session(accounts: Sequence[Account], parent: Principal, session: IamSession) -> Principal:
-    """A session of a role or of a key's owner: the parent's policies and limits, and further limits.
+    """Return the principal for a session: its parent's rights, plus the session's name, tags and limits.
 
-    `accounts` have the managed policies of those limits: each belongs to the account in which it was set.
+    Args:
+        accounts: The accounts in which the session's managed policies are looked up. Each such policy belongs to the
+            account in which its limit was set.
+        parent: The principal of the assumed role, or of the key with which the session was created.
     """
     arn = parent.arn
     context = {**parent.context, **session.context, **of_tags("aws:principaltag/", session.tags)}
@@ -61,7 +72,7 @@ def of_session(accounts: Sequence[Account], parent: Principal, session: IamSessi
 
 
 def named_session(account: str, session: IamSession) -> tuple[str, str]:
-    """The ARN and the unique id of a role's session or of a federated user."""
+    """Return the ARN and the unique id of a role's session, or of a federated user if the session has no role."""
     if not session.roles:
         return sts_arn(account, f"federated-user/{session.name}"), f"{account_id(account)}:{session.name}"
     role = session.roles[-1]

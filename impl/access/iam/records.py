@@ -1,4 +1,4 @@
-"""The records of an account, as they are stored. Times are seconds since the epoch; policies are texts, as put."""
+"""The stored IAM records of an account. Times are in seconds since 1970, and policies are the submitted text."""
 
 from typing import ClassVar
 
@@ -8,9 +8,9 @@ from impl.access.principal import Bindings
 
 
 class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True, gc=False):
-    """Anything in an account. Within a `kind`, names are unique whatever their case.
+    """The base class of all records in an IAM account. Names are unique within a `kind`, ignoring case.
 
-    A record with a field of a newer server is unreadable, since that field may be a restriction.
+    Decoding fails if a newer server has added a field, because ignoring that field might drop a restriction.
     """
 
     kind: ClassVar[str]
@@ -19,22 +19,23 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forb
 
 
 class Tenant(Record, frozen=True, kw_only=True, tag=True):
-    """Marks an account that an operator has created, and that needs no key in the keys file."""
+    """The record that marks an account as created by an operator, so that it needs no key in the credentials file."""
 
     kind = "tenant"
     is_suspended: bool = False
 
 
 class DeletedTenant(Record, frozen=True, kw_only=True, tag=True):
-    """All that is left of a deleted tenant. Its name, from which its ids are derived, is never reused."""
+    """The record that keeps a deleted tenant's name, from which its ids are derived, from ever being reused."""
 
     kind = "deleted tenant"
 
 
 class AccessKey(Record, frozen=True, kw_only=True, tag=True):
-    """A key, named by its id, of a user or of the account itself (`user` is ""). A `policy` limits what it may do.
+    """The record of an IAM access key, whose `name` is the access key id.
 
-    The secret is not stored: it is derived from `salt` and the account's sealed key.
+    `user` is the key's user, or "" for a key of the account itself. `policy`, if not "", limits what the key may do.
+    The secret is not stored, but derived from `salt` and the account's sealed key.
     """
 
     kind = "access key"
@@ -45,7 +46,7 @@ class AccessKey(Record, frozen=True, kw_only=True, tag=True):
 
 
 class Entity(Record, frozen=True, kw_only=True):
-    """A record with an ARN. `unique_id` distinguishes it from earlier and later ones of the same name."""
+    """An IAM record that has an ARN. `unique_id` distinguishes it from earlier and later entities of the same name."""
 
     id_prefix: ClassVar[str]
     unique_id: str = ""
@@ -54,7 +55,11 @@ class Entity(Record, frozen=True, kw_only=True):
 
 
 class PolicyHolder(Entity, frozen=True, kw_only=True):
-    """A user, group or role: its inline policies by name, and the ARNs of its managed policies and its boundary."""
+    """The base class of the entities that can have policies: users, groups and roles.
+
+    `inline` maps the names of inline policies to their text. `attached` has the ARNs of the attached managed policies.
+    `boundary` is the ARN of the permissions boundary, or "".
+    """
 
     inline_chars_max: ClassVar[int]
     inline: dict[str, str] = {}
@@ -80,7 +85,7 @@ class Group(PolicyHolder, frozen=True, kw_only=True, tag=True):
 
 
 class Role(PolicyHolder, frozen=True, kw_only=True, tag=True):
-    """A role. The policy `trust` says who may assume it."""
+    """An IAM role. `trust` is the text of the policy that says who may assume the role."""
 
     kind = "role"
     id_prefix = "AROA"
@@ -92,14 +97,18 @@ class Role(PolicyHolder, frozen=True, kw_only=True, tag=True):
 
 
 class PolicyVersion(msgspec.Struct, frozen=True, array_like=True):
-    """One text of a managed policy."""
+    """A version of a managed policy: its JSON text, and the time at which it was created."""
 
     document: str
     created_s: int
 
 
 class ManagedPolicy(Entity, frozen=True, kw_only=True, tag=True):
-    """A policy that can be attached. Of its `versions`, `default` is in force; no id is used twice."""
+    """A named, versioned policy that can be attached to users, groups and roles.
+
+    `versions` is keyed by version id, such as "v1", and `default` is the id of the version in effect. `versions_made`
+    counts all versions ever created, so that no id is reused.
+    """
 
     kind = "policy"
     id_prefix = "ANPA"

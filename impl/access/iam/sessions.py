@@ -18,7 +18,7 @@ TOKEN_CHARS_MAX: Final = 4096
 
 
 class Reference(msgspec.Struct, frozen=True, array_like=True):
-    """A role or a provider, but no later one of the same name."""
+    """A reference to a role or an OpenID provider. `unique_id` keeps it from matching a later one of the same name."""
 
     account: str
     name: str
@@ -26,19 +26,28 @@ class Reference(msgspec.Struct, frozen=True, array_like=True):
 
 
 class SessionPolicies(msgspec.Struct, frozen=True, array_like=True):
-    """One limit of a session: the text of a policy ("" for none), and the ARNs of managed ones."""
+    """The policies that form one limit of a session: an inline document ("" if none), and managed policies' ARNs.
+
+    At least one of the policies must allow a request, so an empty value allows nothing.
+    """
 
     document: str = ""
     arns: tuple[str, ...] = ()
 
 
 class IamSession(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """What a session derives from, and what narrows it.
+    """The contents of a session token: where the session's rights come from, and what restricts them.
 
-    It began with the long-term key `origin`, whose secret had this `fingerprint`, or with a token of `provider`. It
-    acts as the last of the `roles` that were assumed since, else as the key's owner. `name` is that of a role's session
-    or of a federated user. `issued_by` is the action of STS; "" if the server vended it. `context` has further
-    condition keys, and `transitive` names the `tags` that pass on to the next role.
+    Attributes:
+        origin: The id of the long-term key with which the session began, or "" if it began with an OpenID token.
+        fingerprint: A hash of that key's secret and account. The session is invalid once they change.
+        provider: The OpenID provider whose token began the session, or None.
+        roles: The roles that were assumed, in order. The session acts as the last, or else as the key's owner.
+        name: The name of the role's session or of the federated user, or "".
+        limits: The sets of session policies, each of which must allow a request.
+        transitive: The names of the `tags` that pass on to the next assumed role.
+        context: Further values of condition keys.
+        issued_by: The STS action that issued the session, or "" if the server vended it.
     """
 
     origin: str = ""
@@ -56,7 +65,7 @@ class IamSession(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown
 
 
 class Temporary(msgspec.Struct, frozen=True):
-    """The credentials of a session, for its client."""
+    """The temporary credentials that a session's client receives. `expires_s` is in seconds since 1970."""
 
     access_key_id: str
     secret: str
@@ -68,7 +77,14 @@ class Temporary(msgspec.Struct, frozen=True):
 
 
 async def seal_session(keys: ClusterKeys, session: IamSession, access_key_id: str, secret: str) -> Temporary:
-    """A session's credentials; the token opens only with this key id. Raises PackedPolicyTooLarge, KeyUnavailable."""
+    """Encrypt a session and its secret into a token, and return the session's credentials.
+
+    The token is valid only together with this access key id.
+
+    Raises:
+        PackedPolicyTooLarge: The token would be longer than `TOKEN_CHARS_MAX`.
+        KeyUnavailable: The master key that seals tokens is not available.
+    """
     packed = msgspec.msgpack.encode((secret, zlib.compress(msgspec.msgpack.encode(session))))
     token = await keys.seal_token(packed, f"session {access_key_id}")
     if len(token) > TOKEN_CHARS_MAX:
@@ -77,7 +93,11 @@ async def seal_session(keys: ClusterKeys, session: IamSession, access_key_id: st
 
 
 def open_session(keys: ClusterKeys, access_key_id: str, token: str) -> tuple[IamSession, str]:
-    """The session in a token, and its secret. Raises InvalidToken."""
+    """Decrypt a session token, and return the session and its secret. Expiry and revocation are not checked.
+
+    Raises:
+        InvalidToken: The token cannot be decrypted or decoded, or belongs to another access key id.
+    """
     try:
         secret, packed = msgspec.msgpack.decode(keys.open(token, f"session {access_key_id}"), type=tuple[str, bytes])
         return msgspec.msgpack.decode(zlib.decompress(packed), type=IamSession), secret

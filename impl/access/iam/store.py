@@ -27,22 +27,29 @@ START: Final = CONTROL_START + "iam/"
 JOURNAL_BYTES_MAX: Final = 16 * 1024
 ACCOUNT_BYTES_MAX: Final = 16 * 1024 * 1024
 SMALL_GROWTH_BYTES: Final = 32
-"""Even a full account takes a change that adds no more than this, such as the deactivation of a key."""
+"""The largest growth that a change may cause in a full account, so that a key can still be deactivated."""
 
 _SNAPSHOT: Final = msgspec.json.Decoder(dict[str, AnyRecord])
 _JOURNAL: Final = msgspec.json.Decoder(dict[str, AnyRecord | None])
 
 
 class AccountRegisters(cluster_keys.KeyRegisters, Protocol):
-    """What the store needs of a node."""
+    """The node operations that `AccountStore` needs: reading and writing registers whose bodies may be large."""
 
-    async def store(self, path: str, body: WholeBody) -> Stored: ...
-    def body(self, path: str, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]: ...
+    async def store(self, path: str, body: WholeBody) -> Stored:
+        """Store a body, inline or in parts, and return the value to pass to a later write of the path."""
+
+    def body(self, path: str, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]:
+        """Yield the bytes [start, end) of the body that `head` describes."""
 
 
 @dataclass(frozen=True)
 class Revision:
-    """An account as of one generation of its register: `snapshot`, stored as `body`, with `journal` applied."""
+    """An IAM account as it was read at one generation of its register, on which a change can be based.
+
+    `account` is `snapshot` with the changes in `journal` applied. `body` is the stored form of the snapshot. If the
+    account was never stored, `generation` is 0 and `body` is None.
+    """
 
     account: Account
     generation: int
@@ -53,7 +60,7 @@ class Revision:
 
 
 class AccountStore:
-    """Reads and changes accounts. Every read asks the node; only the decoding is cached."""
+    """The storage of IAM accounts, one in each register. Every read asks the node, and only decoding is cached."""
 
     def __init__(self, node: AccountRegisters, keys: cluster_keys.ClusterKeys, random: Random) -> None:
         self._node = node
@@ -63,7 +70,13 @@ class AccountStore:
         self._decoding: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
 
     async def read(self, id_: str) -> Revision | None:
-        """The account with this id, or None. Raises the errors of reads, and InternalError if it is unreadable."""
+        """Return the current revision of the account with this 12-digit id, or None if it was never stored.
+
+        Errors of the read propagate.
+
+        Raises:
+            InternalError: The account cannot be decoded, perhaps because a newer server wrote it.
+        """
         path = START + id_
         head = await self._node.head(path)
         if head is None or head.deleted:
@@ -75,7 +88,11 @@ class AccountStore:
             return known
 
     async def open(self, name: str) -> Revision:
-        """The account of this name; an empty one if nothing was stored yet. Raises InvalidInput if its id is taken."""
+        """Return the current revision of the named account, or an empty revision if it was never stored.
+
+        Raises:
+            InvalidInput: The id that is derived from the name belongs to another account.
+        """
         revision = await self.read(account_id(name))
         if revision is None:
             empty = Account(name, {}, bytes.fromhex(self._random.token() + self._random.token()))
@@ -85,9 +102,15 @@ class AccountStore:
         return revision
 
     async def commit(self, found: Revision, changes: Changes) -> bool:
-        """Make the changes if the account is still as found, and return whether it was. Spec: Commit.
+        """Apply changes atomically if the account is still at the revision `found` (`Commit` in Access.tla).
 
-        Raises LimitExceeded, and the errors of writes.
+        Errors of the write propagate.
+
+        Returns:
+            True if the changes were applied, or False if the account has changed and must be read again.
+
+        Raises:
+            LimitExceeded: The account is full, and the changes would enlarge it.
         """
         account, body, path = found.account, found.body, START + account_id(found.account.name)
         _check_free_space(found, changes)
@@ -128,7 +151,11 @@ class AccountStore:
 
 
 def records_in(body: bytes, journal: str | bytes) -> Mapping[str, Record]:
-    """The records in a register with this body and this journal. Raises DecodeError."""
+    """Decode an account's records from its register's body and its attribute "journal", keyed by `place_of`.
+
+    Raises:
+        msgspec.DecodeError: The body or the journal is malformed.
+    """
     return Account("", _SNAPSHOT.decode(body)).changed(dict(_JOURNAL.decode(journal))).records
 
 

@@ -20,9 +20,9 @@ from impl.base.s3_errors import InvalidRequest, MalformedPolicy
 T = TypeVar("T")
 
 NARROW_PREFIX_BITS: Final = {4: 8, 6: 32}
-"""The shortest prefix, by IP version, with which a network does not count as public."""
+"""The minimum prefix length, by IP version, of a network that is small enough not to count as public access."""
 VALUE_CHARS_MAX: Final = 4096
-"""The longest value of a request that is compared, except for equality."""
+"""The maximum length of a request's value that a condition can test. Tests for exact equality have no limit."""
 _NAMING_CALLERS: Final = frozenset((
     "aws:username", "aws:userid", "aws:principalarn", "aws:principalaccount", "aws:principalorgid",
     "aws:principalservicename", "aws:sourceaccount", "aws:sourcearn", "aws:sourceowner", "aws:sourcevpc",
@@ -34,9 +34,10 @@ _ARN_COLONS: Final = 5
 
 
 class PolicyCondition(msgspec.Struct, frozen=True, eq=False):
-    """An operator applied to a key: true if any of the values matches, or, for a negated operator, if none does.
+    """A single test in a statement's Condition block: an operator, a lower-case key, and the policy's values.
 
-    `quantifier` says how many of a request's values must pass, if it has several: ForAllValues, ForAnyValue or "".
+    A request's value passes if it matches any of `values`, or none of them if the operator is negated. `quantifier` is
+    "ForAllValues", "ForAnyValue" or "", and says how many must pass if the request has several values for the key.
     """
 
     operator: str
@@ -47,10 +48,10 @@ class PolicyCondition(msgspec.Struct, frozen=True, eq=False):
     has_variables: bool = False
 
     def holds(self, context: Context) -> bool:
-        """Whether it is true.
+        """Return whether a request with these values of condition keys satisfies the condition.
 
-        Raises InvalidRequest for a value that is too long to compare: a wrong guess could miss a denial or grant a
-        permission.
+        Raises:
+            InvalidRequest: A value is too long to compare. A guess could miss a denial or grant a permission.
         """
         found = context.get(self.key, ())
         given = (found,) if isinstance(found, str) else found
@@ -79,17 +80,17 @@ class PolicyCondition(msgspec.Struct, frozen=True, eq=False):
 
     @property
     def is_shared(self) -> bool:
-        """Whether its outcome is the same for all objects of a request."""
+        """Whether the condition has the same outcome for all objects of one request, so that it can be cached."""
         return not self.has_variables and not self.key.startswith(VARYING)
 
     @property
     def is_on_tags(self) -> bool:
-        """Whether it tests the tags of a stored object."""
+        """Whether the condition tests a tag of the stored object (`s3:ExistingObjectTag/`)."""
         return self.key.startswith(EXISTING_TAG)
 
     @property
     def narrows(self) -> bool:
-        """Whether it restricts callers to specific networks or names."""
+        """Whether the condition admits only specific networks or callers, so that its statement is not public."""
         if self.if_exists or self.has_variables or self.quantifier == _FOR_ALL or self.operator not in _TESTS:
             return False
         if self.key in _NAMING_CALLERS:
@@ -103,7 +104,15 @@ class PolicyCondition(msgspec.Struct, frozen=True, eq=False):
 
 
 def condition(name: str, key: str, values: Sequence[str], with_variables: bool) -> PolicyCondition:
-    """Parse a condition. Raises MalformedPolicy for an unsupported operator or key, and for values of a wrong type."""
+    """Parse and validate one test of a Condition block.
+
+    Args:
+        name: The full name of the operator, such as "ForAnyValue:StringLikeIfExists".
+        with_variables: Whether `${...}` in a value is a policy variable, as it is in version 2012-10-17.
+
+    Raises:
+        MalformedPolicy: The operator or key is unknown, their types differ, or the values are missing or invalid.
+    """
     quantifier, _, operator_name = name.removesuffix("IfExists").rpartition(":")
     if (
         quantifier not in ("", _FOR_ALL, _FOR_ANY)
@@ -122,14 +131,14 @@ def condition(name: str, key: str, values: Sequence[str], with_variables: bool) 
 
 
 def known_key(name: str) -> ConditionKey:
-    """The condition key with this name. Raises MalformedPolicy."""
+    """Return the definition of the named condition key, or raise `MalformedPolicy` if it is unknown."""
     if (key := find(name)) is None:
         raise MalformedPolicy(f"Policy has an invalid condition key: {name[:80]}; see docs/reference/condition-keys.md")
     return key
 
 
 def _value(name: str, key: str, value: str) -> str:
-    """A value of a condition in the form in which it is compared."""
+    """Validate a policy's value for the operator `name`, and return it in the form in which it is compared."""
     is_bool = name == "Null" or known_key(key).type is KeyType.BOOL
     kind = "Bool" if is_bool else next((one for one in _KINDS if one in name), "String")
     if len(value) > PATTERN_CHARS_MAX:
@@ -142,7 +151,7 @@ def _value(name: str, key: str, value: str) -> str:
 
 
 def _arn_matches(wanted: str, value: str) -> bool:
-    """Each of the six components of an ARN is matched by itself."""
+    """Return whether an ARN matches a pattern. If the pattern has all six components, each is matched separately."""
     if wanted.count(":") < _ARN_COLONS:
         return matches(wanted, value)
     patterns, components = wanted.split(":", _ARN_COLONS), value.split(":", _ARN_COLONS)
@@ -151,7 +160,7 @@ def _arn_matches(wanted: str, value: str) -> bool:
 
 @lru_cache(maxsize=8)
 def _caseless(value: str) -> str:
-    """The case-folded value. Cached, as a policy may compare thousands of texts with one value."""
+    """Return the case-folded value. The result is cached, as a policy may compare one value with thousands."""
     return value.casefold()
 
 
@@ -184,7 +193,7 @@ def _network(text: str) -> IPv4Network | IPv6Network | None:
 
 @memoize()
 def address_of(text: str) -> IPv4Address | IPv6Address | None:
-    """An IP address, as IPv4 if it is one mapped to IPv6; None if the text is invalid."""
+    """Parse an IP address, or return None if it is invalid. An IPv4-mapped IPv6 address is returned as IPv4."""
     try:
         address = ip_address(text)
     except ValueError:
@@ -247,4 +256,4 @@ _NEGATED: Final = {
     "DateNotEquals": "DateEquals",
 }
 _OPERATORS: Final = _TESTS | {name: _TESTS[positive] for name, positive in _NEGATED.items()}
-"""By operator: the test of a policy's value against a request's, before any negation."""
+"""The function that tests (policy's value, request's value) for each operator. Negation is applied separately."""

@@ -26,11 +26,17 @@ Text = TypeVar("Text", str, bytes)
 
 POLICY_BYTES_MAX: Final = 20 * 1024
 ACTION_CHARS_MAX: Final = 128
-"""Twice the length of the longest action; each pattern is compared with all actions."""
+"""The maximum length of an action pattern, which is twice the length of the longest action.
+
+A limit is needed because each pattern is compared with all actions.
+"""
 SEARCHED_CHARS_MAX: Final = 1024
-"""For all patterns of a policy together: anybody's request is compared with them, and so is each key that it names."""
+"""The maximum sum of `searched_chars` over all patterns of a policy.
+
+The limit bounds the cost of matching, which any client can cause, once for each object key in its request.
+"""
 VARIABLE_CHARS: Final = 64
-"""What a variable counts for in a pattern that is searched for."""
+"""The number of characters that each variable in a searched pattern adds towards `SEARCHED_CHARS_MAX`."""
 
 _CALLERS: Final = frozenset({"AWS", "CanonicalUser"})
 _TRUSTED: Final = frozenset({"AWS", "Federated", "Service"})
@@ -56,7 +62,7 @@ class _Statement(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fi
         return self.resource is not None or self.not_resource is not None
 
     def patterns(self) -> Iterator[str]:
-        """Everything in which wildcards count."""
+        """Yield every string in which wildcards apply: actions, resources, and values of Like and Arn operators."""
         for strings in (self.action, self.not_action, self.resource, self.not_resource):
             yield from (strings,) if isinstance(strings, str) else strings or ()
         for name, keys in self.condition.items():
@@ -73,7 +79,11 @@ class _Document(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fie
 
 @memoize()
 def parse(document: bytes, bucket: str) -> Policy:
-    """Parse a bucket's policy; results are cached. Raises MalformedPolicy, which says what is wrong."""
+    """Parse and validate the JSON policy of the named bucket. Results are cached.
+
+    Raises:
+        MalformedPolicy: The policy is invalid, or could not be enforced exactly. The message says why.
+    """
 
     def checked(parsed: _Statement) -> Principals:
         actions, is_not_action = _actions(parsed)
@@ -89,7 +99,13 @@ def parse(document: bytes, bucket: str) -> Policy:
 
 @memoize(2 * 1024 * 1024)
 def parse_identity(document: str, label: str) -> Policy:
-    """Like `parse`, for a policy of a user, group, role or session. It may name the actions of any service."""
+    """Parse and validate the JSON policy of a user, group, role or session. Results are cached.
+
+    The policy may name the actions of any service, but no principals. `label` names the policy in explanations.
+
+    Raises:
+        MalformedPolicy: The policy is invalid, or could not be enforced exactly.
+    """
 
     def checked(parsed: _Statement) -> None:
         if parsed.principal is not None or parsed.not_principal is not None:
@@ -103,7 +119,13 @@ def parse_identity(document: str, label: str) -> Policy:
 
 @memoize()
 def parse_trust(document: str, label: str) -> Policy:
-    """Like `parse`, for the policy that says who may assume a role."""
+    """Parse and validate a trust policy, which says who may assume a role. Results are cached.
+
+    The policy may name only `sts:` actions, and no resources. `label` names the policy in explanations.
+
+    Raises:
+        MalformedPolicy: The policy is invalid, or could not be enforced exactly.
+    """
 
     def checked(parsed: _Statement) -> Principals:
         if parsed.names_resources:
@@ -116,7 +138,16 @@ def parse_trust(document: str, label: str) -> Policy:
 
 
 def parse_attached(document: str, label: str, arn_start: str, actions: Sequence[str]) -> Policy:
-    """Like `parse`, but not cached, for a resource of another service, which has these ARNs and actions."""
+    """Parse and validate the policy of a resource outside S3, such as a table. Results are not cached.
+
+    Args:
+        label: The name of the policy in explanations.
+        arn_start: The prefix that every resource in the policy must have, unless it is "*".
+        actions: All actions of the resource's service. Each action in the policy must match one of them.
+
+    Raises:
+        MalformedPolicy: The policy is invalid, or could not be enforced exactly.
+    """
 
     def checked(parsed: _Statement) -> Principals:
         for action in _actions(parsed)[0]:
@@ -131,7 +162,10 @@ def parse_attached(document: str, label: str, arn_start: str, actions: Sequence[
 
 
 def or_deny_all(parser: Callable[[Text, str], Policy], document: Text, name: str) -> Policy:
-    """Parse a stored policy. One that cannot be read, perhaps because a newer server wrote it, denies everything."""
+    """Return `parser(document, name)`, or a policy that denies everything if the document cannot be parsed.
+
+    This function is for stored policies, which may be unreadable because a newer server wrote them.
+    """
     try:
         return parser(document, name)
     except MalformedPolicy:
@@ -141,9 +175,11 @@ def or_deny_all(parser: Callable[[Text, str], Policy], document: Text, name: str
 def _policy(
     document: bytes, label: str, checked: Callable[[_Statement], Principals | None], service: str | None
 ) -> Policy:
-    """`checked` applies the rules for one kind of policy to a statement, and returns its principals.
+    """Parse a policy of any kind, or raise `MalformedPolicy`.
 
-    `service` is that of the resource which has the policy; None for the policy of an identity.
+    Args:
+        checked: Validates a statement by the rules for this kind of policy, and returns its principals.
+        service: The service of the resource that has the policy, or None for the policy of an identity.
     """
     parsed = _document(document)
     statements = parsed.statement if isinstance(parsed.statement, list) else [parsed.statement]
@@ -165,7 +201,7 @@ def _policy(
 
 
 def _check_sids(statements: Sequence[_Statement]) -> None:
-    """A rule of IAM's own policies (IAM User Guide, "IAM JSON policy elements: Sid")."""
+    """Raise `MalformedPolicy` if a Sid is repeated (IAM User Guide, "IAM JSON policy elements: Sid")."""
     for sid, count in Counter(statement.sid for statement in statements).items():
         if sid and count > 1:
             raise MalformedPolicy(f"Statement IDs (SID) in a single policy must be unique: {sid[:80]} is repeated")
@@ -186,7 +222,7 @@ def _document(document: bytes) -> _Document:
 
 
 def _once_each(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """Refuse repeated names, as parsers differ in which value they use."""
+    """Build a JSON object, refusing repeated names because parsers differ in which value they use."""
     members = dict(pairs)
     if len(members) < len(pairs):
         raise ValueError("a name is repeated")
@@ -284,7 +320,7 @@ def _check_action(action: str, resources: Sequence[str], bucket: str, is_any: bo
 
 @memoize()
 def _kinds_of_action(pattern: str) -> tuple[bool, bool]:
-    """Whether the pattern matches actions on buckets, and on objects."""
+    """Return whether a lower-case pattern matches any action on buckets, and whether it matches any on objects."""
     on_buckets = any(matches(pattern, known.lower()) for known in ON_BUCKETS)
     return on_buckets, any(matches(pattern, known.lower()) for known in ON_OBJECTS)
 
@@ -300,9 +336,14 @@ def _plain(value: _Scalar) -> str:
 
 
 def check_applicable(statements: Sequence[Statement], service: str | None) -> None:
-    """Raises MalformedPolicy for a key that applies to no action of its statement, and for a Deny that never matches.
+    """Check that the conditions in a policy can have an effect.
 
-    `service` is that of the resource which has the policy; None for the policy of an identity.
+    Args:
+        service: The service of the resource that has the policy, such as "s3", or None for the policy of an identity.
+
+    Raises:
+        MalformedPolicy: A condition key applies to none of its statement's actions, or a Deny can never match because
+            this server never sets its key.
     """
     for statement in statements:
         for key, name in {known_key(name): name for name in sorted(statement.keys)}.items():
@@ -336,7 +377,7 @@ def _check_key(statement: Statement, name: str, key: ConditionKey, service: str 
 
 
 def _includes_any(statement: Statement, actions: Iterable[str], service: str | None) -> bool:
-    """Whether a statement includes any of these actions. One that names an unknown service is not checked."""
+    """Return whether a statement covers any of these actions. The result is true if it names an unknown service."""
     named = {pattern.partition(":")[0] for pattern in statement.actions.patterns if not statement.actions.negated}
     if named - SERVICES - {"*"}:
         return True

@@ -25,16 +25,16 @@ _VARIABLE: Final = re.compile(r"\$\{(?:(?P<escaped>[*?$])|(?P<key>[^{},$*?]+)(?:
 
 
 def searched_chars(pattern: str) -> int:
-    """How many characters of the pattern are searched for, each of them in the whole text at worst.
+    """Return the cost of matching a pattern: the number of its characters that may need a search of the whole text.
 
-    That is what lies between two stars, or the whole pattern if it has a `?`. The rest is only compared with the
-    beginning or the end of the text.
+    This is the distance from the first `*` to the last, or the whole length if the pattern contains `?`. Other
+    characters are only compared with the beginning or the end of the text.
     """
     return len(pattern) if "?" in pattern else pattern.rfind("*") - pattern.find("*")
 
 
 def matches(pattern: str, text: str) -> bool:
-    """Whether the pattern matches the whole text."""
+    """Return whether a pattern matches the whole text. `*` matches any number of characters, and `?` exactly one."""
     if "?" not in pattern:
         return _fits(pattern.split("*"), text)
     everywhere = (1 << (len(text) + 1)) - 1
@@ -53,7 +53,7 @@ def matches(pattern: str, text: str) -> bool:
 
 
 def _fits(pieces: list[str], text: str) -> bool:
-    """Whether the text consists of these pieces, with anything between them."""
+    """Return whether the text consists of these pieces in order, with any characters between them."""
     if len(pieces) == 1:
         return text == pieces[0]
     first, *between, last = pieces
@@ -70,8 +70,9 @@ def _fits(pieces: list[str], text: str) -> bool:
 
 @lru_cache(maxsize=8)
 def _positions(text: str) -> dict[str, int]:
-    """The positions of each character: bit n for position n. Cached, as a policy matches many patterns against one
-    text.
+    """Return a bit mask for each character of a text, in which bit n is set if the character is at position n.
+
+    The result is cached, because a policy matches many patterns against one text.
     """
     bits: dict[str, bytearray] = {}
     for at, character in enumerate(text):
@@ -82,7 +83,11 @@ def _positions(text: str) -> dict[str, int]:
 
 
 def keys_in(texts: Iterable[str]) -> Iterator[str]:
-    """The condition keys of all variables. Raises MalformedPolicy if a `${` does not begin a variable."""
+    """Yield the condition key of each policy variable in the texts, such as "aws:username" for `${aws:username}`.
+
+    Raises:
+        MalformedPolicy: A `${` does not begin a valid variable.
+    """
     for text in texts:
         found = list(_VARIABLE.finditer(text))
         if len(found) != text.count("${"):
@@ -91,14 +96,24 @@ def keys_in(texts: Iterable[str]) -> Iterator[str]:
 
 
 def literal(text: str) -> str:
-    """The text with stand-ins for `*` and `?`: lone surrogates, which no decoded request contains."""
+    """Return the text with `*` and `?` replaced by substitutes, so that they do not act as wildcards.
+
+    The substitutes are lone surrogates, which no decoded request can contain.
+    """
     return text.replace("*", "\ud800").replace("?", "\ud801")
 
 
 def expanded(texts: Iterable[str], context: Context, *, as_patterns: bool) -> Iterator[str]:
-    """The texts with their variables replaced. As in AWS, a text is left out if one of its variables has no value.
+    """Yield each text with its policy variables replaced by their values in `context`.
 
-    Patterns must then be matched against `literal` texts. Raises InvalidRequest if a result is too long to compare.
+    As in AWS, a text is skipped if one of its variables has neither a value nor a default.
+
+    Args:
+        as_patterns: Whether the results are used as patterns. If so, the inserted values are escaped with `literal`,
+            and the caller must escape the text to be matched in the same way.
+
+    Raises:
+        InvalidRequest: A result is longer than `PATTERN_CHARS_MAX`.
     """
     for text in texts:
         result, variables = _template(text)
@@ -112,7 +127,10 @@ def expanded(texts: Iterable[str], context: Context, *, as_patterns: bool) -> It
 
 @memoize()
 def _template(text: str) -> tuple[str, tuple[tuple[str, str | None, str], ...]]:
-    """The start of a text, and each variable's key, default and following text. An escape is a default with no key."""
+    """Split a text into its literal beginning, and a (key, default, following text) for each variable.
+
+    An escape such as `${*}` has the key "", and the escaped character as its default.
+    """
     start, *rest = _VARIABLE.split(text)
     found = (rest[at : at + 4] for at in range(0, len(rest), 4))
     return start, tuple(

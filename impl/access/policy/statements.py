@@ -1,4 +1,4 @@
-"""A parsed policy, and what it says about a request: an explicit denial beats a permission."""
+"""Parsed policies, and the decision of a single policy on a request. An explicit denial overrides a permission."""
 
 from collections.abc import Collection, Iterable, Sequence
 from enum import IntEnum
@@ -15,11 +15,14 @@ INDEXED_ACTIONS_MAX: Final = 256
 
 
 class Decision(IntEnum):
-    """What a policy or an ACL says. Of several decisions, the greatest wins."""
+    """The decision of one statement, policy or ACL on a request. `SILENT` means that it neither allows nor denies.
+
+    If several decisions apply, the one with the greatest value wins.
+    """
 
     SILENT = 0
     ALLOW_ACCOUNT = 1
-    """Allows the caller's account, which decides by its own policies which of its users and roles may act."""
+    """A grant to the caller's account, whose own policies decide which of its users and roles may use it."""
     ALLOW = 2
     DENY = 3
 
@@ -28,11 +31,17 @@ SILENT, ALLOW_ACCOUNT, ALLOW, DENY = Decision
 
 
 class AccessRequest(msgspec.Struct, frozen=True):
-    """A request to be authorised. A principal may mean the caller by `names`, and its account by `account_names`.
+    """An action on a resource, with everything that a policy needs to decide it.
 
-    `shared` keeps the outcome of each condition that is the same for all objects of a request. Pass it on from one
-    object to the next, and such a condition is evaluated only once. While `lacks_tags`, the object's tags are unknown,
-    and the worst is assumed of them. Conditions on the `waived` prefixes of keys count in the caller's favour.
+    Attributes:
+        resource: The ARN of the resource.
+        names: The names by which a statement's Principal can denote the caller.
+        context: The values of the condition keys.
+        shared: A cache of the outcomes of conditions that are the same for all objects of a request. Pass the same
+            dictionary for each object, so that these conditions are evaluated only once.
+        account_names: The names by which a statement's Principal can denote the caller's account.
+        lacks_tags: Whether the object's tags are unknown. Conditions on them are then decided against the caller.
+        waived: Prefixes of the condition keys whose conditions are decided in the caller's favour.
     """
 
     action: str
@@ -45,7 +54,11 @@ class AccessRequest(msgspec.Struct, frozen=True):
     waived: tuple[str, ...] = ()
 
     def meets(self, condition: PolicyCondition, effect: Decision) -> bool:
-        """Whether the condition of a statement with this effect holds."""
+        """Return whether this request satisfies a condition in a statement with the given effect.
+
+        The effect matters in two cases. A condition on unknown tags holds only in a Deny, and a waived condition holds
+        only in an Allow.
+        """
         if self.lacks_tags and condition.is_on_tags:
             return effect is DENY
         if condition.key.startswith(self.waived):
@@ -58,7 +71,10 @@ class AccessRequest(msgspec.Struct, frozen=True):
 
 
 class Pick:
-    """The actions or resources of a statement: what matches any of the patterns, or none if `negated`."""
+    """The set of actions or resources that a statement covers, given as wildcard patterns.
+
+    If `negated` is true, as for NotAction and NotResource, the set contains everything that matches no pattern.
+    """
 
     def __init__(self, patterns: Sequence[str], negated: bool = False, with_variables: bool = False) -> None:
         self.patterns = tuple(patterns)
@@ -70,7 +86,7 @@ class Pick:
         self._prefixes = tuple(pattern[:-1] for pattern in self._exact if pattern.endswith("*"))
 
     def has(self, text: str, context: Context) -> bool:
-        """Whether it includes this action or resource."""
+        """Return whether the set contains an action or resource. `context` supplies the values of policy variables."""
         if text.startswith(self._prefixes) or text in self._exact:
             return not self.negated
         return self._search(text, context) != self.negated if self._others or self._variable else self.negated
@@ -90,14 +106,15 @@ class Principals(msgspec.Struct, frozen=True):
     negated: bool = False
 
     def has(self, names: frozenset[str]) -> bool:
-        """Whether it includes the caller with these names."""
+        """Return whether the statement applies to a caller that is known by these names."""
         return ("*" in self.names or not self.names.isdisjoint(names)) != self.negated
 
 
 class Statement(msgspec.Struct, frozen=True):
-    """One statement, with its actions in lower case. `label` is its Sid or its number.
+    """A parsed statement of a policy, with its actions in lower case.
 
-    `principals` is None in the policy of an identity. `keys` are those of its conditions and variables, as written.
+    `label` is the statement's Sid, or else its number. `principals` is None in the policy of an identity. `keys` has
+    the condition keys that its conditions and variables use, in their original spelling.
     """
 
     label: str
@@ -109,7 +126,11 @@ class Statement(msgspec.Struct, frozen=True):
     keys: frozenset[str] = frozenset()
 
     def decide(self, request: AccessRequest) -> Decision:
-        """What it says about a request for one of its actions."""
+        """Return the statement's effect if the principal, resource and conditions match, and otherwise `SILENT`.
+
+        The caller must already have checked the action. An Allow that names only the requester's account gives
+        `ALLOW_ACCOUNT`.
+        """
         effect, principals = self.effect, self.principals
         if principals is not None and not principals.has(request.names):
             if principals.negated or not principals.has(request.account_names):
@@ -124,7 +145,10 @@ class Statement(msgspec.Struct, frozen=True):
 
 
 class Policy:
-    """A policy. `label` names it in explanations; `keys` are the condition keys that it depends on, in lower case."""
+    """A parsed policy document, which decides requests.
+
+    `label` names the policy in explanations. `keys` has all condition keys that the policy uses, in lower case.
+    """
 
     def __init__(self, label: str, statements: Iterable[Statement], size_bytes: int = 0) -> None:
         self.size_bytes = size_bytes
@@ -134,7 +158,7 @@ class Policy:
         self._by_action: dict[str, tuple[Statement, ...]] = {}
 
     def about(self, action: str) -> tuple[Statement, ...]:
-        """The statements that include an action."""
+        """Return the statements that cover an action, in their order in the policy."""
         found = self._by_action.get(action)
         if found is None:
             if len(self._by_action) >= INDEXED_ACTIONS_MAX:
@@ -144,7 +168,11 @@ class Policy:
         return found
 
     def decide(self, request: AccessRequest) -> Decision:
-        """What it says about a request. Raises InvalidRequest for a value that is too long to compare."""
+        """Return the strongest decision of any statement on a request: `DENY` wins, and no match gives `SILENT`.
+
+        Raises:
+            InvalidRequest: A condition tests a value that is too long to compare.
+        """
         strongest = SILENT
         for statement in self.about(request.action):
             if (decision := statement.decide(request)) > strongest:
@@ -152,11 +180,14 @@ class Policy:
         return strongest
 
     def deciding(self, request: AccessRequest) -> Statement:
-        """The first statement that yields the policy's decision, which must not be SILENT."""
+        """Return the first statement that produces the policy's decision on a request, which must not be `SILENT`."""
         return max(self.about(request.action), key=lambda statement: statement.decide(request))
 
     def could_allow(self, actions: Collection[str], names: frozenset[str]) -> bool:
-        """Whether it may allow such a caller any of these actions, on some resource and under some conditions."""
+        """Return whether an Allow statement covers any of the actions for a caller with these names.
+
+        Resources, conditions and denials are ignored, so only a false result is conclusive.
+        """
         return any(
             statement.effect is ALLOW and (statement.principals is None or statement.principals.has(names))
             for action in actions
@@ -164,15 +195,15 @@ class Policy:
         )
 
     def grants_by_name(self, names: frozenset[str]) -> bool:
-        """Whether a statement that allows something names such a caller, other than by `*`."""
+        """Return whether an Allow statement lists one of these principal names explicitly, rather than through `*`."""
         return any(one.effect is ALLOW and one.principals and one.principals.names & names for one in self.statements)
 
     @cached_property
     def is_public(self) -> bool:
-        """Whether it grants anything to callers that it does not name.
+        """Whether the policy grants anything to the principal `*` without restricting it to specific callers.
 
         As in S3 ("The meaning of public"), a condition on the caller's address or name makes a statement private, but
-        only if it selects specific ones: excluding some, or including half the Internet, does not count.
+        only if it selects specific addresses or names. Excluding some, or including half the Internet, is not enough.
         """
         return any(
             statement.effect is ALLOW
@@ -184,5 +215,8 @@ class Policy:
 
 
 def deny_all(label: str, why: str) -> Policy:
-    """What takes the place of a policy that is missing or unreadable, since that may have denied anything."""
+    """Return a policy that denies everything, as the substitute for one that is missing or unreadable.
+
+    The original policy might have denied anything. `why` is a word for explanations, such as "missing".
+    """
     return Policy(label, [Statement(f"({why})", DENY, None, Pick(["*"]), Pick(["*"]))])

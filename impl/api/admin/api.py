@@ -33,13 +33,17 @@ from impl.base.environment import Clock
 
 
 class IdentityQuery(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Policy actions, separated by commas."""
+    """The input of GetIdentity. `actions` lists the policy actions to test, separated by commas."""
 
     actions: Annotated[str, msgspec.Meta(max_length=500)] = ""
 
 
 class Caller(msgspec.Struct, frozen=True):
-    """The caller, and those of the actions that it is `allowed` on all resources. `node` answers, at its `time_ms`."""
+    """The identity that signed a request, and some of its permissions.
+
+    `allowed` lists those of the queried actions that the caller may perform on all resources. `node` is the id of the
+    responding node, and `time_ms` is that node's clock, in milliseconds since the Unix epoch.
+    """
 
     arn: str
     account: str
@@ -49,7 +53,7 @@ class Caller(msgspec.Struct, frozen=True):
 
 
 class IdentityAdmin:
-    """The one operation that every key may use."""
+    """The section of the admin API that tells callers who they are. Every key may use it."""
 
     def __init__(self, node_id: str, region: str, clock: Clock) -> None:
         self._node_id = node_id
@@ -58,7 +62,7 @@ class IdentityAdmin:
 
     @endpoint("GET", "/identity", "GetIdentity", needs=())
     async def identity(self, params: IdentityQuery, request: Request) -> Caller:
-        """Who signed this request, and which of some actions it is allowed."""
+        """Return the identity that signed this request, and which of the given policy actions it may perform."""
         identity, now_ms = request.identity, self._clock.now_ms()
         properties = request.properties(now_ms, self._region)
         allowed = [each for each in params.actions.split(",") if each and decide(identity, each, "*", properties)]
@@ -66,14 +70,14 @@ class IdentityAdmin:
 
 
 class DescriptionAdmin:
-    """The API's description of itself."""
+    """The section of the admin API that serves the OpenAPI document of the given endpoints."""
 
     def __init__(self, endpoints: Sequence[Endpoint]) -> None:
         self._endpoints = endpoints
 
     @endpoint("GET", "/openapi.json", "GetOpenApi")
     async def openapi(self) -> dict[str, Any]:
-        """The OpenAPI document of this API."""
+        """Return the OpenAPI document of the admin API."""
         return document(self._endpoints)
 
 
@@ -96,11 +100,18 @@ SECTIONS: Final[tuple[type, ...]] = (
     EncryptionAdmin,
     LifecycleAdmin,
 )
-"""The classes that declare operations, except in components. `impl/server/server.py` makes one object of each."""
+"""The classes that declare admin operations, apart from those of components.
+
+`impl/server/server.py` creates one instance of each class.
+"""
 
 
 def admin_routes(sections: Sequence[object], relay: Relay) -> tuple[Route, ...]:
-    """Return the routes of these objects. One whose class sets HAS_UNVERSIONED_URLS is also served without `/v1`."""
+    """Return the HTTP routes for all `@endpoint` methods of the given objects.
+
+    An operation with `{node}` in its path is registered with the relay, and runs on the node that the URL names. If a
+    section's class sets HAS_UNVERSIONED_URLS, its operations are also served without `/v1` in the URL.
+    """
     operations: dict[str, dict[str, Operation]] = {}
     for section in sections:
         for each in endpoints_of(type(section)):

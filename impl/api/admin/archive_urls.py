@@ -1,6 +1,6 @@
-"""The native API's URLs below `/archive`. Apart from the index, they are other names for operations of origins.py.
+"""The native API's URLs below `/archive`. All except the index are aliases of operations in origins.py.
 
-Paths are exact: `a//b` and `a/b` are two keys of S3.
+Object paths are not normalised, because `a//b` and `a/b` are different keys in S3.
 """
 
 from collections.abc import Awaitable, Callable
@@ -21,7 +21,10 @@ PREFIX: Final = "/_/api/v1/archive"
 
 
 class Range(msgspec.Struct, frozen=True):
-    """Bytes `start` to `end` (exclusive) of a shipped object. `is_here`: they are on this node's disk."""
+    """The byte range of one part of an object, from `start` to `end` (exclusive).
+
+    `is_here` is true if the part is on this node's disk.
+    """
 
     sha256: str
     start: int
@@ -30,7 +33,11 @@ class Range(msgspec.Struct, frozen=True):
 
 
 class IndexItem(msgspec.Struct, frozen=True):
-    """This node's record of a path. `target` is its key in the origin, which holds `archived_generation`."""
+    """A node's record of how far one object has been shipped to its origin.
+
+    `target` is the object's key at the origin, and `archived_generation` is the generation that the origin holds.
+    `is_archived` is true if the origin has the current `generation`.
+    """
 
     path: str
     generation: int
@@ -50,7 +57,11 @@ class IndexResponse(msgspec.Struct, frozen=True):
 
 
 class ArchiveUrls:
-    """Serves these URLs on one node. Unlike the admin API, shipping and restoring need only rights to the object."""
+    """The handlers of the URLs below `/_/api/v1/archive` on one node.
+
+    Shipping and restoring an object need only S3 permissions on that object here, whereas the admin API requires admin
+    permissions.
+    """
 
     def __init__(self, node: TieredNode, operations: ShippingOperations, admin: OriginsAdmin) -> None:
         self._node = node
@@ -58,7 +69,7 @@ class ArchiveUrls:
         self._admin = admin
 
     def routes(self) -> tuple[Route, ...]:
-        """Return the routes of all URLs."""
+        """Return the routes of all URLs below `/_/api/v1/archive`."""
         may_list = on_list("s3:ListBucketVersions", arguments.raw_prefix)
         return (
             Route(PREFIX, {"GET": Operation("origin", self._status)}),
@@ -69,7 +80,10 @@ class ArchiveUrls:
         )
 
     async def index(self, request: Request) -> Response:
-        """A page of this node's origin records, for the paths it replicates, in byte order of the paths."""
+        """Respond with a page of the shipping records of the paths that this node replicates.
+
+        The query may have `prefix`, `cursor` and `limit`. The body is an `IndexResponse`, in byte order of the paths.
+        """
         query = arguments.query_arguments(request.query)
         prefix = arguments.raw_prefix(query)
         if request.bucket is not None and self._node.is_logged(prefix):
@@ -93,7 +107,10 @@ class ArchiveUrls:
 
 
 def _route(verb: str, run: Callable[[OfPath], Awaitable[object]], action: str = "") -> Route:
-    """Return the route of `POST PREFIX/verb/{path}`. It needs the policy action on the object, or else a root key."""
+    """Return the route of `POST PREFIX/verb/{path}`, which responds with the result of `run` as JSON.
+
+    The caller must be allowed the policy `action` on the object. If `action` is "", a root key is required.
+    """
     start, name = f"{PREFIX}/{verb}/", f"origin_{verb.replace('-', '_')}"
 
     async def handle(request: Request) -> Response:

@@ -1,4 +1,4 @@
-"""Which requests are audited, what is recorded of them, and the operations that read the audit log."""
+"""Auditing of requests: the rules for what is recorded, and the admin operations that read the audit log."""
 
 import re
 from contextlib import suppress
@@ -22,7 +22,10 @@ _ONLY_READS: Final = re.compile(
     r"|sharing_(list_.*|get_share|version|metadata)"
     r"|s3_select_object_content|internal_(admin|heads)"
 )
-"""Operations that are posted, but change nothing; or that the node which relays them has recorded."""
+"""The names of operations that are not audited as writes, despite their HTTP method.
+
+Each of them either changes nothing, or is recorded by the node that relays it.
+"""
 _ON_OBJECTS: Final = re.compile(
     r"iceberg_(update_table|replace_view|commit_transaction)|sharing_file"
     r"|put|delete|internal_part_put|origin_(put|restore)"
@@ -34,12 +37,19 @@ _VERSION: Final = re.compile(r"\bversion(?:Id)?=[^&]*")
 
 @cache
 def kind_of_write(operation: str) -> AuditKind | None:
-    """What a request with a method that writes is recorded as. An operation that is not known here is a change."""
+    """Return the kind of audit event for an operation that was requested with a writing HTTP method.
+
+    The result is "object" for operations on objects, None for operations that need no record, and "change" for all
+    others, including unknown ones.
+    """
     return None if _ONLY_READS.fullmatch(operation) else "object" if _ON_OBJECTS.fullmatch(operation) else "change"
 
 
 class AuditPage(msgspec.Struct, frozen=True):
-    """Events, newest first. Those of the nodes in `missing` could not be read, for the reason given."""
+    """A page of audit events, newest first.
+
+    `next_cursor` is null on the last page. `missing` maps each node whose audit log could not be read to the reason.
+    """
 
     events: list[AuditEvent]
     next_cursor: str | None
@@ -53,7 +63,7 @@ class NodeAuditQuery(AuditQuery, frozen=True, kw_only=True):
 
 
 class AuditAdmin:
-    """Reads the logs of all nodes."""
+    """The section of the admin API that reads the audit logs of the nodes."""
 
     def __init__(self, log: AuditLog, relay: Relay) -> None:
         self._log = log
@@ -61,7 +71,7 @@ class AuditAdmin:
 
     @endpoint("GET", "/audit", "ListAuditEvents")
     async def of_cluster(self, params: AuditQuery) -> AuditPage:
-        """A page of the audit events of all nodes."""
+        """Return a page of the matching audit events of all nodes, newest first."""
         fields = msgspec.structs.asdict(params)
         found, missing = await self._relay.call_all(self.of_node, lambda node: NodeAuditQuery(node=node, **fields))
         events = newest([event for events in found.values() for event in events], params.limit)
@@ -69,12 +79,12 @@ class AuditAdmin:
 
     @endpoint("GET", "/nodes/{node}/audit", "ListNodeAuditEvents", needs=("admin:ListAuditEvents",))
     async def of_node(self, params: NodeAuditQuery) -> list[AuditEvent]:
-        """The newest audit events of one node."""
+        """Return the newest matching audit events of one node."""
         return await self._log.find(params)
 
 
 class Auditor:
-    """Records this node's requests."""
+    """The writer that records this node's requests in its audit log."""
 
     def __init__(self, log: AuditLog, node_id: str, clock: Clock) -> None:
         self._log = log
@@ -82,7 +92,11 @@ class Auditor:
         self._clock = clock
 
     async def record(self, kind: AuditKind, operation: str, request: Request, response: Response) -> None:
-        """Record a request before it is answered, unless it certainly had no effect and was not a denial."""
+        """Add a request to the audit log. Call this before the response is sent.
+
+        An event of the kind "change" is written durably before this method returns. A failed request that certainly had
+        no effect is recorded only if it is a denial. A node's request for an authentication challenge is not recorded.
+        """
         headers = dict(response.headers)
         if kind == "denial":
             if operation.startswith("internal_") and PROOF not in request.headers:

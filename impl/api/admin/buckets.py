@@ -1,4 +1,4 @@
-"""The buckets of all accounts, their usage and their quotas."""
+"""The admin operations that list the buckets of all accounts, measure their usage and set their quotas."""
 
 from typing import Final
 
@@ -14,13 +14,13 @@ PAGE: Final = 100
 
 
 class BucketsQuery(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`cursor` is from the last page."""
+    """A request for a page of buckets. `cursor` is the previous page's `next_cursor`, or null to start."""
 
     cursor: str | None = None
 
 
 class BucketItem(msgspec.Struct, frozen=True):
-    """A bucket. `owner` is an account, or "" for none."""
+    """A bucket in a listing. `owner` is the owning account, or "" if the bucket has no owner."""
 
     bucket: str
     owner: str
@@ -30,41 +30,44 @@ class BucketItem(msgspec.Struct, frozen=True):
 
 
 class BucketsPage(msgspec.Struct, frozen=True):
-    """Buckets, by name."""
+    """A page of buckets, sorted by name. `next_cursor` is null on the last page."""
 
     items: list[BucketItem]
     next_cursor: str | None
 
 
 class UsageQuery(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`fresh`: list even a large bucket that was measured a short time ago."""
+    """A request for a bucket's usage.
+
+    A recent measurement of a large bucket is reused, unless `fresh` is true.
+    """
 
     bucket: str
     fresh: bool = False
 
 
 class BucketUsage(msgspec.Struct, frozen=True):
-    """What a bucket holds, and what it may hold."""
+    """A bucket's measured usage and its quota."""
 
     usage: Usage
     quota: Quota
 
 
 class NewQuota(Quota, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The quota of a bucket."""
+    """A request to set a bucket's quota. A limit that is null does not apply."""
 
     bucket: str
 
 
 class BucketsAdmin:
-    """The operations on buckets."""
+    """The section of the admin API for listing buckets, and for their usage and quotas."""
 
     def __init__(self, buckets: Buckets) -> None:
         self._buckets = buckets
 
     @endpoint("GET", "/buckets", "ListBuckets")
     async def page(self, params: BucketsQuery) -> BucketsPage:
-        """A page of the buckets of all accounts."""
+        """Return a page of the buckets of all accounts."""
         listing = await self._buckets.node.list(START, PAGE, arguments.decode_cursor(params.cursor), False)
         items = []
         for path, _ in listing.items:
@@ -74,13 +77,13 @@ class BucketsAdmin:
 
     @endpoint("GET", "/buckets/{bucket}/usage", "GetBucketUsage", needs=("s3:ListBucket",))
     async def usage(self, params: UsageQuery) -> BucketUsage:
-        """The objects and bytes in a bucket, found by listing it, and its quota."""
+        """Return a bucket's quota and its numbers of objects and bytes, which are counted by listing it."""
         bucket = await self._buckets.get(params.bucket)
         return BucketUsage(await self._buckets.quotas.usage(bucket, params.fresh), _of(bucket))
 
     @endpoint("PUT", "/buckets/{bucket}/quota", "PutBucketQuota")
     async def put_quota(self, params: NewQuota) -> Quota:
-        """Replace a bucket's quota; without any limit, remove it."""
+        """Replace a bucket's quota, or remove the quota if no limit is given. Return the new quota."""
         quota = Quota(params.bytes_max, params.objects_max)
 
         def edit(bucket: Bucket) -> Bucket:

@@ -1,4 +1,7 @@
-"""The whole cluster: its version, and its status. That needs no quorum, as it is most needed when there is none."""
+"""The admin operations on the whole cluster: reporting its status, and raising its version.
+
+The status needs no quorum, because operators need it most when there is none.
+"""
 
 import asyncio
 from collections import Counter
@@ -21,17 +24,21 @@ from impl.node.upgrades import Finalized, Upgrades
 
 EVERY_S: Final = 2.0
 EVENTS_MAX: Final = 15
-"""A stream then ends, so that its client must prove its permission again."""
+"""The number of events after which a status stream ends, so that its client must be authorized again."""
 
 
 class Finalization(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """With `dry_run`, only check that all nodes are ready."""
+    """A request to finalize an upgrade. If `dry_run` is true, it only checks that all nodes are ready."""
 
     dry_run: bool = False
 
 
 class ClusterAdmin:
-    """Asks all nodes for their reports, and with `ask_progress` for the progress of a membership change."""
+    """The section of the admin API that reports the cluster's status and finalizes upgrades.
+
+    The status combines the reports of all nodes. `ask_progress` returns the progress of a membership change, by node
+    id.
+    """
 
     def __init__(
         self,
@@ -53,7 +60,7 @@ class ClusterAdmin:
 
     @endpoint("GET", "/cluster", "GetCluster")
     async def status(self) -> ClusterStatus:
-        """The health of the cluster, its slots, and the report of each node."""
+        """Return the health of the cluster, the availability of its slots, and the report of each node."""
         reports, failures = await self._relay.call_all(self._nodes.report, OfNode)
         moving = await self._moving()
         membership = self._node.membership()
@@ -80,13 +87,13 @@ class ClusterAdmin:
 
     @endpoint("GET", "/cluster/events", "WatchCluster", needs=("admin:GetCluster",))
     async def watch(self) -> Response:
-        """The status of the cluster every two seconds, for half a minute, as server-sent events."""
+        """Stream the status of the cluster as server-sent events, every two seconds for half a minute."""
         headers = (("Content-Type", "text/event-stream"), NO_STORE, ("x-accel-buffering", "no"))
         return Response(200, headers, self._events(), UNKNOWN_LENGTH)
 
     @endpoint("POST", "/cluster/finalize", "FinalizeUpgrade")
     async def finalize(self, params: Finalization) -> Finalized:
-        """Raise the cluster version to that of this release. No node can then go back to an earlier one."""
+        """Raise the cluster version to that of this release. Afterwards, no node can be downgraded."""
         return await self._upgrades.finalize(is_dry_run=params.dry_run)
 
     async def _events(self) -> AsyncIterator[bytes]:
@@ -128,7 +135,10 @@ class ClusterAdmin:
         return found
 
     def _last_reported(self, node: str, report: NodeReport | None) -> tuple[str | None, int | None]:
-        """A node's release, and the number of its failed disks."""
+        """Return a node's release and its number of failed disks.
+
+        If `report` is None, return the values that the node last announced, or (None, None) if they are unknown.
+        """
         if report is not None:
             return report.release, sum(disk.status == "failed" for disk in report.disks)
         facts = self._upgrades.facts_of(node)

@@ -1,10 +1,11 @@
-"""Backs up and restores what the cluster stores besides objects: buckets' settings, identities, policies and limits.
+"""Backup and restore of the cluster's configuration: bucket settings, identities, policies and limits.
 
-Each register is read and written on its own, so a backup is not an atomic snapshot, and a restore can be repeated. It
-is for root keys only: anyone who may restore identities may become any of them.
+Each register is read and written separately. A backup is therefore not an atomic snapshot, and a restore can be
+repeated. Both operations require a root key, because anyone who may restore identities can assume any of them.
 
-A restore fails closed. All settings of a bucket are one register, so its grants never apply without its restrictions.
-It never opens a bucket that `init_scan` has found, as the origin does not say whose its objects are.
+A restore fails closed. All settings of a bucket are in one register, so its grants never apply without its
+restrictions. A restore never grants access to a bucket that `init_scan` has found, because the origin does not record
+who owns the objects.
 """
 
 from contextlib import suppress
@@ -38,16 +39,18 @@ RestoreResult = Literal["created", "replaced", "same", "different"]
 
 
 class Saved(msgspec.Struct, frozen=True):
-    """The content of a register."""
+    """The attributes and the body of one register (a replicated record) in a backup."""
 
     attributes: Attributes
     body: bytes
 
 
 class Backup(msgspec.Struct, frozen=True):
-    """Registers by path. The secrets in them are sealed with the cluster's master keys.
+    """A backup of the cluster's bucket settings, identities, policies and limits.
 
-    `left_out` says which buckets it lacks, because the configuration of the nodes hides them.
+    `registers` maps the path of each record to its content. Secrets in the records are encrypted with the cluster's
+    master keys. `left_out` has messages about buckets that are missing from the backup because the nodes' configuration
+    hides them.
     """
 
     format: Literal[1]
@@ -56,7 +59,11 @@ class Backup(msgspec.Struct, frozen=True):
 
 
 class Import(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`replace`: also overwrite registers that differ, unless a bucket would lose its versioning or object lock."""
+    """A request to restore a backup of the configuration.
+
+    Missing records are created. If `replace` is true, records that differ from the backup are overwritten as well,
+    unless a bucket would lose its versioning or object lock. If `dry_run` is true, nothing is written.
+    """
 
     backup: Backup
     replace: bool = False
@@ -64,7 +71,7 @@ class Import(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class ConfigurationAdmin:
-    """Export and import."""
+    """The section of the admin API that backs up and restores bucket settings, identities, policies and limits."""
 
     def __init__(self, node: TieredNode, keys: ClusterKeys, attachments: Attachments, random: Random) -> None:
         self._attachments = attachments
@@ -74,7 +81,7 @@ class ConfigurationAdmin:
 
     @endpoint("POST", "/configuration/export", "ExportConfiguration")
     async def export(self, request: Request) -> Backup:
-        """The settings of all buckets, and all identities, policies and limits. For root keys only."""
+        """Return a backup of all bucket settings, identities, policies and limits. A root key is required."""
         _require_root(request)
         registers = {}
         for start in STARTS:
@@ -85,7 +92,11 @@ class ConfigurationAdmin:
 
     @endpoint("POST", "/configuration/import", "ImportConfiguration")
     async def restore(self, params: Import, request: Request) -> dict[str, RestoreResult]:
-        """Create the registers of a backup that the cluster lacks. For root keys only."""
+        """Restore the records of a configuration backup that the cluster lacks. A root key is required.
+
+        The result maps the path of each record to "created", "replaced", "same" (it already matched the backup) or
+        "different" (it still differs from the backup).
+        """
         _require_root(request)
         self._check(params.backup)
         registers = params.backup.registers
@@ -108,7 +119,10 @@ class ConfigurationAdmin:
         return lines
 
     async def _restore(self, path: str, params: Import) -> RestoreResult:
-        """Restore a register, and read it back. An import may create it meanwhile, so a refused write is retried."""
+        """Restore one register from the backup, read it back, and return what was done.
+
+        A refused write is retried, because an import may create the register concurrently.
+        """
         result: RestoreResult = "same"
         for _ in range(TRIES_MAX):
             head = await live_head(self._node, path)
@@ -182,7 +196,10 @@ class ConfigurationAdmin:
         return _result(head)
 
     def _opened(self, saved: Saved) -> tuple[object, dict[str, str | bytes]]:
-        """A register's content for comparisons, whichever key has sealed it, and whichever changes led to it."""
+        """Return a register's body and attributes in a form that can be compared.
+
+        The result does not depend on which master key encrypted the secrets, or on which changes led to this state.
+        """
         attributes: dict[str, str | bytes] = dict(saved.attributes)
         for name, text in saved.attributes:
             with suppress(BadSeal, KeyUnavailable):
@@ -201,7 +218,11 @@ def _result(found: Head | None) -> RestoreResult:
 
 
 def _attaching(origin: Origin | None, now_ms: int = 0) -> Origin | None:
-    """An exclusive origin begins with a transfer, as the cluster may have registers under its bucket's name."""
+    """Return an origin as it must be stored for a bucket that is attached to it at `now_ms`.
+
+    An exclusive origin begins with a transfer, because the cluster may have registers under the bucket's name. None and
+    shared origins are returned unchanged.
+    """
     if origin is None or origin.is_shared:
         return origin
     return replace(

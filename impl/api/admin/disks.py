@@ -1,4 +1,7 @@
-"""Operations on the disks of one node. Its report (`nodes.py`) lists them, and shows the progress."""
+"""The admin operations that add, drain and replace a node's disks.
+
+The node's report (`nodes.py`) lists the disks, and shows the progress of these operations.
+"""
 
 from collections.abc import Callable
 
@@ -11,34 +14,47 @@ from impl.node.disks.operations import DiskOperations
 
 
 class NewDisk(OfNode, frozen=True):
-    """An empty directory on the node, by its absolute `path`. Its share of the data follows its `weight`."""
+    """A request to add a disk to a node.
+
+    `path` is the absolute path of an empty directory on the node. The disk's share of the data is proportional to
+    `weight`.
+    """
 
     path: str
     weight: float = 1.0
 
 
 class DrainedDisk(OfNode, frozen=True):
-    """A disk, by its number. With `force`, it is drained even if the other disks lack space or redundancy."""
+    """A request to move all data off the disk with the number `disk`.
+
+    If `force` is true, the disk is drained even if the other disks lack space or redundancy.
+    """
 
     disk: int
     force: bool = False
 
 
 class ReplacedDisk(OfNode, frozen=True):
-    """A disk that is out of service, and the empty directory that takes its place; by default, at the same path."""
+    """A request to replace the disk with the number `disk`, which is out of service.
+
+    `path` is the empty directory that takes the disk's place. It defaults to the old disk's path.
+    """
 
     disk: int
     path: str | None = None
 
 
 class DiskNumber(msgspec.Struct, frozen=True):
-    """The disk on which work has begun."""
+    """The number of the disk that is now being added, drained or replaced."""
 
     disk: int
 
 
 class DisksAdmin:
-    """The operations, on this node. `configured` returns the node as its configuration now describes it."""
+    """The section of the admin API that adds, drains and replaces this node's disks.
+
+    `configured` returns the node's current settings.
+    """
 
     def __init__(self, operations: DiskOperations, configured: Callable[[], NodeSettings]) -> None:
         self._operations = operations
@@ -46,12 +62,12 @@ class DisksAdmin:
 
     @endpoint("POST", "/nodes/{node}/disks", "AddDisk")
     async def add(self, params: NewDisk) -> DiskNumber:
-        """Add a disk to a node, or end the drain of one. Its share of the data moves to it in the background."""
+        """Add a disk to a node, or stop draining a disk. Its share of the data moves to it in the background."""
         return DiskNumber(await self._operations.add(params.path, params.weight))
 
     @endpoint("POST", "/nodes/{node}/disks/{disk}/drain", "DrainDisk")
     async def drain(self, params: DrainedDisk) -> DiskNumber:
-        """Move all data from a disk to the node's others, and then detach it."""
+        """Start moving all data from a disk to the node's other disks. The disk is detached when it is empty."""
         await self._operations.drain(params.disk, [disk.path for disk in self._configured().disks], force=params.force)
         return DiskNumber(params.disk)
 

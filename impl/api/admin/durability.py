@@ -1,4 +1,4 @@
-"""Reports of durability: the ledger's pass over all registers, the log tier, and the keys.
+"""The admin operations that verify the stored copies of all registers, the log tier, and the encryption keys.
 
 See docs/operate/membership.md.
 """
@@ -26,21 +26,25 @@ from impl.services.stores import require_all_logs
 
 
 class Count(OfNode, frozen=True):
-    """With `repairs`, objects are sent again to the replicas that lack a good copy."""
+    """A request that a node verify and count the copies of all stored data.
+
+    If `repairs` is true, objects are sent again to the replicas that lack a good copy.
+    """
 
     repairs: bool = False
 
 
 class OfPath(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """An object: bucket/key, exactly as S3 spells it."""
+    """A request that names an object by its `path`, which is `bucket/key` exactly as S3 spells it."""
 
     path: str
 
 
 class ObjectDurability(msgspec.Struct, frozen=True):
-    """The copies of an object, and the losses that they survive; both are null if it is in a logged bucket.
+    """The verified copies of an object, and the failures that the object would survive.
 
-    Both cover all versions of the object. `kinds` has a tally for each kind of data that the object depends on.
+    `copies` and `survives` cover all versions of the object. Both are null if its bucket is in the log tier. `kinds`
+    has a tally for each kind of data that the object depends on.
     """
 
     copies: LedgerEntry | None
@@ -49,7 +53,7 @@ class ObjectDurability(msgspec.Struct, frozen=True):
 
 
 class DurabilityAdmin:
-    """These operations at one node; `log` is None if it has no log tier."""
+    """The section of the admin API that verifies stored copies. `log` is None if the node has no log tier."""
 
     def __init__(
         self, node: TieredNode, moves: Moves, log: ExternalLog | None, keys: ClusterKeys, encryption: Encryption
@@ -62,17 +66,17 @@ class DurabilityAdmin:
 
     @endpoint("POST", "/nodes/{node}/durability", "CountDurability")
     async def count(self, params: Count) -> Durability:
-        """Have a node begin to verify all copies of every kind of stored data, unless it is doing so."""
+        """Have a node start verifying all copies of all stored data, unless it is already doing so."""
         return self._moves.count_copies(repairs=params.repairs, checks=(self._check_logs, self._check_keys))
 
     @endpoint("GET", "/nodes/{node}/durability", "GetDurability")
     async def counted(self, params: OfNode) -> Durability:
-        """A node's last count of verified copies, possibly still in progress."""
+        """Return a node's latest count of verified copies. The count may still be in progress."""
         return self._moves.ledger.latest
 
     @endpoint("GET", "/durability/object", "GetObjectDurability")
     async def of_object(self, params: OfPath) -> ObjectDurability:
-        """Verify all copies of one object, with all its versions, and its keys. For a logged one, the whole log."""
+        """Verify the copies and keys of all versions of an object. In a logged bucket, verify the whole log."""
         path, ledger = params.path, self._moves.ledger
         kinds: TotalsByKind = {"keys": KindTotals()}
         entry = None
@@ -103,14 +107,17 @@ class DurabilityAdmin:
         return ObjectDurability(entry, survives, kinds)
 
     async def _entry_of(self, path: str) -> LedgerEntry | None:
-        """Return an object's ledger entry. An object that only its origin has gets a register by being looked up."""
+        """Return the ledger's record of an object's copies, or None if the object has no register.
+
+        An object that exists only at its origin is looked up first, which creates its register.
+        """
         entry = await self._moves.ledger.of_path(path)
         if entry is None and await self._node.head(path) is not None:
             return await self._moves.ledger.of_path(path)
         return entry
 
     def problems(self) -> Iterator[str]:
-        """The losses that this node knows of, for the health of the cluster."""
+        """Yield messages for the cluster's status about lost objects and about errors of the log tier."""
         if lost := self._moves.ledger.latest.lost:
             yield f"its last count found no copy of {lost} objects; `amberio durability` counts again"
         if self._log is not None and (trouble := self._log.trouble()):
@@ -135,7 +142,10 @@ class DurabilityAdmin:
             keys.add(is_unchecked=True, note=str(error))
 
     async def _check_key(self, keys: KindTotals, path: str, name: str, value: str) -> None:
-        """Open a sealed attribute, as a read would."""
+        """Try to decrypt a sealed attribute as a read would, and add the outcome to `keys`.
+
+        An attribute that needs a customer's key is skipped.
+        """
         try:
             if (envelope := envelope_of(((name, value),))) is None:
                 self._keys.keys.key_of(value).decrypt(value)

@@ -1,4 +1,4 @@
-"""The admin API's operations on master keys. Keys themselves are only ever in configurations."""
+"""The admin operations on master keys. They never carry key material, which only the nodes' configurations hold."""
 
 from typing import Literal
 
@@ -16,7 +16,11 @@ ShownState = State | Literal["unused", "needed for history"]
 
 
 class MasterKeyStatus(msgspec.Struct, frozen=True):
-    """A version of a master key: its `state` in the cluster, and what the answering node does with it."""
+    """The status of one version of a master key.
+
+    `state` applies to the whole cluster. `here` says whether the responding node encrypts with this version, only
+    decrypts with it, or lacks it.
+    """
 
     key_id: str
     name: str
@@ -25,9 +29,10 @@ class MasterKeyStatus(msgspec.Struct, frozen=True):
 
 
 class MasterKeyList(msgspec.Struct, frozen=True):
-    """`missing` has the ids of keys that this node needs and lacks; `resealed` counts its work since it started.
+    """The master keys and the progress of their rotation, as the responding node sees them.
 
-    `obstacles` are the reasons why it cannot finish a rotation.
+    `missing` has the ids of the keys that the node needs but lacks. `resealed` counts what the node has re-encrypted
+    since it started. `obstacles` has the reasons why the node cannot finish a rotation.
     """
 
     keys: list[MasterKeyStatus]
@@ -37,13 +42,16 @@ class MasterKeyList(msgspec.Struct, frozen=True):
 
 
 class LostKey(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A key that no node has."""
+    """A request to abandon a master key that no node has any more."""
 
     key_id: str
 
 
 class EncryptionAdmin:
-    """Master keys. `history_s` is how long the past of logged buckets stays readable; 0 without a log."""
+    """The section of the admin API that lists, rotates and abandons master keys.
+
+    `history_s` is how long earlier states of logged buckets stay readable, or 0 if there is no log tier.
+    """
 
     def __init__(self, node: Node, rotation: Rotation, relay: Relay, clock: Clock, history_s: float) -> None:
         self._node = node
@@ -54,7 +62,7 @@ class EncryptionAdmin:
 
     @endpoint("GET", "/encryption/keys", "ListMasterKeys")
     async def keys(self) -> MasterKeyList:
-        """The master keys that this node has or the cluster has used."""
+        """List the master keys that the responding node has or that the cluster has used."""
         cluster = self._rotation.keys
         canary, ours = await cluster.canary(), cluster.keys
         listed = [
@@ -73,7 +81,7 @@ class EncryptionAdmin:
 
     @endpoint("GET", "/nodes/{node}/encryption/keys", "ListNodeMasterKeys", needs=("admin:ListMasterKeys",))
     async def of_node(self, params: OfNode) -> dict[str, str]:
-        """The id of the version that a node encrypts with, for each name of a master key."""
+        """Return a map from the name of each master key to the id of the version that a node encrypts with."""
         return {name: key.key_id for name, key in self._rotation.keys.keys.current.items()}
 
     @endpoint("POST", "/encryption/rotate", "RotateMasterKeys")
@@ -87,12 +95,20 @@ class EncryptionAdmin:
 
     @endpoint("DELETE", "/encryption/keys/{key_id}", "AbandonMasterKey")
     async def abandon(self, params: LostKey) -> MasterKeyList:
-        """Continue without a lost key. What it encrypted stays unreadable until it is configured again."""
+        """Continue without a lost master key. Its data stays unreadable until the key is configured again."""
         await self._rotation.abandon(params.key_id)
         return await self.keys()
 
     async def _require_same_keys(self, names: set[str]) -> None:
-        """A node without the new version could not read what is resealed, and one with another first not write."""
+        """Check that all serving nodes encrypt with the same versions of the named master keys as this node.
+
+        A node that lacks the new version could not read resealed data. A node that lists another version first could
+        not write.
+
+        Raises:
+            PeerError: A node's keys could not be queried.
+            InvalidArgument: A node encrypts with another version.
+        """
         current, failures = await self._relay.call_all(self.of_node, OfNode)
         for node in self._node.membership().serving:
             if node not in current:
@@ -106,6 +122,10 @@ class EncryptionAdmin:
                     )
 
     def _state(self, use: KeyUse) -> ShownState:
-        """A log's entries cannot be resealed, so they need a retired key until they expire."""
+        """Return the state of a key to show to operators.
+
+        A retired key is "needed for history" until the log entries of its time expire, because log entries cannot be
+        resealed.
+        """
         is_in_log = self._history_s and self._clock.now_ms() < use.retired_ms + 1000 * self._history_s
         return "needed for history" if is_in_log else use.state

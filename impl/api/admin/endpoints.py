@@ -1,4 +1,4 @@
-"""How an operation of the admin API is declared. Its route, its permission and its OpenAPI entry follow from that.
+"""The `@endpoint` decorator, which declares an admin operation with its route, permission and OpenAPI entry.
 
     class BucketsAdmin:
         @endpoint("PUT", "/buckets/{bucket}/quota", "PutBucketQuota")
@@ -26,7 +26,7 @@ from impl.base.request_scope import reserve_decoded
 
 PREFIX: Final = "/_admin/v1"
 BODY_BYTES_MAX: Final = 32 * 1024 * 1024
-"""For root keys, which restore backups; other keys may send a 32nd of it."""
+"""The maximum size of a request body from a root key, which may restore backups. Other keys get 1/32 of it."""
 NO_STORE: Final = ("Cache-Control", "no-store")
 _PARAMETER: Final = re.compile(r"\{(\w+)\}")
 
@@ -35,9 +35,10 @@ Method = TypeVar("Method", bound=Callable[..., Awaitable[object]])
 
 @dataclass(frozen=True)
 class Endpoint:
-    """An operation. `path` is below PREFIX, and `name` is its id in OpenAPI and in the audit log.
+    """The declaration of one operation of the admin API.
 
-    `needs` are the policy actions that a key must be allowed. Those of S3 apply to the `{bucket}` in the path.
+    `path` is relative to PREFIX, and `name` identifies the operation in OpenAPI and in the audit log. `needs` lists the
+    policy actions that the caller must be allowed. S3 actions among them apply to the `{bucket}` in the path.
     """
 
     method: str
@@ -48,26 +49,33 @@ class Endpoint:
 
     @property
     def pattern(self) -> str:
-        """The regular expression of its route."""
+        """The regular expression that matches the URL paths of this operation."""
         return PREFIX + _PARAMETER.sub("[^/]+", self.path)
 
     @property
     def parameters(self) -> list[str]:
-        """The names of the fields that come from the path."""
+        """The names of the `{variables}` in the operation's URL path."""
         return _PARAMETER.findall(self.path)
 
     @cached_property
     def types(self) -> Mapping[str, Any]:
-        """The types of `params`, `request` and `return`, as far as the function has them."""
+        """The function's type annotations, under the keys "params", "request" and "return" if it has them."""
         return inspect.get_annotations(self.function, eval_str=True)
 
     def right(self, request: Request) -> Right:
-        """The permission that a request needs."""
+        """Return the permission that a request for this operation needs."""
         is_on_bucket = any(action.startswith("s3:") for action in self.needs)
         return Right(self.needs, self._in_path(request)["bucket"] if is_on_bucket else "")
 
     async def handle(self, run: Callable[..., Awaitable[object]], request: Request) -> Response:
-        """Answer with `run`, which stands for the bound function. Raises InvalidArgument if the input does not fit."""
+        """Parse a request's input, call `run` with it, and return the result as a response.
+
+        `run` takes the same arguments as the bound method. Its result is sent as JSON, unless it is a `Response`.
+
+        Raises:
+            InvalidArgument: The input does not match the type of `params`, or a presigned request has a body.
+            TooLarge: The body exceeds the caller's limit.
+        """
         given: dict[str, object] = {"request": request} if "request" in self.types else {}
         if "params" in self.types:
             given["params"] = await self._params(request)
@@ -96,7 +104,14 @@ class Endpoint:
 
 
 def endpoint(method: str, path: str, name: str, needs: tuple[str, ...] | None = None) -> Callable[[Method], Method]:
-    """Declare a method as an operation. It needs the action `admin:<name>` by default; with `needs=()`, any key."""
+    """Return a decorator that declares a method as an operation of the admin API.
+
+    Args:
+        method: The HTTP method.
+        path: The URL path below `/_admin/v1`, such as "/buckets/{bucket}/quota".
+        name: The operation's id in OpenAPI, such as "PutBucketQuota".
+        needs: The policy actions that the caller must be allowed. None means `admin:<name>`, and () admits any key.
+    """
 
     def declare(function: Method) -> Method:
         actions = (f"admin:{name}",) if needs is None else needs
@@ -107,11 +122,11 @@ def endpoint(method: str, path: str, name: str, needs: tuple[str, ...] | None = 
 
 
 def endpoints_of(section: type) -> Iterator[Endpoint]:
-    """The operations that a class declares, in their order."""
+    """Return the operations that a class declares with `@endpoint`, in the order of their definitions."""
     return (member.endpoint for member in vars(section).values() if hasattr(member, "endpoint"))
 
 
 def _without_texts(params: Any) -> str:
-    """The numbers and flags of an input, for the audit log. A text might be a secret."""
+    """Format the numbers and flags in `params` for the audit log. Strings might be secrets, and are omitted."""
     fields = msgspec.structs.asdict(params).items()
     return " ".join(f"{name}={value}".lower() for name, value in fields if isinstance(value, int | float))

@@ -1,4 +1,7 @@
-"""`amberio doctor` on a running node. Its checks (impl/server/doctor) may outlast a request, so the client polls."""
+"""The admin operations that run the checks of `amberio doctor` on a running node.
+
+The checks (impl/server/doctor) may take longer than a request, so the client polls for the findings.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -14,9 +17,10 @@ Severity = Literal["ok", "skipped", "warning", "unchecked", "error"]
 
 
 class Finding(msgspec.Struct, frozen=True):
-    """The result of a `check`. `skipped`: it does not apply; `unchecked`: it does, but could not be made.
+    """The result of one check of `amberio doctor`.
 
-    All but `ok` and `skipped` have a `remedy`.
+    The severity "skipped" means that the check does not apply, and "unchecked" that it applies but could not be made.
+    `remedy` tells the operator what to do. It is empty only for "ok" and "skipped".
     """
 
     check: str
@@ -26,14 +30,17 @@ class Finding(msgspec.Struct, frozen=True):
 
 
 class Examination(msgspec.Struct, frozen=True):
-    """The `findings` are empty while it is running, and if there has been none since the node started."""
+    """The state of the latest run of the `amberio doctor` checks on a node.
+
+    `findings` is empty while the checks are running, and if they have not run since the node started.
+    """
 
     is_running: bool
     findings: list[Finding]
 
 
 class ExaminationAdmin(Job):
-    """Runs one examination at a time."""
+    """The section of the admin API that runs the `amberio doctor` checks in the background, one run at a time."""
 
     def __init__(self, examine: Callable[[], Awaitable[list[Finding]]]) -> None:
         self._examine = examine
@@ -42,7 +49,10 @@ class ExaminationAdmin(Job):
 
     @endpoint("POST", "/nodes/{node}/examination", "ExamineNode")
     async def examine(self, params: OfNode) -> Examination:
-        """Have a node check its disks, clock, limits, certificates, peers and origins, unless it is doing so."""
+        """Have a node start checking its disks, clock, limits, certificates, peers and origins.
+
+        If an examination is already running, no second one is started. Poll GetExamination for the findings.
+        """
         if self._task is None or self._task.done():
             self._findings = []
             self._task = asyncio.create_task(self._run())
@@ -50,11 +60,11 @@ class ExaminationAdmin(Job):
 
     @endpoint("GET", "/nodes/{node}/examination", "GetExamination", needs=("admin:ExamineNode",))
     async def status(self, params: OfNode) -> Examination:
-        """The findings of a node's last examination."""
+        """Return the findings of a node's latest examination, or report that it is still running."""
         return Examination(self._task is not None and not self._task.done(), self._findings)
 
     async def close(self) -> None:
-        """End an examination."""
+        """Cancel a running examination, and wait until it has ended."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait((self._task,))

@@ -1,4 +1,4 @@
-"""How the checks of `amberio doctor`, including those of components, make findings within a time limit."""
+"""Support for the checks of `amberio doctor`, including those of components: findings and time limits."""
 
 import asyncio
 import traceback
@@ -17,16 +17,19 @@ from impl.config.secret_values import only_hosts
 
 CHECK_S: Final = 60.0
 SKEW_S_MAX: Final = 5.0
-"""Clocks that NTP sets differ by far less, but a Date header has whole seconds, and may be cached for one."""
+"""The largest difference between two clocks that causes no warning.
+
+Clocks that NTP sets differ by far less, but a Date header has whole seconds, and may be cached for a second.
+"""
 _THREADS: Final = ThreadPoolExecutor(4, "doctor")
-"""Its own, as a disk that hangs keeps one for good."""
+"""The thread pool for blocking checks. It is separate because a hung disk occupies a thread forever."""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass(frozen=True)
 class Check:
-    """Makes the findings of one kind."""
+    """A named check of `amberio doctor`. Calling it creates a `Finding` with that name."""
 
     name: str
 
@@ -35,13 +38,20 @@ class Check:
         return Finding(self.name, severity, text, remedy)
 
     def of_error(self, error: Exception | str, remedy: str, severity: Severity = "error") -> Iterator[Finding]:
-        """A finding for each line of one of our errors. Most end with a semicolon and a remedy of their own."""
+        """Yield a finding for each line of an error message.
+
+        Most of Amberio's messages have the form "problem; remedy", and are split accordingly. Other lines get `remedy`.
+        """
         for line in str(error).splitlines():
             text, _, own = line.rpartition("; ")
             yield self(severity, text, own) if text and own else self(severity, line, remedy)
 
     async def bounded(self, subject: str, findings: Awaitable[Iterable[Finding]]) -> list[Finding]:
-        """The findings, or that there are none: one check that hangs or fails must not hide the others."""
+        """Await and return a check's findings, allowing it CHECK_S seconds.
+
+        If the check times out or raises, return one "unchecked" finding about `subject` instead, so that it does not
+        hide the results of other checks.
+        """
         try:
             async with asyncio.timeout(CHECK_S):
                 return list(await findings)
@@ -54,7 +64,10 @@ class Check:
             return [self("unchecked", f"{subject}: the check failed with {type(error).__name__}", "see the log")]
 
     async def in_thread(self, subject: str, check: Callable[[], Iterable[Finding]]) -> list[Finding]:
-        """The same for a check that blocks."""
+        """Run a blocking check in a thread, and return its findings.
+
+        If the check raises or takes more than CHECK_S seconds, return one "unchecked" finding about `subject` instead.
+        """
         return await self.bounded(subject, asyncio.wrap_future(_THREADS.submit(lambda: list(check()))))
 
 
@@ -62,7 +75,14 @@ CLOCKS: Final = Check("clocks")
 
 
 def compare_clock(other: str, date: str, sent_s: float, received_s: float) -> Finding:
-    """Compare our clock with the Date header of a response. The times of the exchange are by our wall clock."""
+    """Compare this machine's clock with the Date header of a response, and return a finding about the skew.
+
+    Args:
+        other: The name of the responding server, for the message.
+        date: The header's value. If it is invalid, the finding is "unchecked".
+        sent_s: The Unix time, by this machine's clock, at which the request was sent.
+        received_s: The Unix time, by the same clock, at which the response arrived.
+    """
     with suppress(ValueError, OverflowError):
         theirs_s = parsedate_to_datetime(date).timestamp()
         ahead_s, behind_s = sent_s - (theirs_s + 1), theirs_s - received_s

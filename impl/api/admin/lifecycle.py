@@ -1,4 +1,4 @@
-"""Explains what a bucket's lifecycle rules would do, with the worker's own logic, and changes nothing."""
+"""A preview of what a bucket's lifecycle rules would do. It uses the worker's own logic, and changes nothing."""
 
 from typing import Annotated, Final
 
@@ -18,7 +18,10 @@ _NEEDS: Final = ("s3:GetLifecycleConfiguration", "s3:ListBucketVersions", "s3:Li
 
 
 class LifecycleQuestion(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What is due `in_days` from now? With `disabled`, rules that are switched off count, too."""
+    """A request for the lifecycle actions that will be due in a bucket `in_days` days from now.
+
+    If `disabled` is true, disabled rules are treated as enabled. `after` is the previous page's `next_after`.
+    """
 
     bucket: str
     in_days: Annotated[int, msgspec.Meta(ge=0, le=36_500)] = 0
@@ -27,7 +30,10 @@ class LifecycleQuestion(msgspec.Struct, frozen=True, forbid_unknown_fields=True)
 
 
 class LifecycleStep(msgspec.Struct, frozen=True):
-    """What a rule does to a version, or to the upload with this id. It waits while it is `held_by` something."""
+    """An action that a lifecycle rule would take on an object version or a multipart upload.
+
+    `version` is the id of the version or upload. `held_by` names what blocks the action, or is "" if nothing does.
+    """
 
     key: str
     version: str
@@ -39,14 +45,18 @@ class LifecycleStep(msgspec.Struct, frozen=True):
 
 
 class LifecycleSteps(msgspec.Struct, frozen=True):
-    """A page, which may be empty; continue from `next_after` until that is null. The first has up to 10,000 uploads."""
+    """A page of the lifecycle actions that are due in a bucket.
+
+    A page may be empty, so continue from `next_after` until that is null. The first page also covers up to 10,000
+    multipart uploads.
+    """
 
     steps: list[LifecycleStep]
     next_after: str | None
 
 
 class LifecycleAdmin:
-    """The operations on lifecycle rules that S3 lacks."""
+    """The section of the admin API that previews lifecycle rules, for which S3 has no operation."""
 
     def __init__(self, buckets: Buckets, lifecycle: Lifecycle) -> None:
         self._buckets = buckets
@@ -54,7 +64,7 @@ class LifecycleAdmin:
 
     @endpoint("GET", "/buckets/{bucket}/lifecycle", "GetLifecycleSteps", needs=_NEEDS)
     async def explain(self, params: LifecycleQuestion) -> LifecycleSteps:
-        """What the lifecycle rules would do to the bucket as it is now, and why."""
+        """List what the lifecycle rules would do to a bucket's current contents, and why. Nothing is changed."""
         bucket, lifecycle = await self._bucket(params), self._lifecycle
         at_ms = lifecycle.now_ms + params.in_days * lifecycle.schedule(bucket).day_ms
         steps = await self._of_uploads(bucket, at_ms) if params.after is None else []

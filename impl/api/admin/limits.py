@@ -1,7 +1,8 @@
 """The cluster's rate limits: where they are kept, how nodes learn of them, and the operations that change them.
 
-All are in one register. No request waits for it: the node that changes it has the others read it again, and a node that
-missed this does so when it serves a key and its copy is older than REFRESH_S.
+All limits are in one register. Each node works from a copy, so client requests never wait for the register. A node that
+changes the limits asks the others to read them again. A node that misses this call reads them when it next serves a
+signed request and its copy is older than REFRESH_S.
 """
 
 import asyncio
@@ -36,13 +37,19 @@ TRIES_MAX: Final = 8
 
 
 class NewRateLimit(RateLimit, frozen=True, kw_only=True):
-    """The limit of an access key, by its id, or of all keys of an account together, by its name."""
+    """A request to set a rate limit.
+
+    `subject` is an access key id, or the name of an account. All keys of an account share the account's limit.
+    """
 
     subject: Annotated[str, msgspec.Meta(pattern=r"^[\w.+@-]{1,128}$")]
 
 
 class LimitsAdmin(Job):
-    """Keeps this node's limiter up to date, and applies it. `changed` is emitted when the limits have changed."""
+    """The section of the admin API for rate limits, which also enforces them on this node.
+
+    It keeps `limiter` up to date with the stored limits, and emits the signal `changed` when they change.
+    """
 
     def __init__(self, node: ObjectNode, directory: Directory, relay: Relay, clock: Clock) -> None:
         self._node = node
@@ -57,7 +64,7 @@ class LimitsAdmin(Job):
         self._refused = 0
 
     def admit(self, identity: Identity) -> None:
-        """Count a request of this key. Raises RateLimited."""
+        """Count a request against the limits of its key and its account. Raise RateLimited if one is used up."""
         self.refresh_if_due()
         if self.limiter.limits:
             try:
@@ -74,7 +81,7 @@ class LimitsAdmin(Job):
 
     @endpoint("GET", "/limits", "ListRateLimits")
     async def read(self) -> dict[str, RateLimit]:
-        """All rate limits, by access key id or account."""
+        """Return all rate limits, by access key id or account name."""
         async with self._reading:  # or a slow read might replace the result of a later one
             limits = _limits_in(await self._node.head(REGISTER))
             if limits != self.limiter.limits:
@@ -84,7 +91,7 @@ class LimitsAdmin(Job):
 
     @endpoint("PUT", "/limits/{subject}", "PutRateLimit")
     async def put(self, params: NewRateLimit) -> dict[str, RateLimit]:
-        """Replace the rate limit of a key or an account; without any rate, remove it."""
+        """Replace the rate limit of a key or an account, or remove it if no rate is given. Return all limits."""
         limit = RateLimit(requests_per_s=params.requests_per_s, bytes_per_s=params.bytes_per_s)
         if limit != RateLimit():
             await self._require(params.subject)
@@ -103,20 +110,23 @@ class LimitsAdmin(Job):
 
     @endpoint("GET", "/nodes/{node}/limits", "ListNodeRateLimits", needs=("admin:ListRateLimits",))
     async def of_node(self, params: OfNode) -> dict[str, RateLimit]:
-        """All rate limits, as read by this node, which applies them from then on."""
+        """Have a node read the rate limits again and apply them. Return them by access key id or account name."""
         return await self.read()
 
     def collect(self) -> Iterator[Metric]:
-        """The metrics of rate limits."""
+        """Yield the metric that counts the requests refused by rate limits."""
         yield metrics.RATE_LIMITED.of(self._refused)
 
     async def close(self) -> None:
-        """End a read in the background."""
+        """Cancel the background refresh of the limits, if one is running."""
         if self._task is not None:
             self._task.cancel()
 
     async def _require(self, subject: str) -> None:
-        """Raises NeverWritten for a subject that no request can have: its limit would silently have no effect."""
+        """Raise NeverWritten unless the subject is an account or an active access key.
+
+        A limit on any other subject would silently have no effect.
+        """
         if self._directory.ring.keys.has_account(subject) or await self._directory.account(account_id(subject)):
             return
         try:
@@ -133,7 +143,10 @@ class LimitsAdmin(Job):
 
 
 def subjects_of(identity: Identity) -> tuple[str, ...]:
-    """The limits that a request counts against. A session shares those of the key that it was made with."""
+    """Return the access key id and the account whose rate limits apply to an identity's requests.
+
+    A temporary session counts against the key with which it was created.
+    """
     return identity.origin or identity.access_key_id, identity.owner
 
 

@@ -1,4 +1,4 @@
-"""Membership changes and their progress (docs/operate/membership.md)."""
+"""The admin operations that change the membership and report progress (docs/operate/membership.md)."""
 
 from collections import Counter
 from contextlib import suppress
@@ -14,7 +14,11 @@ from impl.protocol.membership import Member, Pace
 
 
 class MemberStatus(msgspec.Struct, frozen=True):
-    """A member, the slots that it holds, and those that it copies in this move. `progress` is null if it is down."""
+    """The status of one member of the cluster.
+
+    `slots` is the number of slots that the node holds, and `receiving` the number that it copies in the current move.
+    `progress` is null if the node is down.
+    """
 
     member: Member
     slots: int
@@ -23,9 +27,10 @@ class MemberStatus(msgspec.Struct, frozen=True):
 
 
 class MembershipStatus(msgspec.Struct, frozen=True):
-    """The membership as the node `seen_from` knows it. It `is_stable` if nothing is left that can move.
+    """The cluster's membership, as known to the node named in `seen_from`.
 
-    Unless it `is_current`, that node has reached no quorum, and there may be later epochs.
+    `is_stable` is true if nothing is left that can move. `is_current` is false if the node could not reach a quorum, so
+    that later epochs (versions of the membership) may exist. `factor` is the replication factor.
     """
 
     seen_from: str
@@ -40,7 +45,7 @@ class MembershipStatus(msgspec.Struct, frozen=True):
 
 
 class MembershipAdmin:
-    """These operations at one node."""
+    """The section of the admin API that shows and changes the cluster's membership."""
 
     def __init__(self, node_id: str, moves: Moves) -> None:
         self._node_id = node_id
@@ -48,7 +53,7 @@ class MembershipAdmin:
 
     @endpoint("GET", "/membership", "GetMembership")
     async def status(self) -> MembershipStatus:
-        """The epoch, all nodes that ever were members, and the progress of a move. It needs no quorum."""
+        """Return the epoch, all current and former members, and the progress of a move. No quorum is needed."""
         is_current = False
         with suppress(AmberioError):
             await self._moves.register.read()
@@ -80,5 +85,5 @@ class MembershipAdmin:
 
     @endpoint("PUT", "/membership/pace", "PutMovePace")
     async def set_pace(self, params: PaceChange) -> Pace:
-        """Limit, pause or resume moves, or have nodes declared dead that are down for long."""
+        """Throttle, pause or resume data moves, or set how long a node may be down before it is declared dead."""
         return (await self._moves.changes.set_pace(params)).pace

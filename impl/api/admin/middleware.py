@@ -1,4 +1,4 @@
-"""What applies to the requests of all APIs alike: rate limits, the audit log, and components' filters of responses."""
+"""The middleware that all APIs share: rate limits, the audit log, and the response filters of components."""
 
 from collections.abc import Callable, Sequence
 from typing import Final, Protocol
@@ -16,21 +16,32 @@ from impl.services.admin.rate_limits import RateLimiter
 _READS: Final = ("GET", "HEAD", "OPTIONS")
 _REFUSED: Final = (401, 403)
 _WRITE_BY_GET: Final = ("iam_", "sts_", "sharing_")
-"""AWS's query protocol takes any action by any method; and a query of a shared table hands out access."""
+"""The name prefixes of operations that may need an audit record even if they are sent by GET.
+
+AWS's query protocol accepts any action by any method, and a query of a shared table hands out access.
+"""
 
 ResponseFilter = Callable[[Response], Response]
 
 
 class RateLimits(Protocol):
-    """See `LimitsAdmin`."""
+    """The enforcement of rate limits, as the middleware needs it. `LimitsAdmin` implements it.
+
+    The middleware charges the bytes of request and response bodies to `limiter`.
+    """
 
     limiter: RateLimiter
 
-    def admit(self, identity: Identity) -> None: ...
+    def admit(self, identity: Identity) -> None:
+        """Count an authenticated request. Raise RateLimited if its key or its account has used up a limit."""
 
 
 class Middleware:
-    """Wraps operations. The `filters` apply to responses to GET, except on host names that belong to a bucket."""
+    """A wrapper that adds rate limits, auditing and response filters to HTTP operations.
+
+    Configuration changes and denials are always audited; writes to objects only if `audits_objects` is true. `filters`
+    are applied to the responses to GET, except on host names that belong to a bucket.
+    """
 
     def __init__(
         self, audit: Auditor, limits: RateLimits, *, audits_objects: bool, filters: Sequence[ResponseFilter]
@@ -41,7 +52,7 @@ class Middleware:
         self._filters = filters
 
     def around(self, routes: Sequence[Route]) -> tuple[Route, ...]:
-        """The same routes, with each operation wrapped."""
+        """Return copies of the routes whose operations are rate-limited, audited and filtered."""
         return tuple(
             msgspec.structs.replace(
                 route, operations={method: self._operation(route, method) for method in route.operations}

@@ -23,9 +23,11 @@ from impl.protocol.upgrade import NEWEST
 
 
 class Reloaded(msgspec.Struct, frozen=True):
-    """Why parts of the configuration were `refused`, and the changed settings that only a restart applies.
+    """The outcome of reloading a node's configuration.
 
-    `missing_keys` has the ids of master keys that the cluster needs, and that the node now lacks.
+    `refused` has the reasons why parts of the configuration were not applied. `restart_needed` names the changed
+    settings that take effect only after a restart. `missing_keys` has the ids of master keys that the cluster needs and
+    that the node now lacks.
     """
 
     refused: list[str]
@@ -34,7 +36,10 @@ class Reloaded(msgspec.Struct, frozen=True):
 
 
 class Diagnostics(msgspec.Struct, frozen=True):
-    """What helps to diagnose a problem. It has no secrets, but the log may name buckets and objects."""
+    """A node's versions, configuration, metrics and last log lines, for diagnosing a problem.
+
+    Secrets are left out, but the log may name buckets and objects.
+    """
 
     versions: dict[str, str]
     configuration: Any
@@ -43,30 +48,43 @@ class Diagnostics(msgspec.Struct, frozen=True):
 
 
 class Drain(OfNode, frozen=True):
-    """Whether a node is to get no new work."""
+    """A request to divert new work from a node or, if `draining` is false, to return the node to service."""
 
     draining: bool
 
 
 class Restart(OfNode, frozen=True):
-    """The `incarnation` to end, from the node's report: so a repeated request restarts it only once."""
+    """A request to restart a node.
+
+    `incarnation` is the run of the node's process to end, as given in the node's report. Any other run ignores the
+    request, so a repeated request restarts the node only once.
+    """
 
     incarnation: int
 
 
 class Process(Protocol):
-    """The process that runs a node (`impl/server/process.py`)."""
+    """The process that runs a node, as the admin API inspects and controls it (`impl/server/process.py`)."""
 
-    def figures(self) -> Figures: ...
-    def other_requests(self) -> int: ...
-    def problems(self) -> Sequence[str]: ...
+    def figures(self) -> Figures:
+        """Return a snapshot of the node's metrics."""
+
+    def other_requests(self) -> int:
+        """Return the number of requests in progress, not counting the current one."""
+
+    def problems(self) -> Sequence[str]:
+        """Return further messages for the problems in the node's report."""
+
     def diagnostics(self) -> Diagnostics: ...
-    async def reload(self) -> Reloaded: ...
-    def restart(self) -> None: ...
+    async def reload(self) -> Reloaded:
+        """Reload the configuration as SIGHUP does, and return what could not be applied."""
+
+    def restart(self) -> None:
+        """Begin to stop as after SIGTERM, in order to start again. Return without waiting."""
 
 
 class NodesAdmin(Job):
-    """The operations, on this node."""
+    """The section of the admin API that reports on this node, and drains, heals, reloads or restarts it."""
 
     def __init__(
         self,
@@ -91,7 +109,7 @@ class NodesAdmin(Job):
 
     @endpoint("GET", "/nodes/{node}", "GetNode")
     async def report(self, params: OfNode) -> NodeReport:
-        """A node's report: its disks, traffic, origin lag and problems."""
+        """Return a node's report: its disks, its traffic, its backlog for origins, and its problems."""
         figures = self._process.figures()
         disks = self._disks(figures)
         lag = msgspec.convert(self._node.lag(), ShippingLag | None, from_attributes=True)
@@ -131,7 +149,7 @@ class NodesAdmin(Job):
 
     @endpoint("POST", "/nodes/{node}/heal", "HealNode")
     async def heal(self, params: OfNode) -> Healing:
-        """Have a node adopt now what other replicas have and it lacks. Its report shows the progress."""
+        """Have a node start copying the writes that it missed from other replicas. Its report shows the progress."""
         if not self._healing.is_running:
             self._healing = Healing(is_running=True)
             self._task = asyncio.create_task(self._heal(self._healing))
@@ -144,7 +162,7 @@ class NodesAdmin(Job):
 
     @endpoint("POST", "/nodes/{node}/restart", "RestartNode")
     async def restart(self, params: Restart) -> NodeReport:
-        """Have a node stop as after SIGTERM, and start again. Refused if its configuration is invalid."""
+        """Have a node stop as after SIGTERM, and start again. The node refuses if its configuration is invalid."""
         if params.incarnation == self._node.incarnation:
             if refused := (await self._process.reload()).refused:
                 raise InvalidArgument(f"{params.node} would not start again: {'; '.join(refused)}")
@@ -153,11 +171,11 @@ class NodesAdmin(Job):
 
     @endpoint("GET", "/nodes/{node}/diagnostics", "ReadDiagnostics")
     async def diagnostics(self, params: OfNode) -> Diagnostics:
-        """A node's versions, metrics, last log lines, and configuration without secrets."""
+        """Return a node's versions, metrics, last log lines, and configuration without secrets."""
         return self._process.diagnostics()
 
     async def close(self) -> None:
-        """End a pass of healing."""
+        """Cancel the healing pass that an operator started, if it is still running."""
         if self._task is not None:
             self._task.cancel()
 

@@ -1,4 +1,4 @@
-"""The OpenAPI 3.1 document of the admin API, from the declarations of its operations. Pure."""
+"""Pure functions that build the admin API's OpenAPI 3.1 document from the declarations of its operations."""
 
 import inspect
 from collections.abc import Mapping, Sequence
@@ -23,7 +23,7 @@ _SECURITY: Final = {
 
 
 def document(endpoints: Sequence[Endpoint]) -> dict[str, Any]:
-    """The document, as values that JSON can hold."""
+    """Return the OpenAPI 3.1 document of the endpoints, ready to be encoded as JSON."""
     named = (each.types.get(name, Response) for each in endpoints for name in ("params", "return"))
     types = [kind for kind in dict.fromkeys((ErrorBody, *named)) if kind is not Response]
     references, components = msgspec.json.schema_components(types, ref_template="#/components/schemas/{name}")
@@ -44,7 +44,7 @@ def document(endpoints: Sequence[Endpoint]) -> dict[str, Any]:
 
 
 def summary(each: Endpoint) -> str:
-    """The first paragraph of an operation's docstring, in one line."""
+    """Return the first paragraph of an operation's docstring, joined into one line."""
     return " ".join((inspect.getdoc(each.function) or "").partition("\n\n")[0].split())
 
 
@@ -63,7 +63,10 @@ def _operation(each: Endpoint, schemas: Mapping[object, Schema]) -> Schema:
 
 
 def _inputs(each: Endpoint, params: Schema) -> Schema:
-    """The fields of `params` as parameters of the path, and the others as those of the query, or as the body."""
+    """Return the OpenAPI "parameters" and "requestBody" of an operation, given the schema of its input.
+
+    Fields that are not in the URL path go into the body for PUT and POST, and into the query for other methods.
+    """
     others = dict(params["properties"])
     required = [name for name in params["required"] if name not in each.parameters]
     in_path = [{"name": name, "in": "path", "required": True, "schema": others.pop(name)} for name in each.parameters]

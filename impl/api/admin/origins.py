@@ -29,49 +29,62 @@ from impl.services.rules.bucket import START
 
 PINS_BYTES_MAX: Final = 8192
 REFUSED_MAX: Final = 100
-"""How many of the refused paths are listed at a time, from the one `after`; `quarantined` counts them all."""
+"""The maximum number of refused paths that one `ShippingStatus` lists. Its field `quarantined` counts them all."""
 
 Decision = Literal["retry", "drop", "keep-ours", "take-theirs"]
 
 
 class OfBucket(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A bucket of this cluster."""
+    """A request or response that names a bucket of this cluster."""
 
     bucket: str
 
 
 class Detaching(OfBucket, frozen=True):
-    """What becomes of the `objects` of an exclusive bucket: see docs/operate/origins.md."""
+    """A request to detach a bucket from its origin.
+
+    If the origin is exclusive (this cluster is its only writer), `objects` selects what happens to the bucket's
+    objects. See docs/operate/origins.md.
+    """
 
     objects: Detachment = "fetch"
 
 
 class Flushing(OfBucket, frozen=True):
-    """`cursor` is from the last step."""
+    """A request for one step of sending a bucket's pending changes to its origin.
+
+    `cursor` is the previous step's `next_cursor`, or null to start.
+    """
 
     cursor: Annotated[str, Meta(max_length=2048)] | None = None
 
 
 class StatusQuery(OfBucket, frozen=True):
-    """`probe`: each node sends the origin a request first, instead of reporting how its last one ended."""
+    """A request for the status of a bucket's cache and origin.
+
+    If `probe` is true, each node first sends the origin a request, instead of reporting how its last request ended.
+    """
 
     probe: bool = False
 
 
 class OfPrefix(OfBucket, frozen=True):
-    """The keys of a bucket that begin with `prefix`."""
+    """A request that applies to those keys of a bucket that begin with `prefix`."""
 
     prefix: Annotated[str, Meta(max_length=1024)] = ""
 
 
 class Warming(OfPrefix, frozen=True):
-    """`cursor` is from the last step."""
+    """A request for one step of fetching the objects below a prefix into the cache.
+
+    `cursor` is the previous step's `next_cursor`, or null to start.
+    """
 
     cursor: str | None = None
 
 
 class Pinning(OfPrefix, frozen=True):
-    """Adds a pin, or removes one."""
+    """A request to pin a prefix in the cache or, if `is_pinned` is false, to unpin it."""
 
     is_pinned: bool = True
 
@@ -84,10 +97,16 @@ class Attachment(msgspec.Struct, frozen=True):
 
 
 class CacheStatus(Attachment, frozen=True):
-    """The figures are sums over the `nodes` that answered, each since its start; `silent` says why others did not.
+    """The origin of a bucket, and the usage and effectiveness of its cache.
 
-    What is saved is what clients have read less what was fetched, warming and read-ahead included. A hit is a read
-    that did not wait for the origin. The ratios are the hits' share of all reads; null before the first read.
+    The figures are sums over the nodes that responded, each counting since its start. `nodes` has their reports by node
+    id, and `silent` maps each other node to the reason why it did not respond.
+
+    Saved traffic is the traffic that the cache kept away from the origin. For example, if clients read 10 GB and the
+    cache fetched 3 GB, it saved 7 GB. Warming and read-ahead count as fetches.
+
+    A hit is a read that did not wait for the origin. The ratios are the hits' share of all reads, from 0 to 1, in
+    requests and in bytes. They are null before the first read.
     """
 
     cached_bytes: int
@@ -102,7 +121,11 @@ class CacheStatus(Attachment, frozen=True):
 
 
 class Flushed(msgspec.Struct, frozen=True):
-    """One step: the objects that the origin has, their bytes, and the paths that it lacks, with the reason."""
+    """The result of one step of sending a bucket's pending changes to its origin.
+
+    `objects` and `size_bytes` count the objects of this step that the origin now has. `failed` maps each path that the
+    origin still lacks to the reason. `next_cursor` is null after the last step.
+    """
 
     objects: int
     size_bytes: int
@@ -111,7 +134,11 @@ class Flushed(msgspec.Struct, frozen=True):
 
 
 class Warmed(msgspec.Struct, frozen=True):
-    """One step: the objects finished, the bytes, and the keys that could not be read, with the reason."""
+    """The result of one step of fetching objects into the cache.
+
+    `objects` counts the objects that this step finished, and `size_bytes` the bytes that it covered. `skipped` maps
+    each key that could not be read to the reason. `next_cursor` is null after the last step.
+    """
 
     objects: int
     size_bytes: int
@@ -120,32 +147,44 @@ class Warmed(msgspec.Struct, frozen=True):
 
 
 class Dropped(msgspec.Struct, frozen=True):
-    """The bytes that were freed. `silent` nodes keep their pages, but in shared mode their entries no longer count."""
+    """The result of evicting or invalidating a prefix in the cache.
+
+    `size_bytes` is the space that was freed. `silent` maps each node that did not respond to the reason. Such a node
+    keeps its cached pages, but in shared mode its cached metadata is no longer trusted.
+    """
 
     size_bytes: int
     silent: dict[str, str]
 
 
 class OfPath(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """An object, as `bucket/key`."""
+    """A request that names an object by its `path`, which is `bucket/key`."""
 
     path: str
 
 
 class Resolving(OfPath, frozen=True):
-    """`retry` ships a quarantined path now, and `drop` gives up on its current version. The others end a conflict."""
+    """An operator's decision about an object that could not be shipped to its origin.
+
+    "retry" ships a quarantined object now, and "drop" gives up shipping its current version. "keep-ours" and
+    "take-theirs" resolve a conflict in favour of the cluster's version or the origin's version.
+    """
 
     decision: Decision
 
 
 class ShippingQuery(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The list of refused paths begins after the path `after`."""
+    """A request for a node's shipping status. The list of refused paths begins after the path in `after`."""
 
     after: str = ""
 
 
 class ShippedResponse(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The generation of a path after the operation, and its key at the origin if it was shipped on demand."""
+    """The result of shipping an object to its origin, or of resolving its quarantine.
+
+    `generation` is the object's generation after the operation. `target` is its key at the origin, and is present only
+    if the object was shipped on demand.
+    """
 
     path: str
     generation: int
@@ -153,7 +192,10 @@ class ShippedResponse(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class RestoredResponse(msgspec.Struct, frozen=True):
-    """`may_be_evicted`: eviction is on, so the body may leave the disks again at any time."""
+    """The result of copying an object from its origin back to the cluster's disks.
+
+    `may_be_evicted` is true if eviction is on, so that the body may leave the disks again at any time.
+    """
 
     path: str
     size_bytes: int
@@ -161,9 +203,10 @@ class RestoredResponse(msgspec.Struct, frozen=True):
 
 
 class RefusedItem(msgspec.Struct, frozen=True):
-    """A path that the origin refuses while it accepts others. `is_dropped`: an operator chose not to ship it.
+    """An object that the origin refuses although it accepts others.
 
-    `is_conflict`: someone else has changed the object there.
+    `is_dropped` is true if an operator chose not to ship the object. `is_conflict` is true if another writer has
+    changed the object at the origin.
     """
 
     path: str
@@ -174,13 +217,13 @@ class RefusedItem(msgspec.Struct, frozen=True):
 
 
 class ShippingStatus(Lag, frozen=True):
-    """A node's backlog for all exclusive origins, and the next of its quarantined paths."""
+    """A node's backlog of changes for all exclusive origins, and a page of the paths that the origins refuse."""
 
     refused: list[RefusedItem]
 
 
 class OriginsAdmin:
-    """The operations on origins and the cache."""
+    """The section of the admin API that attaches buckets to origins, and manages caching and shipping."""
 
     def __init__(
         self,
@@ -199,7 +242,7 @@ class OriginsAdmin:
 
     @endpoint("GET", "/origins", "ListOrigins")
     async def all(self) -> list[Attachment]:
-        """The buckets that have an origin. The default origin comes first, with the bucket `*`."""
+        """List the buckets that have an origin. The default origin comes first, under the bucket name `*`."""
         default = [Attachment(ALL_BUCKETS, self._default)] if self._default else []
         return default + [
             Attachment(path.removeprefix(START), origin)
@@ -219,26 +262,26 @@ class OriginsAdmin:
 
     @endpoint("POST", "/buckets/{bucket}/origin", "ChangeOrigin")
     async def change(self, params: OriginOptions) -> Attachment:
-        """Change some settings of a bucket's origin."""
+        """Change the given settings of a bucket's origin, and keep the others."""
         origin = await self._attachments.change(params.bucket, lambda old: edited(old, params), _credentials_in(params))
         return Attachment(params.bucket, origin)
 
     @endpoint("DELETE", "/buckets/{bucket}/origin", "DetachOrigin")
     async def detach(self, params: Detaching) -> OfBucket:
-        """Detach a bucket from its origin, which keeps its objects. If exclusive, this begins a transfer."""
+        """Detach a bucket from its origin, which keeps its objects. For an exclusive origin, start a transfer."""
         await self._attachments.detach(params.bucket, params.objects)
         return OfBucket(params.bucket)
 
     @endpoint("POST", "/buckets/{bucket}/origin/flush", "FlushOrigin")
     async def flush(self, params: Flushing) -> Flushed:
-        """Ship the next changes that the origin lacks. Repeat it with `next_cursor` until that is null."""
+        """Send the origin the next changes that it lacks. Repeat the call with `next_cursor` until that is null."""
         name, _ = await self._origin_of(params.bucket)
         step = await self._transfers.transferrer.step(name, params.cursor, is_flush=True)
         return Flushed(step.objects, step.size_bytes, step.failed, step.next_after)
 
     @endpoint("GET", "/buckets/{bucket}/cache", "GetCacheStatus")
     async def status(self, params: StatusQuery) -> CacheStatus:
-        """A bucket's origin, what is cached of it, and what that has saved."""
+        """Return a bucket's origin, how much of the bucket is cached, and how much traffic the cache has saved."""
         name, origin = await self._origin_of(params.bucket)
         nodes, silent = await self._caches.reports(params.bucket, origin.id, probes=params.probe)
         traffic = [report.traffic for report in nodes.values()]
@@ -261,7 +304,7 @@ class OriginsAdmin:
 
     @endpoint("POST", "/buckets/{bucket}/cache/warm", "WarmCache")
     async def warm(self, params: Warming) -> Warmed:
-        """Fetch the next objects below a prefix. Repeat it with `next_cursor` until that is null."""
+        """Cache the next objects below a prefix. Repeat the call with `next_cursor` until that is null."""
         _, origin = await self._attachments.get(params.bucket)
         try:
             position = msgspec.json.decode(params.cursor or "[]", type=warming.Position)
@@ -276,7 +319,7 @@ class OriginsAdmin:
 
     @endpoint("POST", "/buckets/{bucket}/cache/pin", "PinCache")
     async def pin(self, params: Pinning) -> CacheStatus:
-        """Have what is cached below a prefix, now or later, evicted only if nothing else is left; or end that."""
+        """Pin or unpin a prefix. Data cached below a pin, now or later, is evicted only if nothing else is left."""
 
         def edit(origin: Origin) -> Origin:
             pins = {*origin.pins, params.prefix} if params.is_pinned else {*origin.pins} - {params.prefix}
@@ -289,24 +332,24 @@ class OriginsAdmin:
 
     @endpoint("POST", "/buckets/{bucket}/cache/evict", "EvictCache")
     async def evict(self, params: OfPrefix) -> Dropped:
-        """Delete the clean data below a prefix from all nodes, unless it is pinned."""
+        """Delete the cached data below a prefix from all nodes, unless it is pinned or the origin lacks it."""
         return await self._drop(params, with_pages=True)
 
     @endpoint("POST", "/buckets/{bucket}/cache/invalidate", "InvalidateCache")
     async def invalidate(self, params: OfPrefix) -> Dropped:
-        """Have the next read of each key below a prefix ask the origin."""
+        """Invalidate the cached keys below a prefix, so that the next read of each key asks the origin."""
         return await self._drop(params, with_pages=False)
 
     @endpoint("GET", "/origins/shipping", "GetShippingStatus")
     async def shipping(self, params: ShippingQuery) -> ShippingStatus:
-        """What waits on this node for all exclusive origins, and the paths that they refuse."""
+        """Return the responding node's backlog for all exclusive origins, and the paths that they refuse."""
         named = await self._shipping.refusals.named(params.after, REFUSED_MAX)
         refused = [RefusedItem(path, why.reason, why.since_ms, why.is_dropped, why.is_conflict) for path, why in named]
         return ShippingStatus(**asdict(self._shipping.lag()), refused=refused)
 
     @endpoint("POST", "/origins/ship", "ShipToOrigin")
     async def ship(self, params: OfPath) -> ShippedResponse:
-        """Ship all versions of an object now, whatever its mode, and read the current one back."""
+        """Send all versions of an object to its origin now, whatever the mode, and read the current one back."""
         if self._node.is_logged(path := _checked_path(params)):
             raise InvalidArgument(f"{path[:200]!r} is shipped with its log; see `amberio log status`")
         shipped = await self._ship(path)
@@ -346,7 +389,10 @@ class OriginsAdmin:
         return ShippedResponse(path, generation, target)
 
     async def _for_older_versions(self, path: str, work: Callable[[str], Awaitable[object]]) -> bool:
-        """Call `work` for their registers. Returns whether the current version is a delete marker."""
+        """Call `work` with the register path of each noncurrent version of an object that has its own register.
+
+        Return whether the current version is a delete marker.
+        """
         if (head := await self._node.head(path)) is None:
             return False
         async for version in versions_of(self._node, path, head):

@@ -1,4 +1,4 @@
-"""How well the cluster is prepared for the loss of its site (docs/operate/recovery.md)."""
+"""The admin operations that prepare the cluster for the loss of its site (docs/operate/recovery.md)."""
 
 from impl.api.admin.endpoints import endpoint
 from impl.services.recovery.dry_runs import DryRuns
@@ -9,7 +9,7 @@ from impl.services.recovery.verification import RecoveryCheck
 
 
 class RecoveryAdmin:
-    """These operations at one node."""
+    """The section of the admin API that saves checkpoints and checks that a lost site could be recovered."""
 
     def __init__(self, checkpoints: Checkpoints, dry_runs: DryRuns, exposures: Exposures) -> None:
         self._checkpoints = checkpoints
@@ -18,12 +18,12 @@ class RecoveryAdmin:
 
     @endpoint("GET", "/recovery", "GetExposure", needs=("admin:GetCluster",))
     async def exposure(self) -> Exposure:
-        """What would be lost if the whole site were lost now."""
+        """Report what could not be recovered if all of the cluster's disks were lost now."""
         return await self._exposures.report()
 
     @endpoint("POST", "/recovery/checkpoint", "SaveCheckpoint")
     async def save(self) -> Exposure:
-        """Save the cluster's state at its origin now, with all volumes. Returns what would still be lost."""
+        """Save the cluster's state and all volumes at the origin now, and report what is still not recoverable."""
         await self._checkpoints.save_all()
         return await self._exposures.report()
 

@@ -1,6 +1,7 @@
-"""Runs an operation on the node that its URL names, so that an operator needs to reach only one, or a load balancer.
+"""Forwarding of an admin operation to the node that its URL names.
 
-The node that is asked checks the permission. It passes the operation on through the internal API.
+An operator therefore needs to reach only one node, or a load balancer. The node that receives the request checks the
+permission, and passes the operation on through the internal API.
 """
 
 import asyncio
@@ -18,18 +19,21 @@ from impl.node.interface import Node
 
 RELAY: Final = PREFIX + "/admin"
 Send = Callable[[str, bytes], Awaitable[bytes]]
-"""Posts a body to RELAY at a node, and returns that of the response. Raises AmberioError."""
+"""A function that takes a node id and a body, posts the body to RELAY there, and returns the response's body.
+
+The function raises AmberioError if the request fails.
+"""
 
 
 class NamesNode(Protocol):
-    """The input of an operation that runs on one node."""
+    """The input of an operation that runs on one node, whose id is in `node`."""
 
     @property
     def node(self) -> str: ...
 
 
 class OfNode(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A node, by its id."""
+    """A request that names a node by its id."""
 
     node: str
 
@@ -50,7 +54,10 @@ class _Reply(msgspec.Struct, frozen=True):
 
 
 class Relay:
-    """Both ends. An operation is a bound method that was declared with `@endpoint`, and has `{node}` in its path."""
+    """The client and the server for running admin operations on other nodes.
+
+    An operation is a bound method that was declared with `@endpoint`, and has `{node}` in its path.
+    """
 
     def __init__(self, node: Node, send: Send) -> None:
         self._node = node
@@ -58,11 +65,19 @@ class Relay:
         self._offered: dict[str, Any] = {}
 
     def offer(self, operation: Any) -> None:
-        """Let other nodes call an operation of this one."""
+        """Register a bound `@endpoint` method, so that other nodes can call it on this node."""
         self._offered[operation.endpoint.name] = operation
 
     async def call(self, operation: Callable[[Params], Awaitable[Result]], params: Params) -> Result:
-        """Run an operation on `params.node`. Raises AmberioError; after PeerError, it may have run."""
+        """Run an operation on the node `params.node`, and return its result.
+
+        If that is this node, the operation is called directly, and its errors pass through unchanged.
+
+        Raises:
+            NeverWritten: There is no such node, or the remote operation failed with status 404.
+            InvalidArgument: The remote operation failed with another status below 500.
+            PeerError: The node is down, or failed. The operation may have run.
+        """
         if params.node == self._node.node_id:
             return await operation(params)
         statuses = {member.node_id: member.status for member in self._node.members()}
@@ -73,7 +88,13 @@ class Relay:
         return await self.post(operation, params)
 
     async def post(self, operation: Callable[[Params], Awaitable[Result]], params: Params) -> Result:
-        """Run an operation on another node that is or was a member, even if it seems down. Raises as `call`."""
+        """Run an operation on another current or former member, even if it seems down, and return the result.
+
+        Raises:
+            NeverWritten: The operation failed with status 404.
+            InvalidArgument: The operation failed with another status below 500.
+            PeerError: The node failed, or gave no valid response. The operation may have run.
+        """
         declared = cast(Any, operation).endpoint
         content = await self._send(params.node, msgspec.json.encode(_Call(declared.name, params)))
         try:
@@ -89,7 +110,10 @@ class Relay:
     async def call_all(
         self, operation: Callable[[Params], Awaitable[Result]], params_of: Callable[[str], Params]
     ) -> tuple[dict[str, Result], dict[str, str]]:
-        """Run an operation on all nodes concurrently. Returns the results, and why the others have none, by node."""
+        """Run an operation on all nodes concurrently. `params_of` builds the input for a node id.
+
+        Return the results of the nodes that succeeded and the error messages of the others, both by node id.
+        """
         results: dict[str, Result] = {}
         failures: dict[str, str] = {}
 
@@ -103,7 +127,7 @@ class Relay:
         return results, failures
 
     def routes(self, nodes_only: NodesOnly) -> Sequence[Route]:
-        """The route at which other nodes call."""
+        """Return the internal route at which this node receives relayed operations."""
 
         async def handle(request: Request) -> Response:
             assert isinstance(request.body, bytes)

@@ -1,4 +1,4 @@
-"""What nodes report of themselves, and the health of the cluster that follows from it. Pure."""
+"""The status reports of nodes, and the pure functions that derive the cluster's health from them."""
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -18,9 +18,10 @@ _OF_CLIENTS: Final = ("s3_", "grpc_", "iceberg_", "sharing_", "get", "head", "pu
 
 
 class DiskReport(msgspec.Struct, frozen=True):
-    """A disk. The sizes are those of its file system, or 0 if that does not answer. `reason` says why it has failed.
+    """The status of one disk of a node.
 
-    Release 0.1 reports neither `weight` nor `slots`.
+    The sizes are those of the disk's file system, or 0 if it does not respond. `reason` says why the disk has failed,
+    if it has. `weight` and `slots` are null in reports from release 0.1.
     """
 
     disk: int
@@ -35,7 +36,10 @@ class DiskReport(msgspec.Struct, frozen=True):
 
 
 class Traffic(msgspec.Struct):
-    """Requests for buckets and objects since the node started, and their time. `errors` had a status of 5xx."""
+    """The totals of the requests for buckets and objects that a node has served since it started.
+
+    `errors` counts the responses with a 5xx status, and `total_s` is the sum of all latencies.
+    """
 
     requests: int = 0
     errors: int = 0
@@ -45,7 +49,10 @@ class Traffic(msgspec.Struct):
 
 
 class ShippingLag(msgspec.Struct, frozen=True):
-    """What waits for the origin, and for how long. The origin refuses `quarantined` objects."""
+    """A node's backlog of changes that have not reached their origin.
+
+    `oldest_s` is how long the oldest change has waited. `quarantined` counts the objects that the origin refuses.
+    """
 
     pending: int
     pending_bytes: int
@@ -55,7 +62,11 @@ class ShippingLag(msgspec.Struct, frozen=True):
 
 
 class Healing(msgspec.Struct):
-    """The last pass of healing that an operator asked for. `failures` are about nodes that could not be compared."""
+    """The progress of the latest pass in which a node, at an operator's request, copied the writes that it missed.
+
+    `behind` counts the paths for which the node was out of date, and `healed` those that have caught up. `failures` has
+    a message for each node with which no comparison was possible.
+    """
 
     is_running: bool = False
     behind: int = 0
@@ -65,20 +76,24 @@ class Healing(msgspec.Struct):
 
 
 class Verified(msgspec.Struct, frozen=True):
-    """How many events continuous verification has checked since its node started, and how long ago it last did."""
+    """The progress of continuous verification.
+
+    `events` is the number of trace events checked since the verifying node started. `age_s` is the time since the last
+    check.
+    """
 
     events: int
     age_s: int
 
 
 class NodeReport(msgspec.Struct, frozen=True, kw_only=True):
-    """A node's report on itself. `requests` are those in progress, and `problems` is empty if all is well.
+    """A node's report on its own state.
 
-    `slots_out` are those that it does not serve, as their disk has failed, or they are among the `slots_behind`.
+    `requests` counts the requests in progress, and `problems` is empty if all is well. `slots_out` lists the slots that
+    the node does not serve, because their disk has failed or because they are still catching up. `slots_behind` counts
+    the latter. `verification` is null unless this is the node that verifies the cluster continuously.
 
-
-    The defaults describe release 0.1, which lacks these fields. `verification` is null unless this node is the one that
-    verifies the cluster continuously.
+    The default values describe release 0.1, whose reports lack those fields.
     """
 
     incarnation: int
@@ -104,7 +119,11 @@ class NodeReport(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Moving(msgspec.Struct, frozen=True):
-    """A node's part in a membership change: the slots that it receives, what it has copied, what blocks it."""
+    """A node's progress in a membership change.
+
+    `receiving` is the number of slots that move to the node. `paths` and `size_bytes` count what it has copied so far,
+    and `notes` says what blocks it.
+    """
 
     state: MemberState
     receiving: int
@@ -114,10 +133,11 @@ class Moving(msgspec.Struct, frozen=True):
 
 
 class NodeStatus(msgspec.Struct, frozen=True):
-    """A node of the cluster. `status` is healthy, degraded, draining or unreachable; then it has no `report`.
+    """A node's entry in the status of the cluster.
 
-    `moving` is null while all slots are where they belong. `release` and `failed_disks` are the last that the node
-    reported, even if it is unreachable now; null if they are unknown.
+    `status` is "healthy", "degraded", "draining" or "unreachable". `report` is null for an unreachable node. `moving`
+    is null while all slots are where they belong. `release` and `failed_disks` are the last values that the node
+    reported, even if it is unreachable now, or null if they are unknown.
     """
 
     node: str
@@ -132,7 +152,10 @@ class NodeStatus(msgspec.Struct, frozen=True):
 
 
 class Slots(msgspec.Struct, frozen=True):
-    """How many slots are served by all their nodes, only a quorum of them, or less."""
+    """The numbers of slots (groups of paths with the same replicas) at each level of availability.
+
+    A slot is complete if all its replicas serve it, degraded if only a quorum does, and unavailable otherwise.
+    """
 
     complete: int
     degraded: int
@@ -140,9 +163,10 @@ class Slots(msgspec.Struct, frozen=True):
 
 
 class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """The cluster as the node `seen_from` finds it. `can_spare_a_node`: a quorum is less than all replicas.
+    """The status of the whole cluster, as observed by the node named in `seen_from`.
 
-    `version` is the cluster version. While it `is_finalizing`, it is about to rise, and nodes must not be rolled back.
+    `can_spare_a_node` is true if every slot has more replicas than its quorums need. `version` is the cluster version.
+    While `is_finalizing` is true, the version is about to rise, and nodes must not be downgraded.
     """
 
     cluster_id: str
@@ -163,14 +187,19 @@ class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def status_of(report: NodeReport | None) -> str:
-    """A node's status in one word."""
+    """Return "draining", "degraded" or "healthy" for a node's report, or "unreachable" if there is no report."""
     if report is None:
         return "unreachable"
     return "draining" if report.is_draining else "degraded" if report.problems else "healthy"
 
 
 def count_slots(groups: Sequence[ReplicaSet], reports: Mapping[str, NodeReport]) -> Slots:
-    """The state of all slots, by the replica set of each, and the reports of the nodes that answer."""
+    """Count the slots that are served by all their replicas, by only a quorum, and by less than a quorum.
+
+    Args:
+        groups: The replica set of each slot, indexed by slot number.
+        reports: The reports by node id. A node without a report counts as down.
+    """
     out = {node: frozenset(report.slots_out) for node, report in reports.items()}
     states = Counter(
         (group, frozenset(node for node in group.nodes if node in out and slot not in out[node]))
@@ -182,18 +211,18 @@ def count_slots(groups: Sequence[ReplicaSet], reports: Mapping[str, NodeReport])
 
 
 class Figures:
-    """A node's metrics, so that reports never disagree with its dashboards."""
+    """A snapshot of a node's metrics. Reports are derived from it, so that they never disagree with dashboards."""
 
     def __init__(self, families: Iterable[Metric]) -> None:
         self._samples = {family.name: family.samples for family in families}
 
     def total(self, family: metrics.Family, **labels: str) -> int:
-        """The sum of the series that have these labels."""
+        """Return the sum of those series of a metric that have all the given labels, or 0 if there are none."""
         samples = self._samples.get(family.name, ())
         return int(sum(sample.value for sample in samples if labels.items() <= sample.labels.items()))
 
     def traffic(self) -> Traffic:
-        """What clients have asked for."""
+        """Return the totals of the clients' requests for buckets and objects since the node started."""
         counts = list(self._of_clients(metrics.HTTP_REQUEST_SECONDS, "_count"))
         return Traffic(
             requests=int(sum(count for _, count in counts)),
@@ -204,7 +233,7 @@ class Figures:
         )
 
     def problems(self, disks: Sequence[DiskReport], trouble: OriginTrouble | None) -> Iterator[str]:
-        """What is wrong with the node's data."""
+        """Yield messages about bad disks, corrupt registers, damaged or unchecked stripes, and an unusable origin."""
         yield from (f"disk {disk.disk} ({disk.path}): {disk.status}" for disk in disks if disk.status != "healthy")
         if lost := self.total(metrics.REGISTERS_LOST):
             yield f"{lost} corrupt registers are not recovered yet"

@@ -1,4 +1,4 @@
-"""What the node that verifies continuously asks of all nodes: their segments and progress, and to delete segments.
+"""The calls between nodes that continuous verification needs: list and delete trace segments, and copy progress.
 
 Only nodes call these operations, through the relay. They have no route, so that no key can delete a trace.
 """
@@ -24,7 +24,10 @@ log = structlog.get_logger(__name__)
 
 
 class OfProgress(OfNode, frozen=True):
-    """An offset in the progress with this serial number, which the node `holder` has."""
+    """A request to read or copy the saved progress of continuous verification.
+
+    `holder` is the node that has the progress with the number `serial`. `offset` is the byte at which a read begins.
+    """
 
     holder: str
     serial: int
@@ -32,17 +35,23 @@ class OfProgress(OfNode, frozen=True):
 
 
 class Release(OfNode, frozen=True):
-    """A node's trace before `position` is no longer needed; unless it `is_verified`, it was given up."""
+    """A request that a node delete its trace before `position`.
+
+    `is_verified` is true if that part of the trace was verified, and false if it was given up.
+    """
 
     position: Position
     is_verified: bool
 
 
 class SegmentCalls:
-    """Both ends of the calls, as a `TracedCluster`. `read` is that of a `TraceSource`.
+    """The client and the server of the calls by which continuous verification reaches the traces of all nodes.
 
-    `verifier` is None unless the cluster verifies itself. `verified_s` is when this node's trace was last verified, or
-    else when it started.
+    The class implements `TracedCluster`. The argument `read` returns a piece of any node's trace, given a file name and
+    a byte offset, as `TraceSource.read` does.
+
+    `verifier` is None unless continuous verification is on. `verified_s` is the monotonic time at which this node's
+    trace was last verified, or else at which the node started.
     """
 
     def __init__(
@@ -72,14 +81,19 @@ class SegmentCalls:
 
     @property
     def directory(self) -> Path:
-        """Where this node's traces are. Raises InvalidArgument."""
+        """The directory of this node's trace files. Reading it raises InvalidArgument if tracing is off."""
         if not self._settings.enabled or self._settings.directory is None:
             remedy = "set trace.enabled, trace.directory and trace.verify_every_s (docs/verify/continuous.md)"
             raise InvalidArgument(f"{self._node.node_id} writes no trace; {remedy}")
         return self._settings.directory
 
     def own(self) -> list[Segment]:
-        """This node's segments, up to its last event. Raises InvalidArgument, NeverWritten."""
+        """Flush this node's trace, and return its segments, which then include the latest event.
+
+        Raises:
+            InvalidArgument: Tracing is off.
+            NeverWritten: The trace files were deleted.
+        """
         self._tracer.flush()
         # not in a thread: the event loop writes the trace, so here a file never ends within a line
         if not (segments := segments_of(self.directory, self._node.node_id)):
@@ -87,15 +101,21 @@ class SegmentCalls:
         return segments
 
     def former(self) -> Collection[str]:
-        """See `TracedCluster`."""
+        """Return the ids of the nodes that were declared dead or were removed."""
         return self._node.membership().nodes("dead", "removed")
 
     async def call(self, operation: Callable[[Params], Awaitable[Result]], params: Params) -> Result:
-        """Run an operation on a member or a former one. Raises as `Relay.call`."""
+        """Run an operation on the current or former member `params.node`, with the errors of `Relay.call`."""
         return await (self._relay.post if params.node in self.former() else self._relay.call)(operation, params)
 
     async def kept(self, nodes: Collection[str] | None = None) -> dict[str, Kept]:
-        """See `TracedCluster`. Raises PeerError."""
+        """Return the trace segments that each of the given nodes has, by node id.
+
+        By default, the result covers all serving nodes and those former members that respond.
+
+        Raises:
+            PeerError: A required node failed to respond, or the membership changed meanwhile.
+        """
         membership, found = self._node.membership(), dict[str, Kept]()
         self._removed = membership.nodes("removed")
         needed = nodes or membership.serving
@@ -115,15 +135,22 @@ class SegmentCalls:
         return found
 
     async def read(self, name: str, offset: int) -> bytes:
-        """See `TracedCluster`."""
+        """Return the piece of any node's trace file that begins at a byte offset."""
         return await self._read(name, offset)
 
     async def read_progress(self, node: str, serial: int, offset: int) -> bytes:
-        """See `TracedCluster`."""
+        """Return a piece of the verification progress that a node has saved under `serial`, from a byte offset."""
         return await self.call(self._read_progress, OfProgress(node, node, serial, offset))
 
     async def release(self, positions: Mapping[str, Position], is_verified: bool) -> None:
-        """See `TracedCluster`. A node that fails does its part after the next pass."""
+        """Copy the verification progress to a second node, and have the nodes delete their old trace segments.
+
+        A node that fails is skipped, and catches up after the next pass.
+
+        Args:
+            positions: For each node id, the position before which the trace is no longer needed.
+            is_verified: True if those parts of the traces were verified, and false if they were given up.
+        """
         own, serial = self._node.node_id, await asyncio.to_thread(self._verifier.serial)
         self._finished = self._removed
         for second in sorted(set(self._node.membership().serving) - {own})[:1]:

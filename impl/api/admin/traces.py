@@ -25,29 +25,35 @@ from impl.tracing.segments import segments_of
 from impl.tracing.tracer import Tracer
 
 CHECKED_BYTES_MAX: Final = 512 * 1024 * 1024
-"""The most traces that a node checks itself: the checker takes memory and temporary space on its machine."""
+"""The maximum total size of the traces that a node checks itself.
+
+The checker takes memory and temporary disk space on the node's machine.
+"""
 
 log = structlog.get_logger(__name__)
 
 
 class OfTrace(OfNode, frozen=True):
-    """An offset in a trace file."""
+    """A request for the piece of a node's trace file that begins at a byte offset."""
 
     name: TraceName
     offset: Annotated[int, msgspec.Meta(ge=0, lt=2**62)] = 0
 
 
 class NewVerification(OfNode, frozen=True):
-    """Check the paths that were used in the last `minutes`."""
+    """A request to verify the traces of the paths that were used in the last `minutes` minutes."""
 
     minutes: Annotated[float, msgspec.Meta(gt=0, le=1e7)] = 10.0
 
 
 class Verification(msgspec.Struct):
-    """`stage` is what it does now, or null if none is running. `verdict` is null until one has ended.
+    """The progress and the verdict of the latest verification of the cluster's traces.
 
-    If the cluster verifies itself (`is_continuous`), a verification is a pass of that, whichever node is asked.
-    `refusals` are the directories of those that it keeps, from this pass or earlier ones.
+    `stage` describes the current step, or is null if no verification is running. `verdict` is null until the
+    verification has ended.
+
+    If `is_continuous` is true, the cluster verifies itself, and this describes its latest pass, whichever node is
+    asked. `refusals` then lists the directories in which refused traces are kept, from this pass or earlier ones.
     """
 
     stage: str | None = None
@@ -57,7 +63,10 @@ class Verification(msgspec.Struct):
 
 
 class TracesAdmin(Job):
-    """Serves this node's trace files, and runs one verification at a time: on request, or at `trace.verify_every_s`."""
+    """The section of the admin API that serves trace files and verifies them against the specification.
+
+    Only one verification runs at a time. It starts on request, or every `trace.verify_every_s` seconds.
+    """
 
     def __init__(
         self, settings: TraceSettings, tracer: Tracer, node: Node, relay: Relay, disk: Disk, clock: Clock
@@ -76,7 +85,7 @@ class TracesAdmin(Job):
 
     @endpoint("GET", "/traces", "ListTraces")
     async def sizes(self) -> Sizes:
-        """The trace files of all nodes, with their sizes in bytes. All nodes must be up."""
+        """List the trace files of all nodes, with their sizes in bytes. All nodes must be up."""
         self._segments.own()  # with tracing off, a retry would not help
         found, failures = await self._relay.call_all(self.of_node, OfNode)
         if failures:
@@ -85,12 +94,12 @@ class TracesAdmin(Job):
 
     @endpoint("GET", "/nodes/{node}/traces", "ListNodeTraces", needs=("admin:ListTraces",))
     async def of_node(self, params: OfNode) -> Sizes:
-        """The trace files of one node, with their sizes in bytes, counting what was verified and deleted."""
+        """List a node's trace files with their sizes in bytes, which include parts already verified and deleted."""
         return {segment.name: segment.end for segment in self._segments.own()}
 
     @endpoint("GET", "/nodes/{node}/traces/{name}", "ReadTrace")
     async def piece(self, params: OfTrace) -> bytes:
-        """Up to 2 MiB of a trace file, in base64. Traces name objects, but never have their contents."""
+        """Return up to 2 MiB of a trace file, in base64. Traces name objects, but never hold their contents."""
         directory = self._segments.directory
         for segment in reversed(segments_of(directory, params.name.partition(".")[0])):
             if segment.name == params.name and segment.begin <= params.offset:
@@ -99,7 +108,10 @@ class TracesAdmin(Job):
 
     @endpoint("POST", "/nodes/{node}/verification", "StartVerification")
     async def start_verification(self, params: NewVerification) -> Verification:
-        """Have a node replay the cluster's recent traces against the specification, unless it is doing so."""
+        """Have a node start checking the cluster's recent traces against the specification.
+
+        If a verification is already running, no second one is started. Poll GetVerification for the verdict.
+        """
         if other := self._other_verifier():
             return await self._relay.call(self.start_verification, NewVerification(other))
         if self._verification.stage is None:
@@ -109,7 +121,7 @@ class TracesAdmin(Job):
 
     @endpoint("GET", "/nodes/{node}/verification", "GetVerification")
     async def verification(self, params: OfNode) -> Verification:
-        """The progress or the verdict of a node's last verification."""
+        """Return the progress or the verdict of a node's latest verification."""
         if other := self._other_verifier():
             return await self._relay.call(self.verification, OfNode(other))
         self._verification.refusals = list(map(str, self._continuous.refusals())) if self._continuous else []
@@ -117,7 +129,7 @@ class TracesAdmin(Job):
 
     @endpoint("GET", "/nodes/{node}/verification/report", "GetVerificationReport", needs=("admin:GetVerification",))
     async def report(self, params: OfNode) -> str:
-        """The checker's HTML report of that verification, as a JSON string."""
+        """Return the checker's HTML report of a node's latest verification, as a JSON string."""
         if other := self._other_verifier():
             return await self._relay.call(self.report, OfNode(other))
         if not self._report:
@@ -125,11 +137,11 @@ class TracesAdmin(Job):
         return self._report
 
     async def read(self, name: str, offset: int) -> bytes:
-        """A piece of any node's trace (`TraceSource`)."""
+        """Return up to 2 MiB of any node's trace file, from a byte offset. This implements `TraceSource`."""
         return await self._segments.call(self.piece, OfTrace(name.partition(".")[0], name, offset))
 
     def problems(self) -> Iterator[str]:
-        """What continuous verification has refused, and why it fails."""
+        """Yield messages about the traces that continuous verification has refused, and about its own failures."""
         yield from self._continuous.problems() if self._continuous else ()
 
     def collect(self) -> Iterator[Metric]:
@@ -143,13 +155,16 @@ class TracesAdmin(Job):
         yield metrics.VERIFICATION_RESTARTS.of(verifier.restarts if verifier else 0)
 
     async def close(self) -> None:
-        """End a verification."""
+        """Stop the periodic verification, and cancel a verification that is running."""
         await super().close()
         if self._task is not None:
             self._task.cancel()
 
     def _other_verifier(self) -> str:
-        """The node that verifies continuously, unless it is this one. A pass needs all nodes, so none stands in."""
+        """Return the id of the node that verifies continuously, or "" if that is this node or there is none.
+
+        No other node takes over while the verifier is down, because a pass needs all nodes anyway.
+        """
         first = min(self._node.membership().serving) if self._continuous else self._node.node_id
         return "" if first == self._node.node_id else first
 

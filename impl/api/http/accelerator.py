@@ -32,24 +32,27 @@ from impl.base.errors import AmberioError, MalformedRequest
 
 FEED_BYTES: Final = 8 * 1024
 CHUNKED_FEED_BYTES: Final = 64 * 1024
-"""How much is parsed in one step. Pipelined requests are parsed at most one step ahead."""
+"""The number of bytes of a chunked body that are parsed in one step. FEED_BYTES is the step for request heads.
+
+Pipelined requests are parsed at most one step ahead.
+"""
 OWS: Final = b" \t"
 """Optional whitespace around a header's value (RFC 9110 section 5.5); httptools leaves some of it in place."""
 CHUNK_FRAMING_BYTES: Final = 20
-"""The framing that each chunk may have: a size of 16 digits and two line ends."""
+"""The allowance for the framing of each chunk: a size of 16 digits, and two line ends."""
 FRAMING_BYTES_MAX: Final = 16 * 1024
-"""The framing that all chunks of a body may have beyond that: extensions, leading zeros, trailers."""
+"""The limit on a chunked body's framing beyond the allowance per chunk: extensions, leading zeros and trailers."""
 BLANK_BYTES_MAX: Final = 1024
-"""Blank lines between two requests, which a server should skip (RFC 9112 section 2.2)."""
+"""The maximum size of the blank lines between two requests, which a server should skip (RFC 9112 section 2.2)."""
 
 
 def accelerator(delegate: HTTPServerConnectionDelegate) -> HttpServer:
-    """The server for this delegate."""
+    """Return an HTTP/1 server that parses requests with httptools, and passes them to a Tornado delegate."""
     return partial(_Stream, delegate)
 
 
 class _Message(HTTPConnection):
-    """A request as far as it is parsed and not yet delivered, and what its delegate writes the response to."""
+    """A request's parsed but undelivered input, and the `HTTPConnection` to which its response is written."""
 
     def __init__(self, stream: "_Stream", start_line: RequestStartLine, headers: dict[bytes, bytes], keep_alive: bool):
         self.stream = stream
@@ -70,7 +73,7 @@ class _Message(HTTPConnection):
 
     @property
     def missing_bytes(self) -> int:
-        """How much of the body is still to be parsed; 0 if it has no plain Content-Length."""
+        """The number of body bytes still to be parsed, or 0 if the request has no plain Content-Length."""
         length = self.headers.get(b"content-length", b"")
         is_plain = length.isdigit() and len(length) <= LENGTH_DIGITS_MAX and b"transfer-encoding" not in self.headers
         return int(length) - self.body_bytes if is_plain else 0
@@ -138,7 +141,10 @@ class _Stream:
         self._delegate.on_close(self)
 
     def end_message(self, message: _Message) -> None:
-        """The response is complete. The next request begins once the client has read enough of it."""
+        """Finish a request whose response is complete, and close the connection unless it can be reused.
+
+        The next request begins once the client has read enough of this response.
+        """
         connection = self._connection
         if connection.is_closed or not message.keep_alive or not message.is_delivered:
             connection.close()
@@ -148,7 +154,7 @@ class _Stream:
             self._wait_for(connection.writable)
 
     def _advance(self) -> None:
-        """Deliver and parse until the delegate, the response or the client has to be waited for."""
+        """Parse input and deliver it until progress depends on the delegate, the response or the client."""
         connection, messages = self._connection, self._messages
         while not self._is_waiting and not connection.is_closed:
             if messages and messages[0].is_delivered:
@@ -166,7 +172,7 @@ class _Stream:
         connection.pause_reading(bool(self._received))
 
     def _deliver(self, message: _Message) -> bool:
-        """Make the next call to the request's delegate. False if more must be parsed first."""
+        """Make the next call to the request's delegate. Return False if more input must be parsed first."""
         pending = None
         if message.delegate is None:
             message.delegate = self._delegate.start_request(self, message)
@@ -207,7 +213,10 @@ class _Stream:
 
 
 class _Parser:
-    """Turns bytes into `messages`. `message` is the one whose body is arriving. After an `error`, nothing is added."""
+    """A parser that turns a connection's bytes into requests, and queues them in `messages`.
+
+    `message` is the request whose body is arriving, if any. Once `error` is set, no more requests are added.
+    """
 
     def __init__(self, stream: _Stream, connection: Connection) -> None:
         self.messages: deque[_Message] = deque()
@@ -224,7 +233,10 @@ class _Parser:
         self._has_changed_state = False
 
     def feed(self, piece: bytes) -> int:
-        """Parse bytes, and return how many: fewer than all if a request asks for another protocol."""
+        """Parse bytes, and return how many were consumed. Invalid input sets `error`.
+
+        All bytes are consumed unless a request asks to upgrade to another protocol.
+        """
         self._has_changed_state = False
         try:
             self._parser.feed_data(piece)
@@ -239,7 +251,10 @@ class _Parser:
         return len(piece)
 
     def bypass(self, piece: bytes) -> int:
-        """Add up to `message.missing_bytes` to its body as they are, and return how many they are."""
+        """Append bytes to the current request's body without parsing them, and return their number.
+
+        The piece must not be longer than `message.missing_bytes`.
+        """
         assert self.message is not None
         self.on_body(piece)
         self._overhead_bytes = 0
@@ -261,9 +276,10 @@ class _Parser:
         return None
 
     def _continue_with_http(self) -> None:
-        """A delegate may ignore an upgrade (RFC 9110 section 7.8), but httptools has stopped before the body.
+        """Resume parsing HTTP after the head of a request that asks for an upgrade.
 
-        A new parser reads that, after a head with the same framing.
+        A delegate may ignore the upgrade (RFC 9110 section 7.8), but httptools has stopped before the body. A new
+        parser is therefore given a dummy head with the same framing headers, and then reads the body.
         """
         if self.error is not None:
             return

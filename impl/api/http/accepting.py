@@ -18,20 +18,27 @@ import structlog
 from impl.api.http.connection import Connection
 
 ACCEPT_BATCH: Final = 64
-"""Connections that are accepted in one event loop iteration. Those that they displace are closed soon after."""
+"""The maximum number of connections accepted in one event loop iteration.
+
+Any connections that they displace are closed soon afterwards.
+"""
 RETRY_S: Final = 1.0
 """The pause after the system could not accept a connection."""
 GONE: Final = (errno.EAGAIN, errno.EINTR, errno.ECONNABORTED)
-"""Nothing is wrong: no connection waits, or the client has gone."""
+"""The harmless errors of `accept`, which mean that no connection is waiting or that the client has left."""
 
 Take = Callable[[socket.socket, bool], Awaitable[bool]]
-"""Offers a new connection, and whether it has TLS, to another process. True if that has got its own descriptor."""
+"""A function that offers a newly accepted socket to another process.
+
+The second argument says whether the port uses TLS. The result is True if the other process has taken the connection and
+has its own descriptor for it.
+"""
 
 log = structlog.get_logger(__name__)
 
 
 class Accepted(asyncio.Transport):
-    """The transport of a connection that the event loop does not serve yet: it cannot send, only end."""
+    """A placeholder transport for a connection that the event loop does not serve yet. It can only be closed."""
 
     def __init__(self, accepted: socket.socket, address: object) -> None:
         super().__init__({"peername": address})
@@ -54,7 +61,10 @@ class Accepted(asyncio.Transport):
 
 
 class Port:
-    """Serves connections to `sockets`, which listen already, until it is closed. `tls` is None without encryption."""
+    """An acceptor that serves the connections to some listening sockets, from its creation until it is closed.
+
+    `tls` is None for a port without encryption. If `take` is given, each connection is first offered to it.
+    """
 
     def __init__(
         self,
@@ -81,7 +91,7 @@ class Port:
                 listening.close()
 
     def serve(self, accepted: socket.socket, address: object, tls: ssl.SSLContext | None) -> None:
-        """Serve one connection."""
+        """Apply the connection limits to an accepted socket, and start serving it in the background."""
         connection = self._new_connection()
         connection.accepted(Accepted(accepted, address))
         task = self._loop.create_task(self._begin(accepted, connection, tls))
@@ -105,7 +115,10 @@ class Port:
             self.serve(accepted, address, self._tls)
 
     async def _begin(self, accepted: socket.socket, connection: Connection, tls: ssl.SSLContext | None) -> None:
-        """Let the event loop serve the connection, for TLS after a handshake of at most `header_s`."""
+        """Hand a connection to the event loop, unless another process takes it.
+
+        A TLS handshake may last at most `limits.header_s` seconds.
+        """
         accepted.setblocking(False)
         try:
             if self._take is not None and await self._take(accepted, tls is not None):

@@ -15,15 +15,19 @@ from impl.base.requester import Client
 from impl.base.shares import Holder, Shares
 
 RESERVED_MAX: Final = 256
-"""Connections beyond the limit, for vital requests."""
+"""The number of connections allowed beyond the limit, for health checks and links between nodes."""
 CLOSED_ONE_IN: Final = 64
-"""Close one in this many connections at a time, as finding the oldest takes a scan of all of them."""
+"""The divisor of a connection limit that gives the number of idle connections to close in one batch.
+
+Connections are closed in batches because finding the oldest takes a scan of all of them.
+"""
 
 
 class Admitted(Protocol):
-    """A client's connection, whatever its protocol.
+    """A client connection of any protocol, as the connection limits see it.
 
-    `idle_since_s` is None while a request is in progress.
+    `idle_since_s` is the monotonic time at which the connection became idle, or None while a request is in progress.
+    `abort` must close the connection at once. It is called on idle connections to admit new ones.
     """
 
     @property
@@ -57,7 +61,11 @@ class Admission(Generic[Connected]):
         return iter(self._open)
 
     def admit(self, client: Connected) -> bool:
-        """Register a new connection. False at the limit: it may then send vital requests only."""
+        """Register a new connection, and return whether it is within the limits.
+
+        The longest idle connections are closed if that is necessary. If the result is False, the connection is still
+        registered, but may send only vital requests (health checks, and links between nodes).
+        """
         address = network_of(client.source_ip)
         has_capacity = self._has_capacity(address)
         if not has_capacity:
@@ -79,7 +87,7 @@ class Admission(Generic[Connected]):
             del self._of_address[address]
 
     def _has_capacity(self, address: str) -> bool:
-        """May one more be opened, after closing idle connections if necessary?"""
+        """Close idle connections if a limit is reached, and return whether the address may open another one."""
         if self._of_address.get(address, 0) >= self._per_address_max:
             of_address = (
                 client for client, its in self._open.items() if its == address and client not in self._reserved
@@ -94,7 +102,7 @@ class Admission(Generic[Connected]):
         return (client for client in self._open if client not in self._reserved)
 
     def _end_oldest(self, clients: Iterable[Connected], count: int) -> bool:
-        """Close the `count` longest idle connections. False if none is idle."""
+        """Close up to `count` connections, the longest idle first. Return False if none is idle."""
         idle = [(since_s, id(client), client) for client in clients if (since_s := client.idle_since_s) is not None]
         for _, _, client in heapq.nsmallest(count, idle):
             self.leave(client)
@@ -103,7 +111,10 @@ class Admission(Generic[Connected]):
 
 
 def network_of(source_ip: str) -> str:
-    """The unit that connections are counted by: an IPv4 address, or an IPv6 /64, which one host may have to itself."""
+    """Return the address or network under which a client's connections are counted.
+
+    An IPv4 address stands for itself. An IPv6 address is reduced to its /64, because one host may own all of that.
+    """
     if ":" not in source_ip:
         return source_ip
     address = ipaddress.IPv6Address(source_ip.partition("%")[0])
@@ -113,9 +124,11 @@ def network_of(source_ip: str) -> str:
 
 
 class ActiveRequest(Protocol):
-    """A request in progress.
+    """A request in progress, as the limits on concurrent requests see it.
 
-    `waiting_since_s` is how long it has waited for its client to read or send more; None if it waits for this node.
+    `waiting_since_s` is the monotonic time since which the request has waited for its client to read or send more, or
+    None if it waits for this node. `give_way` must end the request. It is called only while the request waits for its
+    client.
     """
 
     @property
@@ -126,10 +139,11 @@ class ActiveRequest(Protocol):
 
 
 class InProgress:
-    """The requests in progress. At the limit, the address that has most of them loses one.
+    """The set of requests in progress, and the limits on their number.
 
-    Requests take long when their clients read or send slowly, so a few slow clients would otherwise exclude all others.
-    Requests also take long when they wait for an origin, so each account and each origin has only a fair share of them.
+    At the limit, a slow request from the address with the most requests is ended to admit a new one. Otherwise a few
+    clients that read or send slowly could exclude all others. Requests also take long when they wait for an origin, so
+    each account and each origin gets only a fair share of the limit.
     """
 
     def __init__(self, requests_max: int) -> None:
@@ -143,7 +157,7 @@ class InProgress:
         return self._count
 
     def begin(self, request: ActiveRequest) -> None:
-        """Count a request from now on."""
+        """Count a request as in progress until `end` is called. The limit is not checked here."""
         self._of_address.setdefault(request.client.address, set()).add(request)
         self._count += 1
 
@@ -159,17 +173,21 @@ class InProgress:
                 del self._of_address[address]
 
     def has_space_for(self, request: ActiveRequest) -> bool:
-        """May this request, which has begun, be served?
+        """Return whether a request that was passed to `begin` may be served, ending another one if necessary.
 
-        Beyond the limit, one of a client that has more of them gives way, if any of these waits for its client.
+        Beyond the limit, the request is served only if it can displace a request that is waiting for its client, and
+        whose address has more requests in progress.
         """
         return self._count <= self.requests_max or self._displace_for(request, self._of_address)
 
     def claim(self, request: ActiveRequest, holder: Holder) -> None:
-        """Count a request against a holder's fair share until `end`. This replaces an earlier claim of the request.
+        """Count a request against the fair share of an account and origin until `end` is called.
 
-        If the share is used up, a slow request of the same account or origin gives way as in `has_space_for`.
-        Raises Overloaded if there is none.
+        This replaces any earlier claim of the request. If the share is used up, a slow request of the same account or
+        origin is displaced, as in `has_space_for`.
+
+        Raises:
+            Overloaded: The share is used up, and no request can be displaced.
         """
         self._release_share(request)
         if not self._shares.may_take(holder, self.requests_max):
@@ -204,14 +222,20 @@ class InProgress:
 
 
 class Pace:
-    """Measures progress since the last time it was sufficient, so that earlier speed does not excuse a stall."""
+    """A detector of slow transfers.
+
+    Progress is measured since the last time that it was sufficient, so that earlier speed does not excuse a stall.
+    """
 
     def __init__(self, now_s: float, moved_bytes: int) -> None:
         self._since_s = now_s
         self._from_bytes = moved_bytes
 
     def is_slow(self, now_s: float, moved_bytes: int, bytes_min: int, within_s: float) -> bool:
-        """Were fewer than `bytes_min` transferred within `within_s` seconds? `moved_bytes` is the total so far."""
+        """Return whether the transfer has taken more than `within_s` seconds without advancing by `bytes_min`.
+
+        `moved_bytes` is the total transferred so far. Sufficient progress restarts the measurement.
+        """
         if moved_bytes - self._from_bytes >= bytes_min:
             self._since_s, self._from_bytes = now_s, moved_bytes
         return now_s - self._since_s > within_s

@@ -1,4 +1,4 @@
-"""Parses and checks URLs, query arguments, headers and JSON bodies: paths, versions, cursors, write ids. Pure."""
+"""Pure functions that parse and validate URLs, query arguments, headers and JSON bodies."""
 
 import base64
 import binascii
@@ -19,7 +19,7 @@ CONTENT_TYPE: Final = re.compile(r"[\x20-\x7e]{1,256}")
 CONTENT_TYPE_UNKNOWN: Final = "application/octet-stream"
 LIST_LIMIT_MAX: Final = 1000
 RAW_PATH_BYTES_MAX: Final = 63 + 1 + 1024
-"""The longest bucket name, a slash, and the longest key."""
+"""The maximum size of an S3 object's path: the longest bucket name, a slash, and the longest key."""
 DIGITS_MAX: Final = 18
 _PLAIN: Final = re.compile(r"(?:[A-Za-z0-9_~-][A-Za-z0-9_.~-]*)(?:/[A-Za-z0-9_~-][A-Za-z0-9_.~-]*)*")
 
@@ -27,7 +27,7 @@ T = TypeVar("T")
 
 
 def object_path(encoded: str) -> str:
-    """The normalised object path, from its percent-encoded form. Raises InvalidPath."""
+    """Decode a percent-encoded object path, and return it normalised. Raise InvalidPath if it is not valid."""
     if len(encoded) <= PATH_BYTES_MAX and _PLAIN.fullmatch(encoded):
         return encoded  # most paths: nothing to decode, normalise or refuse
     text = _utf8(unquote_to_bytes(encoded.encode("latin-1")), "path")
@@ -38,7 +38,11 @@ def object_path(encoded: str) -> str:
 
 
 def raw_path(encoded: str) -> str:
-    """The object path exactly as S3 spells it, not normalised. Raises InvalidPath."""
+    """Decode a percent-encoded object path, and return it exactly as S3 spells it, without normalising it.
+
+    Raises:
+        InvalidPath: The path is not UTF-8, is too long, or is reserved for the cluster's own records.
+    """
     path = _utf8(unquote_to_bytes(encoded.encode("latin-1")), "path")
     if path.startswith(SYSTEM_START) or len(path.encode()) > RAW_PATH_BYTES_MAX:
         raise InvalidPath(f"the path {path[:200]!r} names no object; give its bucket and its key, percent-encoded")
@@ -46,7 +50,11 @@ def raw_path(encoded: str) -> str:
 
 
 def list_prefix(text: str) -> str:
-    """A prefix, normalised as paths are: NFC, no leading or repeated `/`. Raises InvalidArgument."""
+    """Normalise a listing's prefix like a path: to Unicode NFC, without leading or repeated slashes.
+
+    Raises:
+        InvalidArgument: The prefix has a control character, or is too long.
+    """
     prefix = re.sub("/+", "/", unicodedata.normalize("NFC", text)).lstrip("/")
     if any(unicodedata.category(character) == "Cc" for character in prefix):
         raise InvalidArgument(f"the prefix {text[:200]!r} has a control character; use printable characters only")
@@ -56,7 +64,11 @@ def list_prefix(text: str) -> str:
 
 
 def raw_prefix(query: Mapping[str, str]) -> str:
-    """The argument `prefix` exactly as S3 spells it, not normalised. Raises InvalidArgument."""
+    """Return the query argument `prefix` without normalising it, or "" if it is missing.
+
+    Raises:
+        InvalidArgument: The prefix is too long, or is reserved for the cluster's own records.
+    """
     prefix = query.get("prefix", "")
     if prefix.startswith(SYSTEM_START) or len(prefix.encode()) > RAW_PATH_BYTES_MAX:
         raise InvalidArgument(f"no object begins with {prefix[:200]!r}; give a bucket, and the start of a key")
@@ -64,12 +76,16 @@ def raw_prefix(query: Mapping[str, str]) -> str:
 
 
 def blobs_prefix(query: Mapping[str, str]) -> str:
-    """The argument `prefix` of a list of blobs: normalised, unless `exact` is set. Raises InvalidArgument."""
+    """Return the query argument `prefix` of a native listing, normalised unless the argument `exact` is true.
+
+    Raises:
+        InvalidArgument: One of the two arguments is not valid.
+    """
     return raw_prefix(query) if flag("exact", query.get("exact")) else list_prefix(query.get("prefix", ""))
 
 
 def query_arguments(query: str) -> dict[str, str]:
-    """The query arguments by name. Raises InvalidArgument if one is repeated or not UTF-8."""
+    """Decode a query string into values by name. Raise InvalidArgument for a repeated name or invalid UTF-8."""
     arguments: dict[str, str] = {}
     for pair in query.split("&") if query else ():
         name, _, value = pair.partition("=")
@@ -96,12 +112,15 @@ def _utf8(raw: bytes, what: str) -> str:
 
 
 def is_number(text: str, low: int = 0, high: int = 10**DIGITS_MAX) -> bool:
-    """Is this a whole number from `low` to `high`? `int` alone would accept signs, spaces and other scripts."""
+    """Return whether a text consists of 1 to 18 ASCII digits, with a value from `low` to `high` inclusive.
+
+    `int` alone would also accept signs, spaces and the digits of other scripts.
+    """
     return text.isascii() and text.isdigit() and len(text) <= DIGITS_MAX and low <= int(text) <= high
 
 
 def json_body(body: bytes, kind: type[T], error: type[AmberioError] = InvalidArgument) -> T:
-    """A JSON body; an empty one is an empty object. Raises `error`."""
+    """Decode a JSON body as the type `kind`, or raise `error` if that fails. An empty body counts as `{}`."""
     try:
         return msgspec.json.decode(body or b"{}", type=kind)
     except (msgspec.DecodeError, ValueError, RecursionError) as cause:
@@ -109,7 +128,7 @@ def json_body(body: bytes, kind: type[T], error: type[AmberioError] = InvalidArg
 
 
 def list_limit(text: str | None) -> int:
-    """The page size, 1 to 1000; 1000 if missing. Raises InvalidArgument."""
+    """Parse a page size, which defaults to 1000. Raise InvalidArgument unless it is from 1 to 1000."""
     if text is None:
         return LIST_LIMIT_MAX
     if not is_number(text, 1, LIST_LIMIT_MAX):
@@ -118,7 +137,11 @@ def list_limit(text: str | None) -> int:
 
 
 def flag(name: str, text: str | None) -> bool:
-    """True for "true" or "1"; False for "false", "0" or None. Raises InvalidArgument otherwise."""
+    """Parse the boolean query argument `name`: "true" and "1" are True, and "false", "0" and None are False.
+
+    Raises:
+        InvalidArgument: The text is anything else.
+    """
     if text in (None, "false", "0"):
         return False
     if text in ("true", "1"):
@@ -127,9 +150,11 @@ def flag(name: str, text: str | None) -> bool:
 
 
 def version_id(text: str | None) -> str | None:
-    """The id of the requested version, or None for the current one.
+    """Validate a requested version id, and return it unchanged. None stands for the current version.
 
-    Raises InvalidArgument for any other spelling, because bucket policies compare the text.
+    Raises:
+        InvalidArgument: The text is not a version id in its exact spelling. Other spellings are refused because bucket
+            policies compare the text.
     """
     if text is not None and not is_version_id(text):
         raise InvalidArgument(f"version is {text[:40]!r}; give the id that its write returned, or null")
@@ -137,9 +162,14 @@ def version_id(text: str | None) -> str | None:
 
 
 def span(start: str | None, end: str | None, size_bytes: int) -> tuple[int, int] | None:
-    """The requested bytes [start, end), or None for all of them. `end` may lie past the end of the object.
+    """Parse the query arguments `start` and `end` into a half-open byte range, or None if both are missing.
 
-    Raises InvalidArgument, or RangeNotSatisfiable if the range selects no byte."""
+    `start` defaults to 0. `end` defaults to the object's size, and is reduced to that size if it is larger.
+
+    Raises:
+        InvalidArgument: An argument is not a whole number.
+        RangeNotSatisfiable: The range selects no byte.
+    """
     if start is None and end is None:
         return None
     first, last = _offset("start", start or "0"), size_bytes if end is None else _offset("end", end)
@@ -157,12 +187,16 @@ def _offset(name: str, text: str) -> int:
 
 
 def encode_cursor(after: str) -> str:
-    """An opaque cursor that holds the last path of a page."""
+    """Encode the last path of a page as the opaque cursor from which a listing continues."""
     return base64.urlsafe_b64encode(after.encode()).decode().rstrip("=")
 
 
 def decode_cursor(cursor: str | None) -> str | None:
-    """The path after which a listing continues. Raises InvalidArgument if no listing can have returned this cursor."""
+    """Return the path after which a listing continues, or None if the cursor is missing or empty.
+
+    Raises:
+        InvalidArgument: No listing can have returned this cursor.
+    """
     if not cursor:
         return None
     try:
@@ -176,14 +210,22 @@ def decode_cursor(cursor: str | None) -> str | None:
 
 
 def write_id(text: str | None) -> str | None:
-    """The client's idempotency key. Raises InvalidArgument unless it is 1 to 128 printable ASCII characters."""
+    """Validate a client's write id (its idempotency key), and return it unchanged. None is allowed.
+
+    Raises:
+        InvalidArgument: The id is not 1 to 128 printable ASCII characters.
+    """
     if text is None or WRITE_ID.fullmatch(text):
         return text
     raise InvalidArgument(f"x-amberio-write-id is {text[:140]!r}; use 1 to 128 printable ASCII characters")
 
 
 def content_type(text: str | None) -> str:
-    """The media type to store. Raises InvalidArgument unless it is up to 256 printable ASCII characters."""
+    """Return the media type to store for a Content-Type header. The default is application/octet-stream.
+
+    Raises:
+        InvalidArgument: The value has more than 256 characters, or is not printable ASCII.
+    """
     if text is None or text == "":
         return CONTENT_TYPE_UNKNOWN
     if not CONTENT_TYPE.fullmatch(text):
@@ -192,7 +234,10 @@ def content_type(text: str | None) -> str:
 
 
 def matched(url: str, path: Sequence[str]) -> dict[str, str] | None:
-    """The segments of a path that stand for the {variables} of a URL; None if it is another URL."""
+    """Match path segments against a URL template, and return its variables, or None if they do not match.
+
+    For example, `matched("/tables/{name}", ["tables", "t"])` returns `{"name": "t"}`.
+    """
     pairs = list(zip(wanted := url.split("/")[1:], path, strict=False))
     if len(wanted) != len(path) or not all(given and (name == given or name[0] == "{") for name, given in pairs):
         return None

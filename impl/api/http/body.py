@@ -1,4 +1,4 @@
-"""A request body while it arrives, in bounded memory, with back-pressure down to the socket."""
+"""Streaming of request bodies in bounded memory, with back-pressure down to the socket."""
 
 import asyncio
 import hashlib
@@ -11,13 +11,13 @@ from impl.base.errors import AmberioError, BodyCutShort, DigestMismatch, TooLarg
 HIGH_BYTES: Final = 1024 * 1024
 LOW_BYTES: Final = 256 * 1024
 PIECE_BYTES: Final = 64
-"""The memory overhead of a piece: a body may arrive byte by byte."""
+"""The memory overhead that is counted for each buffered piece, because a body may arrive byte by byte."""
 JOINED_BYTES: Final = 64 * 1024
-"""Waiting small pieces are joined in one read, up to this size."""
+"""The size up to which one read joins small buffered pieces."""
 
 
 class Unread:
-    """Counts the received but unread bytes of all bodies."""
+    """A shared counter of the bytes of all request bodies that were received but not yet read, and its limit."""
 
     def __init__(self, bytes_max: int = HIGH_BYTES) -> None:
         self.bytes = 0
@@ -37,15 +37,18 @@ class _Required(NamedTuple):
 
 
 def check_digest(found: str, expected: str, header: str) -> None:
-    """Raises DigestMismatch unless the digest is the one that the header gives."""
+    """Raise DigestMismatch unless two digests are equal. `header` names the source of the expected one."""
     if found != expected:
         raise DigestMismatch(f"the body does not match {header}; nothing was done")
 
 
 def require_digest(body: "bytes | BodyStream", algorithm: str, expected: str, header: str) -> None:
-    """Require a body, complete or still arriving, to have this digest (lower-case hex).
+    """Require a complete or streamed body to have the digest `expected`, given in lower-case hex.
 
-    Raises DigestMismatch; for a stream, only when it has been read to its end.
+    `algorithm` is a name from hashlib, and `header` names the digest's source in the error message.
+
+    Raises:
+        DigestMismatch: A complete body has another digest. A stream raises this later, when it is read to its end.
     """
     if isinstance(body, BodyStream):
         body.require_digest(algorithm, expected, header)
@@ -54,13 +57,17 @@ def require_digest(body: "bytes | BodyStream", algorithm: str, expected: str, he
 
 
 class BodyStream:
-    """The bytes of one body, in order, for a single reader.
+    """A request body that a connection feeds while a single reader consumes it.
 
-    `size_bytes` is the announced length, None for a chunked body. The connection feeds the stream. Above HIGH_BYTES
-    unread it calls `on_full(True)` (stop reading the socket), and below LOW_BYTES `on_full(False)`. If the `unread`
-    bytes of all bodies are over their limit, it does so from the first piece. `on_wanted` is called at the first read,
-    which is when a waiting client is sent `100 Continue`. The stream must be closed with `close` once the request is
-    done.
+    Call `close` once the request is done.
+
+    Args:
+        size_bytes: The announced length, or None for a chunked body.
+        limit_bytes: The size above which the body fails with TooLarge.
+        on_full: Called with True when more than HIGH_BYTES are unread, so that the connection stops reading its socket.
+            Called with False when fewer than LOW_BYTES are left.
+        on_wanted: Called at the first read, which is when a waiting client is sent `100 Continue`.
+        unread: The counter that all bodies share. While it is over its limit, one unread piece fills the stream.
     """
 
     def __init__(
@@ -87,23 +94,31 @@ class BodyStream:
         self._at_end: Callable[[], Awaitable[None]] | None = None
 
     def require_digest(self, algorithm: str, expected: str, header: str) -> None:
-        """Require this digest (lower-case hex). Call it before reading: `read` raises DigestMismatch at the end."""
+        """Make `read` raise DigestMismatch at the end unless the body has the digest `expected` (lower-case hex).
+
+        Call this before the first read. `header` names the digest's source in the error message.
+        """
         self._required.append(_Required(hashlib.new(algorithm, usedforsecurity=False), expected, header))
 
     def before_end(self, check: Callable[[], Awaitable[None]]) -> None:
-        """Make `read` await this check at the end of the body, before the reader can act on it."""
+        """Make `read` await `check` before it reports the end of the body, so that the check can fail the read."""
         self._at_end = check
 
     @property
     def waited_for(self) -> bool:
-        """Is a reader waiting for bytes that the client has not sent?"""
+        """Whether the reader is waiting for bytes that the client has not sent yet."""
         return self._waiter is not None
 
     async def read(self) -> bytes:
-        """The next bytes; b"" at the end.
+        """Wait for the next bytes of the body and return them, or return b"" at its end.
 
-        Raises BodyCutShort if the client disconnected early, RequestTimeout if it stalled, and TooLarge if a body of
-        unannounced size exceeds the limit. Also raises DigestMismatch, and the errors of the `before_end` check.
+        Any error that was passed to `fail`, or that the `before_end` check raises, is raised here too.
+
+        Raises:
+            BodyCutShort: The client disconnected early.
+            RequestTimeout: The client stalled.
+            TooLarge: A body of unannounced size exceeded the limit.
+            DigestMismatch: The complete body does not have a required digest.
         """
         if self._on_wanted is not None:
             wanted, self._on_wanted = self._on_wanted, None
@@ -131,7 +146,7 @@ class BodyStream:
         return piece
 
     def _take(self) -> bytes:
-        """The first piece, joined with the next ones if they are small."""
+        """Remove and return the first buffered piece, joined with the following ones if they are small."""
         pieces = [self._pieces.popleft()]
         size_bytes = len(pieces[0])
         while self._pieces and size_bytes + len(self._pieces[0]) <= JOINED_BYTES:
@@ -145,7 +160,7 @@ class BodyStream:
         self._unread.bytes += more_bytes
 
     async def read_all(self, limit_bytes: int) -> bytes:
-        """The whole body. Raises TooLarge above `limit_bytes`, and the errors of `read`."""
+        """Read the body to its end, and return it. Raise TooLarge above `limit_bytes`, or an error of `read`."""
         whole = bytearray()  # one more copy, but no list of what may be single bytes
         while piece := await self.read():
             whole += piece
@@ -154,7 +169,7 @@ class BodyStream:
         return bytes(whole)
 
     def feed(self, piece: bytes) -> None:
-        """Add bytes from the socket. After a failure they are dropped."""
+        """Append bytes that arrived from the socket. They are dropped if the stream has failed."""
         self.received_bytes += len(piece)
         if self._failure is not None:
             return
@@ -176,7 +191,10 @@ class BodyStream:
         self._wake()
 
     def fail(self, error: AmberioError | None = None) -> None:
-        """Give up on the rest of the body. Unread bytes are dropped, and `read` raises `error`, or BodyCutShort."""
+        """Drop the unread bytes, and make `read` raise `error`, which defaults to BodyCutShort.
+
+        Nothing happens if the body has arrived completely, or has already failed.
+        """
         if self.ended or self._failure is not None:
             return
         self._failure = error or BodyCutShort(self._cut_text())

@@ -20,7 +20,12 @@ GENERATION_MAX: Final = 2**53
 
 
 def write_condition(if_match: str | None, if_none_match: str | None, if_generation: str | None) -> Condition:
-    """The precondition of a put or delete. Raises InvalidArgument for several, or one that cannot be exact."""
+    """Return the precondition of a put or delete, given its conditional headers; NO_CONDITION if it has none.
+
+    Raises:
+        InvalidArgument: More than one header is given, a header is malformed or lists several etags, or If-Match has a
+            weak etag.
+    """
     given = [header for header in (if_match, if_none_match, if_generation) if header is not None]
     if not given:
         return NO_CONDITION
@@ -57,7 +62,10 @@ def _one_etag(header: str, text: str) -> tuple[bool, str]:
 
 
 def _etags(header: str, text: str) -> list[tuple[bool, str]]:
-    """The (weak, etag) pairs of a header. A single etag may be unquoted, as S3 clients send it."""
+    """Parse a header's value into pairs of (is weak, etag), or raise InvalidArgument.
+
+    A single etag may be unquoted, as S3 clients send it.
+    """
     text = text.strip()
     if BARE_ETAG.fullmatch(text):
         return [(False, text)]
@@ -77,7 +85,16 @@ def evaluate_read(
     if_modified_since: str | None,
     if_unmodified_since: str | None,
 ) -> ConditionResult:
-    """RFC 9110 section 13.2.2, for GET or HEAD of a live head. If-Match compares strongly, If-None-Match weakly."""
+    """Evaluate the conditional headers of a GET or HEAD of an existing object (RFC 9110 section 13.2.2).
+
+    If-Match compares etags strongly, and If-None-Match weakly. Invalid dates are ignored.
+
+    Returns:
+        "serve", "not_modified" (status 304), or "failed" (status 412).
+
+    Raises:
+        InvalidArgument: A list of etags is malformed.
+    """
     if if_match is not None:
         if if_match.strip() != "*" and (False, head.etag) not in _etags("If-Match", if_match):
             return "failed"
@@ -96,7 +113,10 @@ def evaluate_read(
 
 
 def range_applies(head: Head, if_range: str | None) -> bool:
-    """RFC 9110 section 13.1.5: a range applies only if the representation is still the one that If-Range names."""
+    """Return whether a Range header must be honoured, given If-Range (RFC 9110 section 13.1.5).
+
+    That is the case if If-Range is absent, or names the object's current strong etag or modification time.
+    """
     if if_range is None:
         return True
     text = if_range.strip()
@@ -106,7 +126,7 @@ def range_applies(head: Head, if_range: str | None) -> bool:
 
 
 def http_date_s(text: str) -> int | None:
-    """Seconds since the epoch, or None for an invalid date, which must be ignored."""
+    """Parse an HTTP date into seconds since the Unix epoch. Return None for an invalid date, which must be ignored."""
     try:
         return int(parsedate_to_datetime(text).timestamp())
     except (ValueError, TypeError, OverflowError, IndexError):
@@ -114,9 +134,10 @@ def http_date_s(text: str) -> int | None:
 
 
 def byte_range(header: str | None, size_bytes: int) -> tuple[int, int] | Literal["unsatisfiable"] | None:
-    """The half-open range [start, end) that a Range header selects from `size_bytes` bytes, or None for all of them.
+    """Return the half-open range [start, end) that a Range header selects from an object of `size_bytes` bytes.
 
-    Multiple ranges, other units and malformed headers are ignored, as section 14.2 allows and S3 does.
+    The result is "unsatisfiable" if the range selects no byte, and None if the whole object is to be sent. Multiple
+    ranges, other units and malformed headers give None, as RFC 9110 section 14.2 allows and as S3 does.
     """
     match = RANGE.fullmatch(header.strip()) if header is not None and len(header) <= 100 else None
     if match is None or not (match[1] or match[2]):

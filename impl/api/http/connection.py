@@ -1,6 +1,7 @@
-"""One client's socket below HTTP: admission, flow control, time limits, and how it is closed or handed over.
+"""A client's connection below the level of HTTP: admission, flow control, time limits, closing and handover.
 
-It parses nothing. Its bytes go to the `HttpStream` of a server, which calls the router for one request at a time.
+The connection parses nothing. It passes its bytes to the `HttpStream` of a server, which calls the router for one
+request at a time.
 """
 
 import asyncio
@@ -22,46 +23,53 @@ from impl.base.errors import (
 from impl.base.requester import Client
 
 HTTP2_METHOD: Final = b"PRI "
-"""How every HTTP/2 connection begins (RFC 9113 section 3.4)."""
+"""The first bytes of every HTTP/2 connection (RFC 9113 section 3.4)."""
 HEADERS_MAX: Final = 1000
-"""Headers of one request: the shortest take twenty times their size in memory."""
+"""The maximum number of headers in a request. The shortest headers take twenty times their size in memory."""
 LINGER_S: Final = 2.0
 LINGER_MAX_S: Final = 15.0
-"""How long a client may keep sending after its last response: LINGER_S without new bytes, LINGER_MAX_S in all."""
+"""The longest time that a client may keep sending after its last response. A pause of LINGER_S ends it sooner."""
 
 
 class HttpStream(Protocol):
-    """A server's side of one connection."""
+    """An HTTP/1 server's state for one connection.
+
+    The `Connection` feeds it the received bytes. An implementation parses them, passes one request at a time to the
+    router, and writes the responses to the connection.
+    """
 
     @property
     def in_head(self) -> bool:
-        """Has a request begun to arrive that the router has not seen yet?"""
+        """Whether a request has begun to arrive whose head has not been passed to the router yet."""
 
     @property
     def is_idle(self) -> bool:
-        """Is every byte that was received part of a request that was read to its end?"""
+        """Whether every byte received so far belongs to a request that was read to its end."""
 
     def addressed(self) -> tuple[bytes, bytes]:
-        """The target and the Host header of that request, as far as they have arrived."""
+        """Return the target and the Host header of the incoming request, as far as they have arrived."""
 
     def feed(self, received: bytes) -> None:
-        """Take more bytes; b"" when the client has stopped sending."""
+        """Accept bytes from the client. The argument is b"" when the client has stopped sending."""
 
     def unparsed(self) -> bytes:
-        """What has arrived after the current request."""
+        """Return the bytes that were received after the current request."""
 
     def stop(self) -> None:
-        """The connection has ended: drop all input, and notify whatever waits for more."""
+        """Drop all input because the connection has ended, and notify anything that waits for more."""
 
 
 HttpServer = Callable[["Connection"], HttpStream]
-"""Begins to serve HTTP/1 on a connection."""
+"""A function that starts serving HTTP/1 on a connection, and returns the stream to feed with its bytes."""
 Http2Server = Callable[[asyncio.Transport, str, bytes], None]
-"""Takes over a connection that speaks HTTP/2, with the client's address and the bytes received so far."""
+"""A function that takes over an HTTP/2 connection, given its transport, client address and first bytes."""
 
 
 class _LostTransport(asyncio.Transport):
-    """Stands in for one that has ended, whose buffers a reference cycle would keep until a full collection."""
+    """A placeholder for a transport that has ended.
+
+    A reference cycle would otherwise keep the real transport's buffers until a full garbage collection.
+    """
 
     def is_closing(self) -> bool:
         return True
@@ -70,14 +78,18 @@ class _LostTransport(asyncio.Transport):
         return 0
 
     def close(self) -> None:
-        """It is closed."""
+        """Do nothing, because the transport is already closed."""
 
     def abort(self) -> None:
-        """It is closed."""
+        """Do nothing, because the transport is already closed."""
 
 
 class Connection(asyncio.Protocol, ClientSocket):
-    """The node's side of one client connection. `is_http2`: its port serves nothing else."""
+    """The node's side of one client connection, which applies flow control and time limits.
+
+    Received bytes go to `server`. If `http2` is given, it takes over a connection that begins with the HTTP/2 preface.
+    `is_http2` is true if the port serves only HTTP/2.
+    """
 
     def __init__(
         self, router: Router, server: HttpServer, http2: Http2Server | None = None, is_http2: bool = False
@@ -86,7 +98,7 @@ class Connection(asyncio.Protocol, ClientSocket):
         self.exchange: Exchange | None = None
         self.is_closed = False
         self.writable: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        """Done unless the client must first read more of what was sent."""
+        """A future that is done while more may be written, and pending while the client must first read."""
         self.writable.set_result(None)
         self._router = router
         self._http2 = http2
@@ -102,7 +114,10 @@ class Connection(asyncio.Protocol, ClientSocket):
     # -- called by the event loop
 
     def accepted(self, transport: asyncio.BaseTransport) -> None:
-        """Apply the limits on connections. Until `connection_made`, `transport` can only be closed."""
+        """Record the client's address, and count the connection against the limits, before any TLS handshake.
+
+        Until `connection_made` is called, `transport` can only be closed.
+        """
         self._transport = transport  # type: ignore[assignment]  # a stream protocol gets a Transport
         peer = transport.get_extra_info("peername")
         self.source_ip = str(peer[0]) if isinstance(peer, tuple) and peer else ""
@@ -134,7 +149,11 @@ class Connection(asyncio.Protocol, ClientSocket):
             self._choose_protocol(self._opening + data)
 
     def eof_received(self) -> bool:
-        """The client has stopped sending but can still read: serve its pending requests. TLS has no half-close."""
+        """Note that the client has stopped sending, and return whether to keep the connection open.
+
+        The client can still read, so its pending requests are served. TLS connections are closed, because they have no
+        half-close.
+        """
         self.is_half_closed = True
         if not self.is_closed:
             self.stream.feed(b"")
@@ -159,7 +178,7 @@ class Connection(asyncio.Protocol, ClientSocket):
             self._idle_since_s = self._head_since_s = self.frontend.clock.monotonic_s()
 
     def write(self, piece: bytes | memoryview) -> "asyncio.Future[None]":
-        """Send bytes, unless the connection has ended. Returns `writable`."""
+        """Send bytes, unless the connection has ended. Return a future that is done when more may be written."""
         if self._transport.is_closing():
             self._stop()
         elif not self.is_closed:
@@ -168,7 +187,7 @@ class Connection(asyncio.Protocol, ClientSocket):
         return self.writable
 
     def pause_reading(self, is_paused: bool) -> None:
-        """Stop reading from the socket, or continue."""
+        """Stop reading from the socket if `is_paused` is true, and resume reading otherwise."""
         if is_paused != self._is_paused and not self._transport.is_closing():
             self._is_paused = is_paused
             if is_paused:
@@ -177,7 +196,10 @@ class Connection(asyncio.Protocol, ClientSocket):
                 self._transport.resume_reading()
 
     def head_error(self, target_bytes: int, header_bytes: int, headers: int) -> AmberioError | None:
-        """The error for the head of a request with these sizes, if it is beyond the limits."""
+        """Return the error for a request head that exceeds the limits, or None if it is within them.
+
+        The arguments are the size of the request target, the total size of the headers, and the number of headers.
+        """
         target_max, header_max = self.frontend.limits.request_line_bytes_max, self.frontend.limits.header_bytes_max
         if target_bytes > target_max:
             return InvalidArgument(f"the request line has more than {target_max} bytes; shorten the URL")
@@ -187,7 +209,10 @@ class Connection(asyncio.Protocol, ClientSocket):
         return None
 
     def input_ended(self) -> None:
-        """The server needs more bytes, and the client has stopped sending."""
+        """Refuse an incomplete request, or close the connection if there is none.
+
+        The server calls this when it needs more bytes and the client has stopped sending.
+        """
         if self.exchange is not None:
             self.refuse(BodyCutShort("the body ended before its announced length; nothing was written"))
         elif self.stream.in_head:
@@ -196,7 +221,7 @@ class Connection(asyncio.Protocol, ClientSocket):
             self.close()
 
     def refuse(self, error: AmberioError) -> None:
-        """The request that is arriving cannot be read: respond with this error, and close."""
+        """Respond with an error to an incoming request that cannot be read, and then close the connection."""
         if self.exchange is not None:
             self.exchange.fail_body(error)
             return
@@ -219,7 +244,11 @@ class Connection(asyncio.Protocol, ClientSocket):
         self.connection_lost(None)
 
     def close(self) -> None:
-        """Close, but let a client that is still sending read the response first: closing now would reset it."""
+        """Close the connection gracefully.
+
+        If the client is still sending, its input is discarded for a while. Closing at once would reset the connection
+        before the client has read the response.
+        """
         if self.is_closed:
             return
         is_sending = not self.is_half_closed and not self.stream.is_idle
@@ -239,7 +268,10 @@ class Connection(asyncio.Protocol, ClientSocket):
 
     @property
     def idle_since_s(self) -> float | None:
-        """Since when the connection is idle; None if it is busy. An incomplete request head counts as idle."""
+        """The monotonic time at which the connection became idle, or None if it is busy.
+
+        A connection with an incomplete request head counts as idle.
+        """
         return None if self.exchange or self._transport.get_write_buffer_size() else self._idle_since_s
 
     def check_deadlines(self) -> None:
@@ -263,7 +295,7 @@ class Connection(asyncio.Protocol, ClientSocket):
             self.close()
 
     def drain(self) -> None:
-        """The node is stopping: close now if idle. Otherwise the next response does."""
+        """Close the connection for a shutdown if it is idle. A busy connection closes after its next response."""
         if self.exchange is None and not self.stream.in_head:
             self.close()
 
@@ -289,5 +321,5 @@ class Connection(asyncio.Protocol, ClientSocket):
             self.exchange.on_connection_close()
 
     def _sent_bytes(self) -> int:
-        """How many of the bytes ever written have left the send buffer."""
+        """Return the total number of written bytes that have left the send buffer."""
         return self._written_bytes - self._transport.get_write_buffer_size()

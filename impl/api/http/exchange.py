@@ -26,7 +26,7 @@ BodyPieces = AsyncIterator[bytes | memoryview]
 JSON_TYPE: Final = ("Content-Type", "application/json; charset=utf-8")
 METHODS: Final = ("GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "OPTIONS")
 UNKNOWN_LENGTH: Final = -1
-"""The length of a stream of events, which ends with its connection."""
+"""The value of `Response.length` for a stream of events, which ends when its connection is closed."""
 
 CLIENT_REQUEST_ID: Final = b"x-amberio-client-request-id"
 CLIENT_REQUEST_ID_BYTES_MAX: Final = 100
@@ -35,7 +35,10 @@ log = structlog.get_logger(__name__)
 
 
 class Span(Protocol):
-    """The OpenTelemetry span of a request (`api/monitoring/spans.py`). `ids` are the fields that name it in the log."""
+    """The OpenTelemetry span of a request (`api/monitoring/spans.py`).
+
+    `ids` holds the fields that identify the span in log lines. `end` is called once the response has been sent.
+    """
 
     ids: dict[str, str]
 
@@ -43,17 +46,21 @@ class Span(Protocol):
 
 
 class Request:
-    """One HTTP request. `path` and `query` are percent-encoded, as received; header names are lower-case.
+    """An HTTP request, together with what the node learns about it while serving it.
 
-    The values of a repeated header are joined by "," (RFC 9110 section 5.3), as SigV4 signs them and S3 stores
-    metadata. `body` is bytes if it is small and its length was announced (then it is complete), otherwise a stream.
-    `source_ip` is the peer's address, or "" if it has none. `account` is the authenticated account on the native API,
-    and `bucket` the bucket that a native write goes to, if there is one. `refusal` is set when the connection layer
-    itself must refuse the request; the connection is closed after the response.
-
-    For the metrics, an API may set `operation` to a more precise name than its route has, and `error_code` to the code
-    of the error. Both come from a bounded set. For the audit log, it sets `resource` if the path does not name that,
-    and `details` to arguments that hold no secret.
+    Attributes:
+        path, query: The parts of the URL, percent-encoded as they were received.
+        headers: The values by lower-case name. The values of a repeated header are joined by "," (RFC 9110 section
+            5.3), as SigV4 signs them and as S3 stores metadata.
+        body: The complete bytes if the body is small and its length was announced, and otherwise a stream.
+        source_ip: The client's address, or "" if it has none.
+        account: The authenticated account, which `signed_by` sets.
+        bucket: The bucket that the request addresses, once an API has looked it up, or else None.
+        refusal: The error with which the HTTP layer itself refuses the request, if it does.
+        operation: A more precise name than the route's, which an API may set for the metrics.
+        error_code: The error's code, for the metrics. Like `operation`, it must come from a bounded set.
+        resource: The resource to name in the audit log, which an API sets if the path does not name it.
+        details: Arguments to record in the audit log. They must hold no secret.
     """
 
     __slots__ = (
@@ -90,7 +97,7 @@ class Request:
         self.headers = headers
         self.request_id = request_id
         self.received_ms = 0
-        """When its head arrived, which may be long before its body."""
+        """The Unix time at which the request's head arrived, which may be long before its body does."""
         self.version = "1.1"
         self.keep_alive = True
         self.body: bytes | BodyStream = b""
@@ -103,16 +110,20 @@ class Request:
         self.tls_version: str | None = None
         self.span: Span | None = None
         self.written: Written | None = None
-        """What a successful write did: for gRPC, which reports more of it than S3, and for the native guard."""
+        """The result of a successful write, for the native guard and for gRPC, which reports more than S3."""
         self.operation: str | None = None
         self.error_code: str | None = None
         self.admit: Callable[[Identity], None] | None = None
         self.resource = self.details = ""
         self.bypasses = False
-        """Whether it deletes versions in spite of any retention in governance mode. That is always audited."""
+        """Whether the request deletes versions despite any governance-mode retention, which is always audited."""
 
     def signed_by(self, identity: Identity) -> None:
-        """Record who sent the request, once that is verified. Raises RateLimited if `admit` does."""
+        """Record the verified sender of the request, and apply the sender's rate limits.
+
+        Raises:
+            RateLimited: The sender has used up a limit.
+        """
         self.identity, self.account = identity, identity.owner
         is_account(self.account)
         if self.admit is not None and identity.access_key_id:
@@ -121,13 +132,19 @@ class Request:
     def properties(
         self, now_ms: int, region: str | None, signature: Signature | None = None, parameters: Context | None = None
     ) -> RequestProperties:
-        """What the conditions of policies can test. Every API gets it from here; only S3's actions need `signature`."""
+        """Return the properties of the request that policy conditions can test. All APIs use this method.
+
+        Only S3 actions need `signature`. `parameters` holds the condition keys that are specific to the operation.
+        """
         referer, user_agent = self.header(b"referer"), self.header(b"user-agent")
         connection = ConnectionProperties(self.source_ip, self.is_tls, self.tls_version, referer, user_agent)
         return RequestProperties(now_ms, region, connection, signature, parameters or {})
 
     def origin(self, stamp: Stamp | None = None) -> Origin:
-        """What notifications report of it. `stamp` marks its changes as replicated."""
+        """Return the description of the request for event notifications: operation, id, account and address.
+
+        If `stamp` is given, it marks the request's changes as made by bucket replication.
+        """
         return Origin(self.operation or "", self.request_id, self.account, self.source_ip, stamp)
 
     @property
@@ -137,19 +154,20 @@ class Request:
 
     @property
     def is_grpc(self) -> bool:
-        """Whether it was made for a gRPC call; no other request comes by HTTP/2."""
+        """Whether the request represents a gRPC call. No other requests arrive by HTTP/2."""
         return self.version == "2"
 
     def header(self, name: bytes) -> str | None:
-        """The value of a header, by its lower-case name, or None."""
+        """Return the value of a header, given its lower-case name, or None if the request lacks it."""
         value = self.headers.get(name)
         return None if value is None else value.decode("latin-1")
 
 
 class Response(msgspec.Struct, frozen=True):
-    """A response. `length` is the size of the body in bytes, even if it is not sent (HEAD).
+    """An HTTP response.
 
-    `body` is bytes, or an iterator of pieces that add up to `length`.
+    `body` is bytes, or an asynchronous iterator of pieces that add up to `length`. `length` is the size of the body in
+    bytes even if the body is not sent, as for HEAD. It is UNKNOWN_LENGTH for a stream of events.
     """
 
     status: int
@@ -162,9 +180,10 @@ Handler = Callable[[Request], Awaitable[Response]]
 
 
 class Right(msgspec.Struct, frozen=True):
-    """Permission for `actions` on an object, or on the bucket if `key` is None. `parameters` are condition keys.
+    """The permission that a request needs: policy actions on an object, a bucket or the cluster.
 
-    If `bucket` is "", the actions are those of the admin API, on the whole cluster; an empty list needs no permission.
+    The actions apply to the bucket if `key` is None. If `bucket` is "", they are admin actions on the whole cluster,
+    and an empty tuple means that no permission is needed. `parameters` holds values for policy condition keys.
     """
 
     actions: tuple[str, ...]
@@ -175,24 +194,24 @@ class Right(msgspec.Struct, frozen=True):
 
 
 RightOf = Callable[[Request], Right | None]
-"""The permission that a request needs; None: it is for root keys only."""
+"""A function that returns the permission that a request needs, or None if it needs a root key."""
 
 
 def tls_version_of(transport: asyncio.BaseTransport) -> str | None:
-    """The version of TLS on a connection, such as "1.3"; None without TLS."""
+    """Return the TLS version of a connection, such as "1.3", or None if it does not use TLS."""
     tls = transport.get_extra_info("ssl_object")
     return None if tls is None else str(tls.version()).removeprefix("TLSv")
 
 
 def for_root(request: Request) -> Right | None:
-    """For operations that only root keys may use."""
+    """Return None, which as the result of `Operation.right` restricts an operation to root keys."""
     return None
 
 
 class Operation(msgspec.Struct, frozen=True):
-    """An operation of an API: its name in metrics and logs, the function that decides the response, and who may ask.
+    """An operation of an HTTP API: its name in metrics and logs, its handler, and the permission that it needs.
 
-    `right` counts only for operations behind `impl/api/native/guard.py`.
+    `right` is enforced only for operations behind `impl/api/native/guard.py`. By default it requires a root key.
     """
 
     name: str
@@ -201,7 +220,7 @@ class Operation(msgspec.Struct, frozen=True):
 
 
 def json_response(status: int, value: object, headers: HeaderPairs = ()) -> Response:
-    """A response whose body is `value` (a msgspec.Struct) as JSON."""
+    """Return a response whose body is `value` encoded as JSON by msgspec."""
     body = msgspec.json.encode(value)
     if not body.isascii():  # JSON escapes control characters itself, except those beyond ASCII
         body = printable_json(body.decode()).encode()
@@ -209,7 +228,7 @@ def json_response(status: int, value: object, headers: HeaderPairs = ()) -> Resp
 
 
 class ErrorText(msgspec.Struct, frozen=True):
-    """Clients match on `code`; `message` is for people."""
+    """The description of an error in a JSON response. Programs should test `code`; `message` is for people."""
 
     code: str
     message: str
@@ -223,7 +242,10 @@ class ErrorBody(msgspec.Struct, frozen=True):
 
 
 def error_response(error: AmberioError, request_id: str, headers: HeaderPairs = ()) -> Response:
-    """The standard error response (docs/reference/native-api.md), built from the class attributes of the error."""
+    """Return the JSON response for an error (docs/reference/native-api.md), with the error's status and code.
+
+    If the error has no message, the first line of its class's docstring is sent.
+    """
     if error.outcome is not None:
         headers += (("x-amberio-outcome", error.outcome),)
     if error.retry_after_s is not None:
@@ -237,7 +259,11 @@ def error_response(error: AmberioError, request_id: str, headers: HeaderPairs = 
 
 
 async def respond_to(request: Request, operation: Operation) -> Response:
-    """The response to a request; never raises. An unexpected error is logged and answered with a 500."""
+    """Run an operation's handler, and return its response.
+
+    Errors are not raised. An AmberioError becomes its JSON response, and any other exception is logged and becomes a
+    response with status 500.
+    """
     ARRIVAL.set(arrival := Arrival(request.received_ms, request.method))
     named = None
     if client_id := request.headers.get(CLIENT_REQUEST_ID):
@@ -256,9 +282,14 @@ async def respond_to(request: Request, operation: Operation) -> Response:
 
 
 async def read_body(request: Request, limit_bytes: int) -> bytes:
-    """A whole body, read under the node's budget for documents. Authenticate and authorize first, if possible.
+    """Read a request's whole body into memory, counting it against the node's memory budget for documents.
 
-    Raises TooLarge above the limit, before reading if the length was announced; and Overloaded.
+    Authenticate and authorize the request first, if possible. A small body that has already arrived is returned without
+    any check.
+
+    Raises:
+        TooLarge: A streamed body exceeds `limit_bytes`. An announced length is checked before reading.
+        Overloaded: The budget has no space for the body.
     """
     body = request.body
     if isinstance(body, bytes):
@@ -270,6 +301,10 @@ async def read_body(request: Request, limit_bytes: int) -> bytes:
 
 
 def note_object_read(request: Request) -> None:
-    """The request reads an object. If it surely needs all bytes, a lookup at an origin fetches more of them."""
+    """Record whether a request for an object is certain to need the whole body.
+
+    That is true of a GET without Range, If-None-Match or If-Modified-Since. A lookup at an origin then fetches more
+    bytes at once.
+    """
     if request.method == "GET" and (arrival := ARRIVAL.get()) is not None:
         arrival.reads_all = request.headers.keys().isdisjoint((b"range", b"if-none-match", b"if-modified-since"))

@@ -1,4 +1,4 @@
-"""What the connections of a node share: limits, counters, a coarse clock, and the list of them."""
+"""The state that a node's client connections share: limits, counters, a coarse clock and the connection list."""
 
 import itertools
 from collections.abc import Callable, Iterable
@@ -23,16 +23,19 @@ log = structlog.get_logger(__name__)
 
 
 class TrustedProxies:
-    """The reverse proxies in these networks. Policies may depend on a client's address, so only they can name it."""
+    """The networks of the reverse proxies whose X-Forwarded-For and X-Forwarded-Proto headers are believed.
+
+    Other peers may not state a client's address, because policies can depend on it.
+    """
 
     def __init__(self, networks: Iterable[str]) -> None:
         self._networks = tuple(map(ip_network, networks))
 
     def resolve(self, request: Request) -> None:
-        """If a request comes from one of them, set its `source_ip` and `is_tls` to those of the client.
+        """Set a request's `source_ip` and `is_tls` to those of the real client if a trusted proxy sent it.
 
-        Each proxy appends its peer to X-Forwarded-For. So the client is the last entry that is not trusted, and it may
-        have made up all before that.
+        Each proxy appends its peer to X-Forwarded-For. The client is therefore the last entry that is not trusted, and
+        may have forged all earlier entries. A malformed entry sets `request.refusal`.
         """
         if not self._trusts(address_of(request.source_ip)):
             return
@@ -52,16 +55,20 @@ class TrustedProxies:
 
 
 class Observer(Protocol):
-    """Notified of every response: `impl/api/monitoring/metrics.py` counts them and logs a sample."""
+    """A listener that is notified of every response. `impl/api/monitoring/metrics.py` counts and logs them."""
 
-    def responded(self, request: Request, operation: str, status: int, latency_s: float, sent_bytes: int) -> None: ...
+    def responded(self, request: Request, operation: str, status: int, latency_s: float, sent_bytes: int) -> None:
+        """Record a request whose response has ended. `sent_bytes` counts the response's body only."""
 
 
 class OpenConnection(Admitted, Protocol):
-    """A connection that speaks HTTP or gRPC."""
+    """An HTTP or gRPC connection, as the frontend manages it."""
 
-    def check_deadlines(self) -> None: ...
-    def drain(self) -> None: ...
+    def check_deadlines(self) -> None:
+        """Time out a client that is idle, stalled or too slow. The frontend calls this every SWEEP_S seconds."""
+
+    def drain(self) -> None:
+        """Close the connection as soon as it has no request in progress, because the node is stopping."""
 
 
 class Frontend:
@@ -107,14 +114,14 @@ class Frontend:
 
     @property
     def in_flight(self) -> int:
-        """How many requests are in progress."""
+        """The number of requests in progress."""
         return len(self.requests)
 
     def next_request_id(self) -> str:
         return f"{self._request_id_prefix}{next(self._request_ids):x}"
 
     def tick(self) -> None:
-        """Called every SWEEP_S: updates the coarse clock and the Date header, and checks all deadlines."""
+        """Update the coarse clock and the Date header, and check all deadlines. Call this every SWEEP_S seconds."""
         self.now_s = self.clock.monotonic_s()
         self.common_headers = ("Date", formatdate(self.clock.now_ms() / 1000, usegmt=True)), ("Server", "amberio")
         for connection in tuple(self.connections):

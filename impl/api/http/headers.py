@@ -16,7 +16,7 @@ from tornado.httputil import HTTPHeaders, ResponseStartLine
 STATUS_LINES: Final = {each.value: ResponseStartLine("HTTP/1.1", each.value, each.phrase) for each in HTTPStatus}
 BODILESS: Final = frozenset({204, 304})
 HEADER_NAME: Final = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
-"""A token of RFC 9110, section 5.6.2."""
+"""The pattern of a valid header name, which is a token (RFC 9110 section 5.6.2)."""
 
 Field = tuple[str, str]
 
@@ -59,7 +59,7 @@ class HeaderList(HTTPHeaders):
 
 
 class ParsedHeaders(HeaderList):
-    """Headers in the form of `Request.headers`. They are decoded only if they are read as `HTTPHeaders`."""
+    """An `HTTPHeaders` view of raw header values by lower-case name, which are decoded only on first use."""
 
     def __init__(self, raw: dict[bytes, bytes]) -> None:
         self.raw = raw
@@ -70,17 +70,17 @@ class ParsedHeaders(HeaderList):
 
 
 def raw_headers(headers: HTTPHeaders) -> dict[bytes, bytes]:
-    """Any server's headers in the form of `Request.headers`."""
+    """Convert headers to the form of `Request.headers`: a dict of Latin-1 bytes with lower-case names."""
     if type(headers) is ParsedHeaders:
         return headers.raw
     return {name.lower().encode("latin-1"): value.encode("latin-1") for name, value in headers.items()}
 
 
 def sendable(fields: Sequence[Field]) -> Sequence[Field]:
-    """The fields in Latin-1, without those that contain a line end.
+    """Return the header fields that are safe to send, with "?" for each character outside Latin-1.
 
-    Line ends are refused on input. One that was stored nevertheless could end the head of a response early, before the
-    headers that protect a browser.
+    Fields that contain a line end are dropped. Line ends are refused on input, but one that was stored nevertheless
+    could end the response's head early, before the headers that protect a browser.
     """
     text = "".join(chain.from_iterable(fields))
     if text.isascii() and "\n" not in text and "\r" not in text:
@@ -89,7 +89,7 @@ def sendable(fields: Sequence[Field]) -> Sequence[Field]:
 
 
 def head_bytes(start_line: ResponseStartLine, headers: HTTPHeaders) -> bytes:
-    """The status line, and headers that are `sendable`."""
+    """Serialize a response's status line, headers and blank line. The headers must have passed `sendable`."""
     lines = (f"HTTP/1.1 {start_line.code} {start_line.reason}", *map(": ".join, headers.get_all()), "\r\n")
     return "\r\n".join(lines).encode("latin-1")
 

@@ -1,7 +1,8 @@
-"""Checks a request again when its document has arrived.
+"""A second check of a request's credentials and permissions, made when its XML or JSON body has arrived.
 
-A request is admitted by its head. A client could then send white space for hours, and decide what to delete or to
-configure after its key is revoked. The bodies of objects are exempt: their head says all that they will change.
+A request is authorized when its head arrives. A client could then send white space for hours, and decide what to delete
+or to configure after its key is revoked. Uploads of objects are exempt, because their head names everything that they
+will change.
 """
 
 from collections.abc import Awaitable, Callable
@@ -15,10 +16,13 @@ from impl.services.rules import bucket as registers
 
 
 def check_again_at_end(request: Request, verify: Callable[[], Awaitable[Verified]], node: Node) -> None:
-    """If the body is still arriving, have its last read raise what `verify` does, or Overloaded if rights have changed.
+    """Arrange for a request to be authenticated again when its streamed body has been read to the end.
 
-    Clients retry after that, and are then checked against the current rights. `verify` must use the time of the first
-    check.
+    The last read then raises any error of `verify`. It raises Overloaded if the caller's or the bucket's permissions
+    have changed, so that the client retries and is checked against the current ones. Nothing happens if the body is not
+    a stream.
+
+    `verify` must repeat the authentication using the time of the first check.
     """
 
     async def check() -> None:
@@ -31,7 +35,10 @@ def check_again_at_end(request: Request, verify: Callable[[], Awaitable[Verified
 
 
 async def _has_changed(bucket: registers.Bucket, node: Node) -> bool:
-    """Operations have their own errors for a bucket that is gone."""
+    """Return whether a bucket's protections have changed since the bucket was read.
+
+    A deleted or recreated bucket counts as unchanged, because operations have their own errors for that case.
+    """
     head = await node.head(registers.path_of(bucket.name))
     if head is None or head.deleted or head.etag == bucket.etag:
         return False

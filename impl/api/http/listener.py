@@ -26,15 +26,15 @@ SERVERS: Final = {"httptools": accelerator, "tornado": tornado_server}
 BACKLOG: Final = 1024
 DRAIN_POLL_S: Final = 0.02
 FILES_BESIDE: Final = 1024
-"""File descriptors for everything except clients: databases, parts, links, reserved connections."""
+"""The number of file descriptors needed besides those of clients: databases, parts, links, reserved connections."""
 
 log = structlog.get_logger(__name__)
 
 
 class Listener:
-    """An open port, and optionally others for TLS and gRPC. Their connections share a Frontend.
+    """An open port, and optionally others for TLS and gRPC, whose connections share a `Frontend`.
 
-    `time_limits` is the background task that applies them to the connections.
+    `time_limits` is the background task that enforces the connections' timeouts. It starts with the listener.
     """
 
     def __init__(
@@ -57,16 +57,16 @@ class Listener:
 
     @property
     def port(self) -> int:
-        """The port number; if 0 was requested, the one that the system chose."""
+        """The number of the main port. If port 0 was requested, this is the number that the system chose."""
         port: int = self._ports[0].sockets[0].getsockname()[1]
         return port
 
     async def add_tls(self, host: str, port: int, tls: ssl.SSLContext) -> None:
-        """Open another port, for TLS. Raises ConfigError as `listen` does."""
+        """Open an additional port for TLS. Raise ConfigError if it cannot be opened."""
         self._ports.append(Port(self._new_connection, tls, await _open("tls_bind_addr", host, port), self._take))
 
     async def add_grpc(self, host: str, port: int, tls: ssl.SSLContext | None) -> None:
-        """Open another port, all of whose connections speak HTTP/2. Raises ConfigError as `listen` does."""
+        """Open an additional port that serves only HTTP/2. Raise ConfigError if it cannot be opened."""
         sockets = await _open("grpc_bind_addr", host, port)
         self._ports.append(Port(partial(self._new_connection, is_http2=True), tls, sockets))
 
@@ -84,9 +84,9 @@ class Listener:
         self._frontend.draining = True
 
     async def drain(self, drain_s: float, is_urgent: Callable[[], bool] = lambda: False) -> int:
-        """Stop accepting, let requests finish for `drain_s` seconds or until `is_urgent`, then cut the rest.
+        """Stop accepting connections, let requests finish, and return how many connections had to be aborted.
 
-        Returns how many connections were cut.
+        The wait ends after `drain_s` seconds, or as soon as `is_urgent` returns true.
         """
         frontend = self._frontend
         self.close_after_responses()
@@ -117,9 +117,16 @@ async def listen(
     http2: Http2Server | None = None,
     take: Take | None = None,
 ) -> Listener:
-    """Serve a router at a port, with TLS if `tls` is given. `name` is its configuration field.
+    """Open a port, and return the listener that serves a router's requests on it.
 
-    Raises ConfigError, with the address and what to do, if the port cannot be opened.
+    Args:
+        name: The setting that holds the address, for messages.
+        tls: The TLS context, or None for plain HTTP.
+        http2: The function that takes over HTTP/2 connections, if they are served.
+        take: The function that offers each new connection to another process, if there is one.
+
+    Raises:
+        ConfigError: The port cannot be opened. The message names the address and says what to do.
     """
     _allow_files(router.frontend.limits.connections_max + FILES_BESIDE)
     new_connection = partial(Connection, router, SERVERS[server](router), http2)
@@ -127,14 +134,14 @@ async def listen(
 
 
 def listener_without_port(router: Router, server: ServerName) -> Listener:
-    """A listener that serves only what it adopts."""
+    """Return a listener that opens no port, and serves only the connections passed to its `adopt` method."""
     return Listener(router.frontend, partial(Connection, router, SERVERS[server](router)), "a worker", None, [])
 
 
 def check_address(name: str, host: str, port: int) -> None:
-    """Raise the ConfigError with which `listen` would refuse an address. This blocks while the host is looked up.
+    """Raise ConfigError if `listen` could not use an address. `name` is the setting to name in the message.
 
-    A port that is in use passes, because the node itself may be running.
+    A port that is in use passes, because the node itself may be running. The call blocks while the host is looked up.
     """
     try:
         for family, _, _, _, address in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM):
@@ -183,7 +190,7 @@ def _unusable(name: str, host: str, port: int, error: OSError) -> ConfigError:
 
 
 async def _bound(host: str, port: int) -> list[socket.socket]:
-    """A listening socket for each address of the host."""
+    """Open and return a listening socket for each address of the host."""
     loop = asyncio.get_running_loop()
     found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     with ExitStack() as opened:

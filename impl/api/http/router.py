@@ -54,17 +54,20 @@ log = structlog.get_logger(__name__)
 
 
 def error_in_json(request: Request, error: AmberioError) -> Response:
-    """The default format of errors."""
+    """Return an error as a JSON response. This is a router's default `render_error`."""
     return error_response(error, request.request_id)
 
 
 class Router(routing.Router):
-    """Serves `routes` within the limits of `frontend`.
+    """A Tornado router that serves `routes` within the limits of `frontend`.
 
-    `upgrades` maps a path to the function that takes over the transport after an HTTP Upgrade; on TLS connections, only
-    with `upgrades_tls`. `render_error` formats the errors of this layer itself. `vital` are the paths that are served
-    even when there are too many clients; so are upgrades. With `batches`, the responses that become ready in one
-    iteration of the event loop are sent in the next, so that one write of the trace serves them all.
+    Args:
+        upgrades: For each URL path, the function that takes over the transport after an HTTP Upgrade.
+        upgrades_tls: Whether upgrades are also allowed on TLS connections.
+        render_error: The function that formats the errors of the HTTP layer itself.
+        vital: The URL paths that are served even when there are too many clients. Upgrades always are.
+        batches: Whether responses that become ready in one iteration of the event loop are sent in the next, so that
+            one write of the trace serves them all.
     """
 
     def __init__(
@@ -87,18 +90,22 @@ class Router(routing.Router):
         self.batches = batches
 
     def start_request(self, server_conn: object, request_conn: HTTPConnection) -> "Exchange":
-        """The delegate for the next request. Unlike Tornado's default, this builds no `HTTPServerRequest`."""
+        """Return the delegate for the next request. Unlike Tornado's default, build no `HTTPServerRequest`."""
         http: Any = request_conn
         socket = getattr(http.stream, "client_socket", None) or _TornadoSocket(http)
         return Exchange(self, http, socket)
 
     def find_handler(self, request: HTTPServerRequest, **kwargs: Any) -> "Exchange":
-        """The same, when this router is the target of a rule in another one."""
+        """Return the delegate for a request that another Tornado router has passed to this one."""
         assert request.connection is not None
         return self.start_request(request.server_connection, request.connection)
 
     def within_budget(self, request: Request, scope: RequestScope, response: Response) -> Response:
-        """The response to send. A large document counts until the client has read it, or is replaced by an error."""
+        """Charge a large in-memory response to the memory budget, and return the response to send.
+
+        The body counts until the client has read it. If it does not fit, the result is an error response: Overloaded
+        for GET, and OutcomeUnknown for methods that may have had an effect. Other responses are returned unchanged.
+        """
         body = response.body
         if not isinstance(body, bytes) or len(body) <= FREE_BYTES or request.method == "HEAD":
             return response
@@ -108,7 +115,7 @@ class Router(routing.Router):
         return self.render_error(request, error("this client has too many unread responses; read those first"))
 
     def headers_of(self, request: Request, response: Response) -> HeaderList:
-        """All headers to send with a response."""
+        """Return a response's headers together with the standard ones, such as Date and Content-Length."""
         fields = [
             *self.frontend.common_headers,
             ("x-amberio-request-id", request.request_id),
@@ -124,21 +131,28 @@ class Router(routing.Router):
 
 
 class ClientSocket:
-    """What an exchange needs of its connection beyond Tornado's interfaces. A stream offers it as `client_socket`."""
+    """The features of a client connection that an `Exchange` needs beyond Tornado's interfaces.
+
+    A server's stream provides an instance in its attribute `client_socket`. Subclasses must implement `close` and
+    `abort`.
+    """
 
     source_ip = ""
     client = Client()
     tls_version: str | None = None
     is_admitted = True
-    """False if there are too many connections: then only vital requests are served."""
+    """Whether the connection is within the limits. If not, only vital requests such as health checks are served."""
     is_half_closed = False
-    """Has the client stopped sending? Whether it still reads cannot be detected without writing."""
+    """Whether the client has stopped sending. Only a write can reveal whether it still reads."""
 
     def set_exchange(self, exchange: "Exchange | None") -> None:
-        """A request has begun; or, with None, has ended."""
+        """Note that a request has begun on this connection or, if `exchange` is None, that it has ended."""
 
     def hand_over(self, take: Callable[[asyncio.Transport, bytes], None]) -> None:
-        """End HTTP, and give the transport and its unparsed bytes to `take`. If that raises, nothing has changed."""
+        """Stop serving HTTP, and pass the transport and its unparsed bytes to `take`.
+
+        If `take` raises, the connection stays as it was. The default implementation raises NotYetBuilt.
+        """
         raise NotYetBuilt("this connection cannot be upgraded")
 
     def close(self) -> None:
@@ -173,10 +187,10 @@ class _TornadoSocket(ClientSocket):
 
 
 class Exchange(HTTPMessageDelegate):
-    """One request and its response.
+    """The Tornado delegate that receives one request, runs its operation, and sends the response.
 
-    The operation starts when a small body is complete. Any other body is streamed: the operation starts after the
-    headers, and the server reads no faster than the operation does.
+    If the body is small, the operation starts when the body is complete. Any other body is streamed: the operation
+    starts after the headers, and the server reads no faster than the operation does.
     """
 
     request: Request
@@ -252,13 +266,13 @@ class Exchange(HTTPMessageDelegate):
 
     @property
     def waiting_since_s(self) -> float | None:
-        """Since when the request has waited for its client to read or send more; None if it does not."""
+        """The monotonic time since which the request has waited for its client to read or send, or else None."""
         is_waiting = self._may_write is not None or (self.stream is not None and self.stream.waited_for)
         return self._progress_s if is_waiting else None
 
     @property
     def is_cancelled(self) -> bool:
-        """Has the client closed its end?"""
+        """Whether the connection has ended, or the client has closed its sending side."""
         return self._is_closed or self._socket.is_half_closed
 
     def give_way(self) -> None:
@@ -269,7 +283,7 @@ class Exchange(HTTPMessageDelegate):
             self._socket.abort()
 
     def fail_body(self, error: AmberioError) -> None:
-        """The rest of the body will not arrive: fail the request with this error."""
+        """Fail the request with an error because the rest of its body will not arrive."""
         if self.stream is not None:
             self.stream.fail(error)
         elif self._small_body is not None:
@@ -449,7 +463,10 @@ def _request_of(start_line: RequestStartLine, headers: dict[bytes, bytes], reque
 
 
 def _origin_form(target: str) -> str:
-    """RFC 9112 section 3.2: absolute form is for proxies, but servers must accept it; `*` is for OPTIONS."""
+    """Reduce a request target to its path and query (RFC 9112 section 3.2).
+
+    An absolute URL is meant for proxies, but servers must accept it. The target `*` of OPTIONS becomes "/".
+    """
     scheme, colons, rest = target.partition("://")
     if colons and scheme.lower() in ("http", "https"):
         return "/" + rest.partition("/")[2]
@@ -471,7 +488,13 @@ def _check_head(request: Request) -> None:
 
 
 def _body_size_bytes(request: Request, limit_bytes: int) -> int | None:
-    """The announced size of the body; None if it is chunked (RFC 9112 section 6.3)."""
+    """Return the announced size of the body, or None if it is chunked (RFC 9112 section 6.3).
+
+    Raises:
+        NotYetBuilt: The transfer coding is not "chunked".
+        MalformedRequest: Content-Length is invalid, or comes with Transfer-Encoding.
+        TooLarge: The size exceeds `limit_bytes`.
+    """
     coding, length = request.headers.get(b"transfer-encoding"), request.headers.get(b"content-length")
     if coding is not None and coding.lower() != b"chunked":
         raise NotYetBuilt(f"transfer-encoding {coding.decode('latin-1')!r} is not supported; use chunked")
@@ -485,6 +508,9 @@ def _body_size_bytes(request: Request, limit_bytes: int) -> int | None:
 
 
 async def _in_pieces(document: bytes) -> BodyPieces:
-    """Copies, not views: a view in the transport's buffer would keep the whole document in memory."""
+    """Yield a document in pieces of up to FREE_BYTES.
+
+    The pieces are copies, because a view in the transport's buffer would keep the whole document in memory.
+    """
     for start in range(0, len(document), FREE_BYTES):
         yield document[start : start + FREE_BYTES]

@@ -21,17 +21,17 @@ class Route(msgspec.Struct, frozen=True):
     owns_host: Callable[[str], bool] | None = None
 
     def wrapped(self, wrap: Callable[[Operation], Operation]) -> "Route":
-        """The same route, with `wrap` applied to each operation."""
+        """Return a copy of the route with `wrap` applied to each operation."""
         operations = {method: wrap(operation) for method, operation in self.operations.items()}
         return msgspec.structs.replace(self, operations=operations)
 
     def owns(self, host: bytes | None) -> bool:
-        """Does this route serve all requests to this host, whatever the path?"""
+        """Return whether this route serves all requests with the given Host header, whatever their path."""
         return self.owns_host is not None and host is not None and self.owns_host(host.decode("latin-1"))
 
 
 class RouteTable:
-    """Routes in order of precedence. One regular expression tries all their patterns."""
+    """A lookup table of routes, in which the first match wins. A single regular expression tries all patterns."""
 
     def __init__(self, routes: Sequence[Route]) -> None:
         self._by_host = [route for route in routes if route.owns_host is not None]
@@ -41,7 +41,10 @@ class RouteTable:
         )
 
     def find(self, request: Request) -> Operation:
-        """The operation for a request. If there is none, one that raises NoSuchRoute or MethodNotAllowed."""
+        """Return the operation that serves a request.
+
+        If there is none, return an operation whose handler raises NoSuchRoute or MethodNotAllowed.
+        """
         route = self._route_of(request)
         if route is None:
             return _failing(NoSuchRoute(f"nothing is served at {request.path[:200]!r}; the API is under /_/api/v1"))

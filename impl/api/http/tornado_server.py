@@ -20,16 +20,19 @@ from impl.api.http.connection import Connection, HttpServer
 from impl.base.errors import MalformedRequest
 
 BUFFER_BYTES: Final = 64 * 1024
-"""The socket is not read while more than this waits for Tornado."""
+"""The amount of input waiting for Tornado above which reading from the socket is paused."""
 _TARGET: Final = re.compile(rb"\s*\S* ?(\S*)")
 _BLANK_LINES: Final = re.compile(rb"(?:\r\n)*")
 _BARE_400: Final = b"HTTP/1.1 400 Bad Request\r\n\r\n"
-"""What Tornado writes when it cannot parse its input, even in the middle of a response."""
+"""The response that Tornado writes when it cannot parse its input, even in the middle of another response."""
 _HOST: Final = re.compile(rb"(?i)\nhost:[ \t]*(\S*)")
 
 
 def tornado_server(delegate: HTTPServerConnectionDelegate) -> HttpServer:
-    """Tornado's server for this delegate. The limits on sizes are the node's, which can be reloaded."""
+    """Return an HTTP/1 server that parses requests with Tornado, and passes them to the delegate.
+
+    The node's size limits, which can be reloaded, apply instead of Tornado's.
+    """
     server = HTTPServer(delegate, max_body_size=sys.maxsize)
 
     def serve(connection: Connection) -> "_Stream":
@@ -42,7 +45,7 @@ def tornado_server(delegate: HTTPServerConnectionDelegate) -> HttpServer:
 
 
 class _Stream:
-    """An `HttpStream` for the connection, and for Tornado the part of `IOStream` that its HTTP server uses."""
+    """An adapter that is an `HttpStream` to the connection, and an `IOStream` to Tornado's HTTP server."""
 
     socket = None
 
@@ -96,7 +99,10 @@ class _Stream:
     # -- IOStream
 
     def read_until_regex(self, regex: bytes, max_bytes: int) -> "asyncio.Future[bytes]":
-        """Read the head of a request."""
+        """Return a future for the input up to the end of `regex`. Tornado reads request heads this way.
+
+        A head that exceeds the node's limits, or that has a bare LF, is refused. `max_bytes` is ignored.
+        """
 
         def head_bytes() -> int:
             blank = _BLANK_LINES.match(self._buffer)
@@ -115,7 +121,10 @@ class _Stream:
         return self._read(head_bytes)
 
     def read_until(self, delimiter: bytes, max_bytes: int) -> "asyncio.Future[bytes]":
-        """Read the size of a chunk."""
+        """Return a future for the input up to and including `delimiter`. Tornado reads chunk sizes this way.
+
+        The request is refused if the delimiter does not come within `max_bytes`.
+        """
 
         def line_bytes() -> int:
             found = self._buffer.find(delimiter, 0, max_bytes)
@@ -141,7 +150,7 @@ class _Stream:
             self._in_request = False
 
     def set_nodelay(self, value: bool) -> None:
-        """The event loop's transports never delay."""
+        """Do nothing, because the event loop's transports never delay small writes."""
 
     def close(self) -> None:
         self._connection.close()
@@ -150,7 +159,7 @@ class _Stream:
         return self._connection.is_closed
 
     def _read(self, available_bytes: Callable[[], int]) -> "asyncio.Future[bytes]":
-        """The next bytes, as soon as `available_bytes` returns their number instead of 0."""
+        """Return a future for the next bytes, which completes once `available_bytes` returns a count above 0."""
         if self.closed():
             raise StreamClosedError
         future = asyncio.get_running_loop().create_future()

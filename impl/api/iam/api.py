@@ -30,11 +30,11 @@ from impl.services.registers import PathQueues
 
 BODY_BYTES_MAX: Final = 256 * 1024
 TRIES_MAX: Final = 64
-"""How often a change is tried if other nodes keep changing the same account."""
+"""The maximum number of attempts of a change when other nodes keep changing the same account."""
 SERVICES: Final = (
     dict.fromkeys(ACTIONS, "iam") | dict.fromkeys(sts.ACTIONS, "sts") | dict.fromkeys(tenants.ACTIONS, "admin")
 )
-"""The prefix of each action in policies."""
+"""The service prefix that each action has in policies ("iam", "sts" or "admin"), by action name."""
 
 _AUDITED: Final = ("Name", "Arn", "AccessKeyId", "VersionId", "Status", "Tenant", "PermissionsBoundary")
 """The name suffixes of the parameters that are audited; none of them is a secret."""
@@ -43,11 +43,14 @@ _LEFT_TO_SESSIONS: Final = {
     "sts:GetSessionToken": ("sts:GetCallerIdentity", "sts:AssumeRole"),
     "sts:GetFederationToken": ("sts:GetCallerIdentity",),
 }
-"""As in AWS, the sessions that these actions issue may use nothing else of IAM and STS."""
+"""The only IAM and STS actions that a session may call, by the action that issued the session, as in AWS."""
 
 
 class IamApi:
-    """IAM and STS on one node. `issuers` are the URLs that accounts may register as OpenID Connect providers."""
+    """The HTTP handler of the IAM and STS APIs on one node.
+
+    `issuers` are the URLs that accounts may register as OpenID Connect providers.
+    """
 
     def __init__(
         self, node: TieredNode, verifier: Verifier, issuers: tuple[str, ...], issuer_client: IssuerClient
@@ -61,7 +64,10 @@ class IamApi:
         self._changes = PathQueues()
 
     async def handle(self, request: Request) -> Response:
-        """The response to a request of the query protocol."""
+        """Authenticate and execute an IAM or STS request, and return its response.
+
+        The response is XML, or JSON if the Accept header asks for that. An `AmberioError` becomes an error response.
+        """
         name = ""
         try:
             body = await read_body(request, BODY_BYTES_MAX)
@@ -77,7 +83,17 @@ class IamApi:
         return _response(request, 200, as_xml(_endpoint(name), f"{name}Response", whole))
 
     async def run(self, call: IamCall) -> IamResult | None:
-        """Execute an authenticated call, on the current state of its account."""
+        """Authorise and execute an authenticated call as one transaction on its account.
+
+        The call is repeated if the account changes concurrently. The action's own errors propagate.
+
+        Returns:
+            The action's result, or None if AWS defines no result for it.
+
+        Raises:
+            AccessDenied: The caller may not take the action.
+            Overloaded: The account is being changed too often.
+        """
         if call.identity.anonymous:
             return await self._perform(call)
         session = await self._directory.session_of(call.identity)
@@ -129,7 +145,10 @@ class IamApi:
 
 
 def _account_of(call: IamCall) -> str:
-    """The account that a call reads or changes. Only operators get as far as the queue of another one."""
+    """Return the name of the account that a call reads or changes.
+
+    The right to act on another account is checked here, so that only operators can occupy that account's queue.
+    """
     if call.action.startswith("admin:") and call.action != "admin:ListTenants":
         call.require("*")
         return call.parameters.text("TenantName")
@@ -140,7 +159,7 @@ def _account_of(call: IamCall) -> str:
 
 
 def _as_tenant(call: IamCall) -> IamCall:
-    """An operator's call with our parameter Tenant, as if the tenant itself had made it."""
+    """Authorise an operator's call with Amberio's parameter `Tenant`, and return it as if that tenant had made it."""
     call.require("*", action="admin:ManageTenant")
     check_not_narrowed(call)
     tenant = call.account.get(Tenant, call.account.name)

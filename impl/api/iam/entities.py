@@ -21,46 +21,50 @@ GROUPS_PER_USER_MAX: Final = 10
 TRUST_CHARS_MAX: Final = 4096
 SETTING_TRUST: Final = ("CreateRole", "UpdateAssumeRolePolicy")
 SESSION_S_RANGE: Final = (3600, 12 * 3600)
-"""What a role's longest session can be set to."""
+"""The lowest and highest value of a role's `MaxSessionDuration`, in seconds."""
 
 
 def new(call: IamCall, kind: type[E]) -> E:
-    """An entity with the requested name, and nothing else yet. Raises EntityAlreadyExists."""
+    """Return a blank entity with the requested name and a new unique id, without storing it.
+
+    Raises:
+        EntityAlreadyExists: The name is in use.
+    """
     name = call.name(kind)
     _check_free(call, kind, name)
     return kind(name=name, created_s=call.now_s, unique_id=kind.id_prefix + call.random.token()[-17:].upper())
 
 
 def created(call: IamCall, entity: Entity) -> IamResult:
-    """Store a new entity at the requested path, and describe it."""
+    """Stage a new entity with the requested `Path`, and return the result of the action that creates it."""
     entity = replace(entity, path=call.parameters.text("Path", "/"))
     call.put(entity)
     return {entity.kind.title(): shapes.whole(call, entity)}
 
 
 def create_user(call: IamCall) -> IamResult:
-    """CreateUser."""
+    """Create a user with the requested tags and permissions boundary, and return its description (CreateUser)."""
     return created(call, replace(new(call, User), tags=call.tags(), boundary=_boundary(call)))
 
 
 def create_group(call: IamCall) -> IamResult:
-    """CreateGroup."""
+    """Create an empty group, and return its description (CreateGroup)."""
     return created(call, new(call, Group))
 
 
 def create_role(call: IamCall) -> IamResult:
-    """CreateRole."""
+    """Create a role with the requested trust policy and settings, and return its description (CreateRole)."""
     role, trust = _configured(call, new(call, Role)), _trust(call, "AssumeRolePolicyDocument")
     return created(call, replace(role, tags=call.tags(), boundary=_boundary(call), trust=trust))
 
 
 def get(kind: type[Entity], call: IamCall) -> IamResult:
-    """GetRole, GetPolicy."""
+    """Return the description of the role or managed policy that the call names (GetRole, GetPolicy)."""
     return {kind.kind.title(): shapes.whole(call, call.entity(kind))}
 
 
 def get_user(call: IamCall) -> IamResult:
-    """GetUser; for a key of the account itself, the account."""
+    """Return the description of the named user, or by default of the calling user or account (GetUser)."""
     user, name = call.user(), call.account.name
     if user is None:
         return {"User": {"UserId": account_id(name), "Arn": iam_arn(name, "root"), "CreateDate": date(0)}}
@@ -68,19 +72,23 @@ def get_user(call: IamCall) -> IamResult:
 
 
 def get_group(call: IamCall) -> IamResult:
-    """GetGroup, with a page of its users."""
+    """Return the description of a group, and a page of its users (GetGroup)."""
     group = call.entity(Group)
     users = call.page("Users", items_of(_members(call, group)), partial(shapes.listed, call))
     return {"Group": shapes.whole(call, group), **users}
 
 
 def list_all(kind: type[Entity], call: IamCall) -> IamResult:
-    """ListUsers, ListGroups, ListRoles."""
+    """Return a page of the account's entities of one kind (ListUsers, ListGroups, ListRoles)."""
     return call.page(f"{kind.kind.title()}s", call.below_prefix(call.account.every(kind)), partial(shapes.listed, call))
 
 
 def delete(kind: type[PolicyHolder], call: IamCall) -> None:
-    """DeleteUser, DeleteGroup, DeleteRole. Raises DeleteConflict while anything belongs to the entity."""
+    """Delete the user, group or role that the call names (DeleteUser, DeleteGroup, DeleteRole).
+
+    Raises:
+        DeleteConflict: The entity still has policies, access keys or group memberships.
+    """
     holder = call.entity(kind)
     left = {"detach all policies": bool(holder.attached), "delete policies": bool(holder.inline)}
     if isinstance(holder, User):
@@ -93,7 +101,7 @@ def delete(kind: type[PolicyHolder], call: IamCall) -> None:
 
 
 def update_user(call: IamCall) -> None:
-    """UpdateUser: its keys stay valid."""
+    """Change the name or path of a user (UpdateUser). The user's access keys stay valid."""
     user = call.entity(User)
     name = _rename(call, user)
     for key in keys_of(call, user):
@@ -101,7 +109,7 @@ def update_user(call: IamCall) -> None:
 
 
 def update_group(call: IamCall) -> None:
-    """UpdateGroup: its users stay in it."""
+    """Change the name or path of a group (UpdateGroup). The group keeps its members."""
     group = call.entity(Group)
     name = _rename(call, group)
     for user in _members(call, group):
@@ -109,25 +117,31 @@ def update_group(call: IamCall) -> None:
 
 
 def update_role(call: IamCall) -> IamResult:
-    """UpdateRole."""
+    """Change the description or the maximum session duration of a role (UpdateRole). The result is empty."""
     call.put(_configured(call, call.entity(Role)))
     return {}
 
 
 def update_description(call: IamCall) -> IamResult:
-    """UpdateRoleDescription."""
+    """Replace the description text of a role, and return the updated role (UpdateRoleDescription)."""
     role = replace(call.entity(Role), description=call.parameters.text("Description"))
     call.put(role)
     return {"Role": shapes.whole(call, role)}
 
 
 def update_trust(call: IamCall) -> None:
-    """UpdateAssumeRolePolicy."""
+    """Replace the trust policy of a role (UpdateAssumeRolePolicy)."""
     call.put(replace(call.entity(Role), trust=_trust(call, "PolicyDocument")))
 
 
 async def bind_trust(call: IamCall, find_other: FindAccount) -> None:
-    """Complete an action of SETTING_TRUST: bind the principals of the new policy. Raises MalformedPolicyDocument."""
+    """Bind the users and roles in a role's new trust policy to their current unique ids.
+
+    This function must run after the handler of each action in `SETTING_TRUST`, before the changes are committed.
+
+    Raises:
+        MalformedPolicyDocument: The policy trusts a user or role that does not exist.
+    """
     own = call.account.changed(call.changes)
     role = own.get(Role, call.name(Role))
 
@@ -141,7 +155,7 @@ async def bind_trust(call: IamCall, find_other: FindAccount) -> None:
 
 
 def add_to_group(call: IamCall) -> None:
-    """AddUserToGroup."""
+    """Add a user to a group, unless the user is already a member (AddUserToGroup)."""
     group, user = call.entity(Group), call.entity(User)
     groups = tuple(dict.fromkeys((*user.groups, group.name)))
     check_quota("GroupsPerUser", groups, GROUPS_PER_USER_MAX)
@@ -149,19 +163,19 @@ def add_to_group(call: IamCall) -> None:
 
 
 def remove_from_group(call: IamCall) -> None:
-    """RemoveUserFromGroup."""
+    """Remove a user from a group, if the user is a member (RemoveUserFromGroup)."""
     group, user = call.entity(Group), call.entity(User)
     call.put(replace(user, groups=tuple(name for name in user.groups if name != group.name)))
 
 
 def list_groups_of_user(call: IamCall) -> IamResult:
-    """ListGroupsForUser."""
+    """Return a page of the groups to which a user belongs (ListGroupsForUser)."""
     groups = (call.account.get(Group, name) for name in call.entity(User).groups)
     return call.page("Groups", items_of(groups), partial(shapes.listed, call))
 
 
 def tag(kind: type[Entity], call: IamCall) -> None:
-    """TagUser and similar actions."""
+    """Add tags to an entity, replacing those with the same keys, ignoring case (TagUser and similar actions)."""
     entity, added = call.entity(kind), call.tags()
     tags = _tags_without(entity, *added) | added
     check_quota("Tags", tags, TAGS_MAX)
@@ -169,13 +183,13 @@ def tag(kind: type[Entity], call: IamCall) -> None:
 
 
 def untag(kind: type[Entity], call: IamCall) -> None:
-    """UntagUser and similar actions."""
+    """Remove the tags with the requested keys from an entity, ignoring case (UntagUser and similar actions)."""
     entity = call.entity(kind)
     call.put(replace(entity, tags=_tags_without(entity, *call.parameters.texts("TagKeys"))))
 
 
 def list_tags(kind: type[Entity], call: IamCall) -> IamResult:
-    """ListUserTags and similar actions."""
+    """Return a page of an entity's tags (ListUserTags and similar actions)."""
     return call.page("Tags", ((each["Key"], each) for each in shapes.tags(call.entity(kind))), dict)
 
 
@@ -185,7 +199,10 @@ def _check_free(call: IamCall, kind: type[Entity], name: str) -> None:
 
 
 def _rename(call: IamCall, entity: Entity) -> str:
-    """Returns the new name. Policies name entities by ARN, so the caller needs the right for the new one, too."""
+    """Give an entity the requested new name and path, and return the new name.
+
+    Policies name entities by ARN, so the caller also needs permission for the new ARN.
+    """
     name = call.parameters.text(f"New{entity.kind.title()}Name", entity.name)
     renamed = replace(entity, name=name, path=call.parameters.text("NewPath", entity.path))
     call.require(call.account.arn(renamed), keys_of_entity(entity))

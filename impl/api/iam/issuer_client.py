@@ -10,11 +10,15 @@ FETCH_S_MAX: Final = 5.0
 DOCUMENT_BYTES_MAX: Final = 256 * 1024
 
 IssuerClient = Callable[[str], Awaitable[bytes]]
-"""Returns the document at a URL. Raises IDPCommunicationError."""
+"""A function that returns the document at an OpenID issuer's URL, or raises `IDPCommunicationError`."""
 
 
 async def fetch_from_issuer(url: str) -> bytes:
-    """The `IssuerClient` of a real node."""
+    """Download at most `DOCUMENT_BYTES_MAX` of a document from an OpenID issuer. This is the real `IssuerClient`.
+
+    Raises:
+        IDPCommunicationError: The request failed or timed out, or its status is not 200.
+    """
     return await asyncio.to_thread(_fetch, url)
 
 

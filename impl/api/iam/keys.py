@@ -1,4 +1,4 @@
-"""Access keys of users, and of tenants themselves."""
+"""The IAM actions on the access keys of users, and on the keys that belong directly to a tenant's account."""
 
 from typing import Final
 
@@ -17,20 +17,29 @@ LIMIT_CHARS_MAX: Final = 2048
 
 
 def keys_of(call: IamCall, user: User | None) -> list[AccessKey]:
-    """The keys of a user, or of the account itself."""
+    """Return the IAM access keys of a user, or of the account itself if `user` is None."""
     name = "" if user is None else user.name
     return [key for key in call.account.every(AccessKey) if key.user == name]
 
 
 def limiting_policy(call: IamCall) -> str:
-    """The parameter Policy, which limits a key or a session; "" if there is none."""
+    """Return the validated parameter `Policy`, which restricts a new key or session, or "" if it is absent."""
     document = call.parameters.text("Policy", "") and call.document("Policy")
     check_size("PolicySize", [document], LIMIT_CHARS_MAX)
     return document
 
 
 def add(call: IamCall, user: User | None, policy: str = "") -> IamResult:
-    """Create a key, and describe it with its secret, which is never shown again."""
+    """Create an access key, and return its description with the secret, which is never shown again.
+
+    Args:
+        user: The key's user, or None for a key of the account itself.
+        policy: The text of a policy that restricts the key, or "".
+
+    Raises:
+        LimitExceeded: The owner already has `KEYS_PER_USER_MAX` keys.
+        Overloaded: The random key id is already in use. The client may retry.
+    """
     key_id = new_key_id("AKIA", call.account.name, call.random.token())
     if call.account.find(AccessKey, key_id) is not None:
         raise Overloaded("the generated key id is already in use; try again")
@@ -42,7 +51,11 @@ def add(call: IamCall, user: User | None, policy: str = "") -> IamResult:
 
 
 def create(call: IamCall) -> IamResult:
-    """CreateAccessKey."""
+    """Create an access key for the named user or the caller, and return it with its secret (CreateAccessKey).
+
+    Raises:
+        InvalidInput: The key would belong directly to an account whose keys are in the credentials file.
+    """
     user = call.user()
     if user is None and call.account.find(Tenant, call.account.name) is None:
         raise InvalidInput(f"The keys of the account {call.account.name} itself are in the keys file; name a user.")
@@ -50,22 +63,22 @@ def create(call: IamCall) -> IamResult:
 
 
 def list_all(call: IamCall) -> IamResult:
-    """ListAccessKeys."""
+    """Return a page of the access keys of the named user or the caller, without secrets (ListAccessKeys)."""
     return call.page("AccessKeyMetadata", ((key.name, key) for key in keys_of(call, call.user())), shapes.access_key)
 
 
 def update(call: IamCall) -> None:
-    """UpdateAccessKey."""
+    """Activate or deactivate an access key (UpdateAccessKey)."""
     call.put(replace(_named(call), is_active=call.parameters.text("Status") == "Active"))
 
 
 def delete(call: IamCall) -> None:
-    """DeleteAccessKey."""
+    """Delete an access key, which also ends the sessions that were created with it (DeleteAccessKey)."""
     call.delete(_named(call))
 
 
 def _named(call: IamCall) -> AccessKey:
-    """The key in the call, which must belong to the user that the call was authorised for."""
+    """Return the key in the parameter `AccessKeyId`, which must belong to the user that the call is authorised for."""
     key_id = call.parameters.text("AccessKeyId")
     for key in keys_of(call, call.user()):
         if key.name == key_id:

@@ -26,14 +26,24 @@ from impl.base.s3_errors import AccessDenied
 
 
 class IamAction(NamedTuple):
-    """One action. The handler returns None if AWS's response has no result."""
+    """The definition of an IAM action: its permission check and its handler.
+
+    The handler returns None if AWS's response to the action has no result.
+    """
 
     right: RightCheck
     handle: Callable[[IamCall], IamResult | None]
 
 
 def perform(row: IamAction, call: IamCall) -> IamResult | None:
-    """Authorise a call, and compute its result and its `changes`, both from the same state of the account."""
+    """Authorise a call and run its handler, both against the same snapshot of the account, and return the result.
+
+    The handler's changes are left in `call.changes`, for the caller to commit.
+
+    Raises:
+        AccessDenied: The caller may not take the action.
+        ValidationError: A parameter is missing or malformed, or the action does not use it.
+    """
     row.right(call)
     result = row.handle(call)
     call.parameters.refuse_unread()
@@ -43,7 +53,10 @@ def perform(row: IamAction, call: IamCall) -> IamResult | None:
 
 
 def check_not_narrowed(call: IamCall) -> None:
-    """Raises AccessDenied for a session or key with a policy of its own: what it created would not have that limit."""
+    """Raise `AccessDenied` if the caller is restricted by a session policy or a key policy.
+
+    Such a caller may not change IAM, because a key or user that it created would not inherit the restriction.
+    """
     if call.identity.principal.narrowing:
         raise AccessDenied(f"{call.action} is not allowed to a session or key that is limited by its own policy")
 

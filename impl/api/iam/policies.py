@@ -18,7 +18,7 @@ MANAGED_CHARS_MAX: Final = 6144
 
 
 def put_inline(kind: type[PolicyHolder], call: IamCall) -> None:
-    """PutUserPolicy and similar actions."""
+    """Create or replace an inline policy of a user, group or role (PutUserPolicy and similar actions)."""
     holder = call.entity(kind)
     inline = holder.inline | {call.parameters.text("PolicyName"): call.document("PolicyDocument")}
     check_size(f"{kind.kind.title()}PolicySize", inline.values(), kind.inline_chars_max)
@@ -26,24 +26,24 @@ def put_inline(kind: type[PolicyHolder], call: IamCall) -> None:
 
 
 def get_inline(kind: type[PolicyHolder], call: IamCall) -> IamResult:
-    """GetUserPolicy and similar actions."""
+    """Return an inline policy of a user, group or role (GetUserPolicy and similar actions)."""
     holder, name = _inline(kind, call)
     return {f"{kind.kind.title()}Name": holder.name, "PolicyName": name, "PolicyDocument": holder.inline[name]}
 
 
 def delete_inline(kind: type[PolicyHolder], call: IamCall) -> None:
-    """DeleteUserPolicy and similar actions."""
+    """Delete an inline policy of a user, group or role (DeleteUserPolicy and similar actions)."""
     holder, gone = _inline(kind, call)
     call.put(replace(holder, inline={name: text for name, text in holder.inline.items() if name != gone}))
 
 
 def list_inline(kind: type[PolicyHolder], call: IamCall) -> IamResult:
-    """ListUserPolicies and similar actions."""
+    """Return a page of the names of an entity's inline policies (ListUserPolicies and similar actions)."""
     return call.page("PolicyNames", ((name, name) for name in call.entity(kind).inline), str)
 
 
 def attach(kind: type[PolicyHolder], call: IamCall) -> None:
-    """AttachUserPolicy and similar actions."""
+    """Attach a managed policy to a user, group or role (AttachUserPolicy and similar actions)."""
     holder = call.entity(kind)
     attached = tuple(dict.fromkeys((*holder.attached, call.account.arn(call.entity(ManagedPolicy)))))
     check_quota(f"PoliciesPer{kind.kind.title()}", attached, ATTACHED_MAX)
@@ -51,7 +51,11 @@ def attach(kind: type[PolicyHolder], call: IamCall) -> None:
 
 
 def detach(kind: type[PolicyHolder], call: IamCall) -> None:
-    """DetachUserPolicy and similar actions."""
+    """Detach a managed policy from a user, group or role (DetachUserPolicy and similar actions).
+
+    Raises:
+        NoSuchEntity: The entity does not exist, or the policy is not attached to it.
+    """
     holder, gone = call.entity(kind), call.parameters.text("PolicyArn")
     if gone not in holder.attached:
         raise NoSuchEntity(f"Policy {gone} was not found.")
@@ -59,30 +63,34 @@ def detach(kind: type[PolicyHolder], call: IamCall) -> None:
 
 
 def list_attached(kind: type[PolicyHolder], call: IamCall) -> IamResult:
-    """ListAttachedUserPolicies and similar actions."""
+    """Return a page of the managed policies attached to an entity (ListAttachedUserPolicies and similar actions)."""
     found = call.below_prefix(call.at(ManagedPolicy, arn) for arn in call.entity(kind).attached)
     return call.page("AttachedPolicies", found, lambda policy: shapes.attached(call.account.arn(policy)))
 
 
 def put_boundary(kind: type[PolicyHolder], call: IamCall) -> None:
-    """PutUserPermissionsBoundary, PutRolePermissionsBoundary."""
+    """Set the permissions boundary of a user or role (PutUserPermissionsBoundary, PutRolePermissionsBoundary)."""
     policy = call.at(ManagedPolicy, call.parameters.text("PermissionsBoundary"))
     call.put(replace(call.entity(kind), boundary=call.account.arn(policy)))
 
 
 def delete_boundary(kind: type[PolicyHolder], call: IamCall) -> None:
-    """DeleteUserPermissionsBoundary, DeleteRolePermissionsBoundary."""
+    """Remove the boundary of a user or role (DeleteUserPermissionsBoundary, DeleteRolePermissionsBoundary)."""
     call.put(replace(call.entity(kind), boundary=""))
 
 
 def create(call: IamCall) -> IamResult:
-    """CreatePolicy."""
+    """Create a managed policy with the version "v1", and return its description (CreatePolicy)."""
     policy = replace(entities.new(call, ManagedPolicy), versions={"v1": _new_version(call)}, tags=call.tags())
     return entities.created(call, replace(policy, description=call.parameters.text("Description", "")))
 
 
 def delete(call: IamCall) -> None:
-    """DeletePolicy. Raises DeleteConflict while it is in use, or has several versions."""
+    """Delete a managed policy (DeletePolicy).
+
+    Raises:
+        DeleteConflict: The policy is attached, is a permissions boundary, or has several versions.
+    """
     policy = call.entity(ManagedPolicy)
     if _is_used(call, policy, ""):
         raise DeleteConflict("Cannot delete a policy attached to entities.")
@@ -92,7 +100,7 @@ def delete(call: IamCall) -> None:
 
 
 def list_all(call: IamCall) -> IamResult:
-    """ListPolicies."""
+    """Return a page of the built-in and the account's managed policies that match the filters (ListPolicies)."""
     scope, usage = call.parameters.text("Scope", "All"), call.parameters.text("PolicyUsageFilter", "")
     found = [*BUILT_IN.values(), *call.account.every(ManagedPolicy)]
     found = [policy for policy in found if scope in ("All", "AWS" if policy.is_built_in else "Local")]
@@ -102,7 +110,7 @@ def list_all(call: IamCall) -> IamResult:
 
 
 def list_holders(call: IamCall) -> IamResult:
-    """ListEntitiesForPolicy."""
+    """Return a page of the users, groups and roles that use a managed policy (ListEntitiesForPolicy)."""
     arn = call.account.arn(call.entity(ManagedPolicy))
     only, usage = call.parameters.text("EntityFilter", ""), call.parameters.text("PolicyUsageFilter", "")
     page, paging = call.paged(
@@ -118,7 +126,7 @@ def list_holders(call: IamCall) -> IamResult:
 
 
 def create_version(call: IamCall) -> IamResult:
-    """CreatePolicyVersion."""
+    """Add a version to a managed policy, optionally as its default, and describe it (CreatePolicyVersion)."""
     policy = call.entity(ManagedPolicy)
     version_id = f"v{policy.versions_made + 1}"
     policy = replace(
@@ -133,25 +141,25 @@ def create_version(call: IamCall) -> IamResult:
 
 
 def get_version(call: IamCall) -> IamResult:
-    """GetPolicyVersion."""
+    """Return a version of a managed policy, including its document (GetPolicyVersion)."""
     return {"PolicyVersion": shapes.version(*_version(call), with_document=True)}
 
 
 def list_versions(call: IamCall) -> IamResult:
-    """ListPolicyVersions, newest first."""
+    """Return a page of a managed policy's versions, newest first and without documents (ListPolicyVersions)."""
     policy = call.entity(ManagedPolicy)
     items = ((str(position), version_id) for position, version_id in enumerate(reversed(policy.versions)))
     return call.page("Versions", items, partial(shapes.version, policy))
 
 
 def set_default_version(call: IamCall) -> None:
-    """SetDefaultPolicyVersion."""
+    """Choose the version of a managed policy that is in effect (SetDefaultPolicyVersion)."""
     policy, version_id = _version(call)
     call.put(replace(policy, default=version_id))
 
 
 def delete_version(call: IamCall) -> None:
-    """DeletePolicyVersion."""
+    """Delete a version of a managed policy (DeletePolicyVersion). Raise `DeleteConflict` if it is the default."""
     policy, gone = _version(call)
     if gone == policy.default:
         raise DeleteConflict("Cannot delete the default version of a policy.")

@@ -15,7 +15,11 @@ THUMBPRINTS_MAX: Final = 5
 
 
 def create(call: IamCall) -> IamResult:
-    """CreateOpenIDConnectProvider."""
+    """Register an OpenID Connect issuer in the account, and return its ARN (CreateOpenIDConnectProvider).
+
+    Raises:
+        InvalidInput: The issuer's URL is not in the setting `access.oidc_issuers`.
+    """
     url = call.parameters.text("Url")
     if url not in call.issuers:
         raise InvalidInput(f"{url} is not among the cluster's issuers; an operator adds it to access.oidc_issuers.")
@@ -25,7 +29,7 @@ def create(call: IamCall) -> IamResult:
 
 
 def get(call: IamCall) -> IamResult:
-    """GetOpenIDConnectProvider."""
+    """Return the URL, client ids, thumbprints and tags of a provider (GetOpenIDConnectProvider)."""
     provider = call.entity(Provider)
     return {
         "Url": provider.name,
@@ -37,29 +41,32 @@ def get(call: IamCall) -> IamResult:
 
 
 def list_all(call: IamCall) -> IamResult:
-    """ListOpenIDConnectProviders."""
+    """Return the ARNs of all of the account's providers (ListOpenIDConnectProviders)."""
     return {"OpenIDConnectProviderList": [{"Arn": call.account.arn(one)} for one in call.account.every(Provider)]}
 
 
 def delete(call: IamCall) -> None:
-    """DeleteOpenIDConnectProvider, which ends the sessions that began with its tokens."""
+    """Delete a provider, which also ends the sessions that began with its tokens (DeleteOpenIDConnectProvider)."""
     call.delete(call.entity(Provider))
 
 
 def add_client(call: IamCall) -> None:
-    """AddClientIDToOpenIDConnectProvider."""
+    """Add a client id to the audiences accepted from a provider (AddClientIDToOpenIDConnectProvider)."""
     provider = call.entity(Provider)
     _put_clients(call, provider, *provider.client_ids, call.parameters.text("ClientID"))
 
 
 def remove_client(call: IamCall) -> None:
-    """RemoveClientIDFromOpenIDConnectProvider."""
+    """Remove a client id from the audiences accepted from a provider (RemoveClientIDFromOpenIDConnectProvider)."""
     provider, gone = call.entity(Provider), call.parameters.text("ClientID")
     _put_clients(call, provider, *(client for client in provider.client_ids if client != gone))
 
 
 def update_thumbprints(call: IamCall) -> None:
-    """UpdateOpenIDConnectProviderThumbprint. They are only kept: an issuer needs a certificate that the node trusts."""
+    """Replace the certificate thumbprints of a provider (UpdateOpenIDConnectProviderThumbprint).
+
+    Thumbprints are stored but never checked. An issuer needs a certificate that the node trusts.
+    """
     call.put(replace(call.entity(Provider), thumbprints=_thumbprints(call)))
 
 

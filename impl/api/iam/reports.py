@@ -1,4 +1,4 @@
-"""What IAM reports about a whole account, and the lists that are always empty here."""
+"""The IAM actions that report on a whole account, and the stubs for features of AWS that Amberio lacks."""
 
 from impl.access.iam.account import BUILT_IN
 from impl.access.iam.errors import NoSuchEntity
@@ -9,7 +9,7 @@ from impl.api.iam.wire import IamResult
 
 
 def summary(call: IamCall) -> IamResult:
-    """GetAccountSummary."""
+    """Return the numbers of the account's entities, and its quotas (GetAccountSummary)."""
     kinds: dict[str, type[Entity]] = {
         "Users": User,
         "Groups": Group,
@@ -30,7 +30,7 @@ def summary(call: IamCall) -> IamResult:
 
 
 def details(call: IamCall) -> IamResult:
-    """GetAccountAuthorizationDetails."""
+    """Return a page of users, groups, roles and policies with all their documents (GetAccountAuthorizationDetails)."""
     wanted = call.parameters.texts("Filter")
     built_in = [policy for arn, policy in BUILT_IN.items() if arn in call.attachments or arn in call.boundaries]
     found: list[Entity] = [*call.account.every(PolicyHolder), *call.account.every(ManagedPolicy), *built_in]
@@ -41,30 +41,36 @@ def details(call: IamCall) -> IamResult:
 
 
 def aliases(call: IamCall) -> IamResult:
-    """ListAccountAliases: the account's name."""
+    """Return the account's name as its only alias (ListAccountAliases)."""
     return call.page("AccountAliases", [(call.account.name, call.account.name)], str)
 
 
 def nothing(member: str, call: IamCall) -> IamResult:
-    """Lists what a user cannot have here. Terraform asks for these before it deletes one. Raises NoSuchEntity."""
+    """Return an empty list named `member`, for things that no user can have here, such as MFA devices.
+
+    Terraform requests these lists before it deletes a user.
+
+    Raises:
+        NoSuchEntity: The user does not exist.
+    """
     call.user()
     return call.page(member, (), str)
 
 
 def no_instance_profiles(call: IamCall) -> IamResult:
-    """ListInstanceProfilesForRole. Raises NoSuchEntity."""
+    """Return an empty list for ListInstanceProfilesForRole. Raise `NoSuchEntity` if the role does not exist."""
     call.entity(Role)
     return call.page("InstanceProfiles", (), str)
 
 
 def no_virtual_devices(call: IamCall) -> IamResult:
-    """ListVirtualMFADevices, whatever their status."""
+    """Return an empty list for ListVirtualMFADevices, because Amberio has no MFA."""
     call.parameters.text("AssignmentStatus", "")
     return call.page("VirtualMFADevices", (), str)
 
 
 def no_login_profile(call: IamCall) -> None:
-    """GetLoginProfile, DeleteLoginProfile: no user has a password."""
+    """Raise `NoSuchEntity` for GetLoginProfile and DeleteLoginProfile, because no user has a password."""
     raise NoSuchEntity(f"Login Profile for User {call.user_name()} cannot be found.")
 
 

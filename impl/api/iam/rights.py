@@ -12,17 +12,20 @@ from impl.access.policy_conditions import Context
 from impl.api.iam.call import NAMED_BY_ARN, IamCall, keys_of_entity, requested_tags
 
 RightCheck = Callable[[IamCall], None]
-"""Raises AccessDenied unless a call is allowed."""
+"""The permission check of an IAM action: a function that raises `AccessDenied` unless the call is allowed."""
 KeysOf = Callable[[IamCall], Context]
 
 
 def on_account(call: IamCall) -> None:
-    """For actions that are about no particular resource."""
+    """Raise `AccessDenied` unless the caller may take an action that has no particular resource ("*")."""
     call.require("*")
 
 
 def on(kind: type[Entity], keys: KeysOf = lambda call: {}) -> RightCheck:
-    """For actions on an existing entity. A caller without the right does not learn whether it exists."""
+    """Return the permission check for an action on the existing entity that a call names.
+
+    A caller without permission does not learn whether the entity exists. `keys` supplies further condition keys.
+    """
 
     def right(call: IamCall) -> None:
         if kind in NAMED_BY_ARN:
@@ -35,7 +38,10 @@ def on(kind: type[Entity], keys: KeysOf = lambda call: {}) -> RightCheck:
 
 
 def on_new(kind: type[Entity], *keys: KeysOf) -> RightCheck:
-    """For actions that create an entity. Since policies may depend on tags, setting any also takes the right to tag."""
+    """Return the permission check for an action that creates an entity. Each of `keys` supplies condition keys.
+
+    A call that sets tags also needs permission to tag the entity, because policies may depend on tags.
+    """
 
     def right(call: IamCall) -> None:
         arn = call.arn(kind, call.name(kind), "/" if kind is Provider else call.parameters.text("Path", "/"))
@@ -48,7 +54,7 @@ def on_new(kind: type[Entity], *keys: KeysOf) -> RightCheck:
 
 
 def on_user_or_self(call: IamCall) -> None:
-    """For actions in which the user's name is optional."""
+    """Raise `AccessDenied` unless the action is allowed on the user in `UserName`, or by default on the caller."""
     if name := call.user_name():
         _require_named(call, User, name, {})
     else:
@@ -56,23 +62,23 @@ def on_user_or_self(call: IamCall) -> None:
 
 
 def on_source(call: IamCall) -> None:
-    """For simulations of a user, group or role."""
+    """Raise `AccessDenied` unless a simulator action is allowed on the user, group or role in `PolicySourceArn`."""
     arn = call.parameters.text("PolicySourceArn")
     call.require(arn, keys_of_entity(call.account.at(User, arn) or call.account.at(Role, arn)))
 
 
 def policy_arn(call: IamCall) -> Context:
-    """The policy that is attached or detached."""
+    """Return the condition key `iam:PolicyARN` for the policy that a call attaches or detaches."""
     return {"iam:policyarn": call.parameters.text("PolicyArn")}
 
 
 def new_boundary(call: IamCall) -> Context:
-    """The permissions boundary that is set."""
+    """Return the condition key `iam:PermissionsBoundary` for the boundary that a call sets, if any."""
     return {"iam:permissionsboundary": call.parameters.text("PermissionsBoundary", "") or ()}
 
 
 def removed_tags(call: IamCall) -> Context:
-    """The tags that are removed."""
+    """Return the condition key `aws:TagKeys` for the tags that a call removes."""
     return {"aws:tagkeys": call.parameters.texts("TagKeys")}
 
 

@@ -22,7 +22,7 @@ SOURCE_IDENTITY: Final = "aws:sourceidentity"
 _NAMESPACE: Final = "https://aws.amazon.com/"
 _FLAT_TAG: Final = f"{_NAMESPACE}tags/principal_tags/"
 _Tags = dict[str, str | tuple[str]]
-"""A tag has one value, which issuers may put into a list."""
+"""The session tags in an OpenID token, by key. An issuer may wrap a tag's single value in a list."""
 
 
 class _NestedTags(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -31,7 +31,7 @@ class _NestedTags(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class _Claims(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The claims in AWS's namespace. An unknown one is refused, since it may be a restriction."""
+    """The claims of a token in AWS's namespace. An unknown claim there is refused, as it may be a restriction."""
 
     nested: _NestedTags = msgspec.field(default_factory=_NestedTags, name=f"{_NAMESPACE}tags")
     transitive: tuple[str, ...] = msgspec.field(default=(), name=f"{_NAMESPACE}tags/transitive_tag_keys")
@@ -39,7 +39,10 @@ class _Claims(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class SessionAttributes(msgspec.Struct, frozen=True):
-    """What a caller or its issuer requests. `transitive` names the tags that pass on to the next role."""
+    """The tags and the source identity that a caller or its OpenID issuer requests for a role's session.
+
+    `transitive` names the tags that pass on to the next assumed role. `source_identity` is "" if none is requested.
+    """
 
     tags: dict[str, str]
     transitive: tuple[str, ...]
@@ -47,12 +50,22 @@ class SessionAttributes(msgspec.Struct, frozen=True):
 
     @classmethod
     def of_call(cls, call: IamCall) -> "SessionAttributes":
-        """Those in the parameters. Raises InvalidInput, LimitExceeded, ValidationError."""
+        """Read the session's tags and source identity from the parameters of AssumeRole.
+
+        Raises:
+            InvalidInput: A tag key is repeated.
+            LimitExceeded: There are too many tags.
+            ValidationError: A parameter is malformed.
+        """
         return cls(call.tags(), call.parameters.texts("TransitiveTagKeys"), call.parameters.text("SourceIdentity", ""))
 
     @classmethod
     def of_claims(cls, claims: Mapping[str, object]) -> "SessionAttributes":
-        """Those in a verified token, in the nested or the flattened format. Raises InvalidIdentityToken."""
+        """Read the session's tags and source identity from a verified token, in AWS's nested or flattened format.
+
+        Raises:
+            InvalidIdentityToken: A claim in AWS's namespace is unknown or invalid.
+        """
         ours = {name: value for name, value in claims.items() if name.lower().startswith(_NAMESPACE)}
         flat = {name.removeprefix(_FLAT_TAG): ours.pop(name) for name in list(ours) if name.startswith(_FLAT_TAG)}
         try:
@@ -67,7 +80,14 @@ class SessionAttributes(msgspec.Struct, frozen=True):
             raise InvalidIdentityToken(f"The token's claims in {_NAMESPACE} are invalid: {str(error)[:300]}") from None
 
     def applied_to(self, earlier: IamSession) -> IamSession:
-        """The caller's session with these attributes and those it passes on. Raises InvalidInput, ValidationError."""
+        """Return a copy of the caller's session with these attributes, as the basis of a new role's session.
+
+        The transitive tags and the source identity of `earlier` are kept. Its other tags and context are dropped.
+
+        Raises:
+            InvalidInput: A transitive key has no tag, or a tag would replace an inherited transitive tag.
+            ValidationError: The session already has a different source identity.
+        """
         source = earlier.context.get(SOURCE_IDENTITY, self.source_identity)
         if self.source_identity not in ("", source):
             raise ValidationError("The source identity of a session cannot be changed.")

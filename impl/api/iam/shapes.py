@@ -1,4 +1,4 @@
-"""Records as the structures of AWS's service model."""
+"""Conversion of IAM records to the response structures of AWS's service model."""
 
 from impl.access.iam.records import AccessKey, Entity, ManagedPolicy, PolicyHolder, Role
 from impl.api.iam.call import IamCall
@@ -6,7 +6,7 @@ from impl.api.iam.wire import IamResult, date
 
 
 def listed(call: IamCall, entity: Entity) -> IamResult:
-    """A user, group, role or policy as lists show it."""
+    """Return the description of a user, group, role or policy for a List response, without tags or boundary."""
     arn = call.account.arn(entity)
     shape = {"Path": entity.path, **named(entity), "Arn": arn, "CreateDate": date(entity.created_s)}
     if isinstance(entity, Role):
@@ -28,7 +28,7 @@ def listed(call: IamCall, entity: Entity) -> IamResult:
 
 
 def whole(call: IamCall, entity: Entity) -> IamResult:
-    """The same with its boundary and its tags."""
+    """Return the full description of an entity for a response, including its tags and permissions boundary."""
     shape = {**listed(call, entity), "Tags": tags(entity) or None}
     if isinstance(entity, PolicyHolder) and entity.boundary:
         shape["PermissionsBoundary"] = {"PermissionsBoundaryType": "Policy", "PermissionsBoundaryArn": entity.boundary}
@@ -36,22 +36,22 @@ def whole(call: IamCall, entity: Entity) -> IamResult:
 
 
 def named(entity: Entity) -> IamResult:
-    """Only its name and its id."""
+    """Return the response fields for an entity's name and unique id, such as `UserName` and `UserId`."""
     return {f"{entity.kind.title()}Name": entity.name, f"{entity.kind.title()}Id": entity.unique_id}
 
 
 def tags(entity: Entity) -> list[dict[str, str]]:
-    """Its tags."""
+    """Return an entity's tags as a list of structures with the fields `Key` and `Value`."""
     return [{"Key": key, "Value": value} for key, value in entity.tags.items()]
 
 
 def attached(arn: str) -> IamResult:
-    """An attached policy."""
+    """Return the response fields `PolicyName` and `PolicyArn` for an attached managed policy."""
     return {"PolicyName": arn.rpartition("/")[2], "PolicyArn": arn}
 
 
 def version(policy: ManagedPolicy, version_id: str, with_document: bool = False) -> IamResult:
-    """A version of a managed policy."""
+    """Return the description of a version of a managed policy, with its text only if `with_document` is true."""
     return {
         "Document": policy.versions[version_id].document if with_document else None,
         "VersionId": version_id,
@@ -61,7 +61,7 @@ def version(policy: ManagedPolicy, version_id: str, with_document: bool = False)
 
 
 def access_key(key: AccessKey) -> IamResult:
-    """A key without its secret. `Policy` is our addition."""
+    """Return the description of an access key, without its secret. The field `Policy` is Amberio's extension."""
     return {
         "UserName": key.user or None,
         "AccessKeyId": key.name,

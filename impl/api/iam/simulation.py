@@ -24,11 +24,20 @@ from impl.api.iam.wire import IamResult
 CASES_MAX: Final = 200
 POLICIES_MAX: Final = 10
 WORK_BYTES_MAX: Final = 1024 * 1024
-"""A simulation runs on the event loop, and may compare all its policies with each case and each value of a key."""
+"""The limit on a simulation's work: policy bytes, times cases, times the most values of any condition key.
+
+The limit is needed because a simulation runs on the event loop.
+"""
 
 
 def simulate(call: IamCall) -> IamResult:
-    """SimulatePrincipalPolicy, SimulateCustomPolicy."""
+    """Evaluate each requested action on each requested resource, and return a page of the decisions.
+
+    This function handles SimulatePrincipalPolicy and SimulateCustomPolicy.
+
+    Raises:
+        InvalidInput: The simulation has no cases or is too large, or `ResourceOwner` is malformed.
+    """
     parameters, principal = call.parameters, _principal(call)
     if boundary := _policies(call, "PermissionsBoundaryPolicyInputList"):
         principal = replace(principal, limits=(Limit(BOUNDARY, boundary),))
@@ -51,7 +60,10 @@ def simulate(call: IamCall) -> IamResult:
 
 
 def context_keys(call: IamCall) -> IamResult:
-    """GetContextKeysForPrincipalPolicy, GetContextKeysForCustomPolicy."""
+    """Return the sorted names of the condition keys that the supplied policies, and any named entity's, use.
+
+    This function handles GetContextKeysForPrincipalPolicy and GetContextKeysForCustomPolicy.
+    """
     statements = (statement for policy in _principal(call).all_policies for statement in policy.statements)
     return {"ContextKeyNames": sorted({key for statement in statements for key in statement.keys})}
 

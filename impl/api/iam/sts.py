@@ -45,12 +45,12 @@ if TYPE_CHECKING:
 HOUR_S: Final = 3600
 SESSION_S_MIN: Final = 900
 CHAIN_MAX: Final = 8
-"""How many roles a session may have assumed, one after the other."""
+"""The maximum number of roles that can be assumed in a chain, each with the session of the previous one."""
 _ROLE_ARN: Final = re.compile(r"arn:aws:iam::([0-9]{12}):role/.+")
 
 
 class Sts:
-    """The actions of STS on one node. `issuers` are the URLs that web identities may come from."""
+    """The handlers of the STS actions. `issuers` are the URLs of the OpenID issuers whose tokens may be accepted."""
 
     def __init__(self, directory: Directory, issuers: tuple[str, ...], issuer_client: IssuerClient) -> None:
         self._directory = directory
@@ -58,12 +58,15 @@ class Sts:
         self._issuer_client = issuer_client
 
     async def caller_identity(self, call: IamCall) -> IamResult:
-        """GetCallerIdentity, which needs no permission."""
+        """Return the caller's user id, account id and ARN (GetCallerIdentity). No permission is needed."""
         caller = call.identity.principal
         return {"UserId": caller.context["aws:userid"], "Account": account_id(caller.account), "Arn": caller.arn}
 
     async def key_account(self, call: IamCall) -> IamResult:
-        """GetAccessKeyInfo. As in AWS, it does not say whether a key of IAM exists."""
+        """Return the id of the account to which an access key id belongs (GetAccessKeyInfo).
+
+        As in AWS, the result does not show whether an IAM key exists.
+        """
         call.require("*")
         key_id = call.parameters.text("AccessKeyId")
         in_file = self._directory.ring.keys.find(key_id)
@@ -72,7 +75,10 @@ class Sts:
         return {"Account": id_}
 
     async def decode(self, call: IamCall) -> IamResult:
-        """DecodeAuthorizationMessage, for the resource's owner and for operators."""
+        """Return the explanation in the reference of a denied request (DecodeAuthorizationMessage).
+
+        Only callers in the account that owns the denied resource, and operators, may decode the reference.
+        """
         call.require("*")
         try:
             denial = open_reference(self._directory.keys.keys, call.parameters.text("EncodedMessage"))
@@ -83,11 +89,15 @@ class Sts:
         return {"DecodedMessage": msgspec.json.encode(denial).decode()}
 
     async def session_token(self, call: IamCall) -> IamResult:
-        """GetSessionToken, which needs no permission."""
+        """Issue temporary credentials for the caller's long-term key (GetSessionToken). No permission is needed."""
         return await self._issue(call, call.account, await self._of_long_term_key(call), _token_duration_s(call))
 
     async def federation_token(self, call: IamCall) -> IamResult:
-        """GetFederationToken: what both the caller and the given policies may do; without any, nothing."""
+        """Issue temporary credentials for a federated user (GetFederationToken).
+
+        The session may do only what both the caller and the supplied policies allow. Without policies, it may do
+        nothing.
+        """
         name = call.parameters.text("Name")
         arn = sts_arn(call.account.name, f"federated-user/{name}")
         for action in (call.action, "sts:TagSession") if call.tags() else (call.action,):
@@ -103,7 +113,12 @@ class Sts:
         return {**await self._issue(call, call.account, session, _token_duration_s(call)), "FederatedUser": user}
 
     async def assume_role(self, call: IamCall) -> IamResult:
-        """AssumeRole. The trust policy binds root keys, too."""
+        """Issue temporary credentials for a role (AssumeRole).
+
+        Raises:
+            AccessDenied: The role does not exist, or the caller may not assume it. Even root keys need the trust
+                policy's permission.
+        """
         parameters, earlier = call.parameters, await self._directory.session_of(call.identity)
         account = await self._account_of_role(call)
         requested = SessionAttributes.of_call(call)
@@ -113,7 +128,10 @@ class Sts:
         return await self._assume(call, account, role, session)
 
     async def assume_role_with_web_identity(self, call: IamCall) -> IamResult:
-        """AssumeRoleWithWebIdentity, which needs no key."""
+        """Issue temporary credentials for a role in exchange for an OpenID token (AssumeRoleWithWebIdentity).
+
+        The request needs no access key. The role's trust policy must allow the token's provider and claims.
+        """
         account = await self._account_of_role(call)
         web = await self._issuers.verify(call.parameters.text("WebIdentityToken"), account)
         arn = account.arn(web.provider)
@@ -166,7 +184,10 @@ class Sts:
 
 
 def _trusting(call: IamCall, account: Account, caller: Principal, more: Context, session: IamSession) -> Role:
-    """The requested role, if the caller may assume it for this session. A role that does not exist trusts nobody."""
+    """Return the role in the parameter `RoleArn`, or raise `AccessDenied` if the caller may not assume it.
+
+    A role that does not exist is refused in the same way.
+    """
     arn = call.parameters.text("RoleArn")
     role = account.at(Role, arn)
     trust = None if role is None else bound(parse_trust, role.trust, "the role's trust policy", role.trust_bindings)
@@ -199,7 +220,7 @@ def _limits(call: IamCall, account: Account) -> tuple[SessionPolicies, ...]:
 
 
 def _token_duration_s(call: IamCall) -> int:
-    """As in AWS, the account itself gets an hour at most."""
+    """Return the requested session duration, 12 hours by default. As in AWS, an account's own key gets at most one."""
     duration_s = call.parameters.number("DurationSeconds", 12 * HOUR_S, SESSION_S_MIN, 36 * HOUR_S)
     return min(duration_s, HOUR_S) if call.identity.principal.policies is None else duration_s
 

@@ -22,14 +22,22 @@ from impl.services.stores import is_hidden, require_all_logs, walk_stores
 
 
 class Tenants:
-    """The actions on tenants. Except in `list_all`, the account of a call is the tenant's."""
+    """The handlers of the actions on tenants, the accounts that operators create at run time.
+
+    Except in `list_all`, `call.account` is the tenant's account, not the caller's.
+    """
 
     def __init__(self, node: TieredNode, directory: Directory) -> None:
         self._node = node
         self._directory = directory
 
     async def create(self, call: IamCall) -> IamResult:
-        """CreateTenant, with its first key."""
+        """Create a tenant, and return it with its first access key and secret (CreateTenant).
+
+        Raises:
+            EntityAlreadyExists: The name is or was in use, or a bucket or role refers to it and `AcceptGrants` is not
+                set.
+        """
         name, file = call.account.name, self._directory.ring.keys
         if call.account.find(Tenant, name) or file.find(name) or file.account_with_id(account_id(name)):
             raise EntityAlreadyExists(f"An account or key named {name} already exists.")
@@ -48,14 +56,21 @@ class Tenants:
         return {"Tenant": _shape(tenant), **keys.add(call, None)}
 
     async def update(self, call: IamCall) -> IamResult:
-        """UpdateTenant: while it is Inactive, none of its keys and sessions is valid."""
+        """Suspend or reactivate a tenant, and return its description (UpdateTenant).
+
+        While the tenant's status is "Inactive", none of its keys and sessions is valid.
+        """
         tenant = call.account.get(Tenant, call.account.name)
         tenant = replace(tenant, is_suspended=call.parameters.text("Status") == "Inactive")
         call.put(tenant)
         return {"Tenant": _shape(tenant)}
 
     async def delete(self, call: IamCall) -> IamResult:
-        """DeleteTenant, with its own keys. Raises DeleteConflict while it has anything else."""
+        """Delete a tenant and its own access keys (DeleteTenant). The name can never be used again.
+
+        Raises:
+            DeleteConflict: The tenant still has buckets, users, groups, roles, policies or providers.
+        """
         tenant = call.account.get(Tenant, call.account.name)
         if left := call.account.every(Entity):
             raise DeleteConflict(f"The tenant still has the {left[0].kind} {left[0].name}; delete that first.")
@@ -66,7 +81,7 @@ class Tenants:
         return {}
 
     async def list_all(self, call: IamCall) -> IamResult:
-        """ListTenants."""
+        """Return a page of the cluster's tenants, including suspended ones (ListTenants)."""
         revisions = [await self._directory.accounts.read(id_) async for id_ in self._account_ids()]
         found = (revision.account.find(Tenant, revision.account.name) for revision in revisions if revision)
         return call.page("Tenants", ((tenant.name, tenant) for tenant in found if tenant), _shape)
@@ -83,7 +98,10 @@ class Tenants:
                 raise DeleteConflict(f"The tenant still owns the bucket {name}{hidden}; delete or transfer it.")
 
     async def _reference_to(self, account: str) -> str | None:
-        """A bucket or role that names an account. One that was removed from the keys file leaves no other trace."""
+        """Return a description of a bucket or role that refers to an account name, or None if there is none.
+
+        Such references may be the only trace of an account that was removed from the credentials file.
+        """
         async for holder, path, _ in walk_stores(self._node, buckets.START):
             name, head = path.removeprefix(buckets.START), await holder.head(path)
             if head is not None and not head.deleted and _bucket_names(buckets.of_head(name, head), account):

@@ -22,15 +22,18 @@ from impl.base.environment import Clock
 from impl.config.apis import is_secure
 
 ALGORITHMS: Final = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA")
-"""Only asymmetric ones: with HMAC, the issuer's public key would do as the secret."""
+"""The accepted signature algorithms. HMAC is excluded, as the issuer's public key could be used as its secret."""
 KEYS_KEPT_S: Final = 300.0
 FETCH_EVERY_S_MIN: Final = 5.0
-"""Anybody can send a token with an unknown key id, and must not be able to flood the issuer that way."""
+"""The minimum interval between attempts to fetch an issuer's keys.
+
+Anybody can send a token with an unknown key id, and must not be able to flood the issuer in that way.
+"""
 SKEW_S: Final = 60
 
 
 class WebIdentity(msgspec.Struct, frozen=True):
-    """A verified token. `claims` are condition keys such as `issuer.example:sub`."""
+    """The contents of a verified OpenID token. `claims` is keyed by condition key, such as `issuer.example:sub`."""
 
     provider: Provider
     subject: str
@@ -40,7 +43,7 @@ class WebIdentity(msgspec.Struct, frozen=True):
 
 
 class _Times(msgspec.Struct, frozen=True):
-    """When a token is valid. PyJWT would compare these with the system's clock, not with the node's."""
+    """The claims that say when a token is valid. PyJWT cannot check them, as it does not use the node's `Clock`."""
 
     exp: float
     nbf: float = 0
@@ -63,7 +66,7 @@ class _Published:
 
 
 class Issuers:
-    """The issuers at the `allowed` URLs."""
+    """The verifier of OpenID tokens from the issuers at the URLs in `allowed`, with a cache of their public keys."""
 
     def __init__(self, allowed: tuple[str, ...], clock: Clock, client: IssuerClient) -> None:
         self._client = client
@@ -72,7 +75,13 @@ class Issuers:
         self._published: defaultdict[str, _Published] = defaultdict(_Published)
 
     async def verify(self, token: str, account: Account) -> WebIdentity:
-        """Verify a token for an account. Raises InvalidIdentityToken, ExpiredTokenException, IDPCommunicationError."""
+        """Verify an OpenID token against the providers that an account has registered, and return its contents.
+
+        Raises:
+            InvalidIdentityToken: The issuer, audience, signature or claims are not acceptable.
+            ExpiredTokenException: The token has expired.
+            IDPCommunicationError: The issuer's public keys could not be fetched.
+        """
         try:
             url = str(jwt.decode(token, options={"verify_signature": False}).get("iss"))
             provider = account.find(Provider, provider_name(url))
@@ -126,7 +135,10 @@ async def _fetch(client: IssuerClient, url: str) -> dict[str, Any]:
 
 
 def _as_keys(provider: Provider, claims: dict[str, Any]) -> Context:
-    """Keys are case-insensitive. So claims in lower case come last, and `SUB` cannot replace `sub`."""
+    """Return a token's claims as lower-case condition keys of the form `provider:claim`.
+
+    If claims differ only in case, the lower-case one wins, so that `SUB` cannot replace `sub`.
+    """
     return {
         f"{provider.name}:{name}".lower(): tuple(map(_text, value)) if isinstance(value, list) else _text(value)
         for name, value in sorted(claims.items())

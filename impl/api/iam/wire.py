@@ -14,7 +14,7 @@ from impl.api.s3.wire import xml
 from impl.api.s3.wire.text import xml_text
 
 IamResult = Mapping[str, object]
-"""A structure of AWS's service model. Members that are None are left out."""
+"""A response structure of AWS's service model, by member name. Members that are None are not sent."""
 
 PARAMETERS_MAX: Final = 1000
 _NAMESPACES: Final = {
@@ -52,12 +52,15 @@ _FORMS: Final = {
     }.items()
     for name in names.split()
 }
-"""What each parameter must look like, as in AWS's service model."""
+"""The regular expression that each parameter's value must match, by name, as in AWS's service model."""
 _ANY_OTHER: Final = ".{1,2048}"
 
 
 class Parameters:
-    """The parameters of a call. Each method raises ValidationError for one that is missing or malformed."""
+    """The form parameters of an IAM or STS call, with a record of which ones have been read.
+
+    The methods that read a value raise `ValidationError` if it is malformed, or if it is required and missing.
+    """
 
     def __init__(self, given: Mapping[str, str]) -> None:
         self._given = given
@@ -65,7 +68,11 @@ class Parameters:
 
     @classmethod
     def parse(cls, query: str, body: bytes) -> "Parameters":
-        """The parameters in the URL and in the body, without those of a presigned URL's signature."""
+        """Parse the parameters in a query string and a form body, omitting the `X-Amz-` ones of a presigned URL.
+
+        Raises:
+            ValidationError: The form is not UTF-8, has too many fields, or repeats a parameter.
+        """
         try:
             form = f"{query}&{body.decode()}"
             pairs = parse_qsl(form, keep_blank_values=True, errors="strict", max_num_fields=PARAMETERS_MAX)
@@ -76,11 +83,18 @@ class Parameters:
         return cls({name: value for name, value in pairs if not name.startswith("X-Amz-")})
 
     def shown(self, endings: tuple[str, ...]) -> str:
-        """The parameters with these suffixes, for a log. They do not count as read."""
+        """Return "name=value" text for a log, for the parameters whose names have one of these endings.
+
+        The parameters are not marked as read.
+        """
         return " ".join(f"{name}={value[:200]}" for name, value in self._given.items() if name.endswith(endings))
 
     def text(self, name: str, default: str | None = None) -> str:
-        """A parameter; without a `default` it is required."""
+        """Return the value of a parameter, or `default` if it is absent.
+
+        Raises:
+            ValidationError: The value is malformed, or it is absent and `default` is None.
+        """
         self._read.add(name)
         if name not in self._given:
             if default is None:
@@ -89,34 +103,43 @@ class Parameters:
         return checked(name, self._given[name])
 
     def number(self, name: str, default: int, low: int, high: int) -> int:
-        """A whole number between `low` and `high`."""
+        """Return an integer parameter, or `default`. Raise `ValidationError` unless it is from `low` to `high`."""
         text = self.text(name, str(default))
         if not re.fullmatch("[0-9]{1,9}", text) or not low <= int(text) <= high:
             raise ValidationError(f"The value {text[:64]!r} of {name} must be between {low} and {high}.")
         return int(text)
 
     def flag(self, name: str) -> bool:
-        """A Boolean that is false by default."""
+        """Return whether a Boolean parameter is "true". An absent parameter is false."""
         return self.text(name, "false") == "true"
 
     def members(self, name: str, field: str = "") -> Iterator[str]:
-        """The parameter names of a list's members; for structures, `field` is one that each of them has."""
+        """Yield the parameter names of a list's members: "NAME.member.1", "NAME.member.2" and so on.
+
+        For a list of structures, `field` must be a field that every member has, with its leading dot, such as ".Key".
+        """
         if self._given.get(name) == "":  # how SDKs send an empty list
             self._read.add(name)
         return takewhile(lambda member: member + field in self._given, (f"{name}.member.{at}" for at in count(1)))
 
     def texts(self, name: str, field: str = "") -> tuple[str, ...]:
-        """A list of strings, or one `field` (with its leading dot) of a list of structures."""
+        """Return the values of a list parameter, or () if it is absent.
+
+        For a list of structures, `field` selects the field to return, with its leading dot, such as ".arn".
+        """
         return tuple(self.text(member + field) for member in self.members(name, field))
 
     def refuse_unread(self) -> None:
-        """No parameter is accepted and ignored, since it may be a restriction."""
+        """Raise `ValidationError` if any parameter has not been read.
+
+        A parameter is never silently ignored, because the client may intend it as a restriction.
+        """
         if unread := sorted(self._given.keys() - self._read):
             raise ValidationError(f"The parameter {unread[0][:80]} is not offered for this action; nothing was done.")
 
 
 def checked(name: str, value: str) -> str:
-    """The value, if a parameter of this name may have it. Raises ValidationError."""
+    """Return `value` unchanged if it is well-formed for the parameter `name`, or raise `ValidationError`."""
     form = _FORMS.get(re.sub(r"\.member\.\d+$", "", name).rpartition(".")[2], _ANY_OTHER)
     if not re.fullmatch(form, value):
         raise ValidationError(f"The value {value[:64]!r} of {name} must match the pattern {form}")
@@ -124,17 +147,17 @@ def checked(name: str, value: str) -> str:
 
 
 def date(at_s: int) -> str:
-    """Seconds since the epoch as `2009-10-12T17:50:30Z`."""
+    """Format seconds since 1970 as a UTC time such as `2009-10-12T17:50:30Z`."""
     return f"{datetime.fromtimestamp(at_s, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
 def as_xml(service: str, root: str, result: IamResult) -> bytes:
-    """A whole response."""
+    """Encode a response as an XML document with the element `root`, in the namespace of "iam" or "sts"."""
     return xml.document_of(root, _content(root, result), _NAMESPACES[service])
 
 
 def as_json(result: IamResult) -> bytes:
-    """A result in the shape that boto3 gives it, but with policies as text."""
+    """Encode a result as JSON in the shape that boto3 returns, except that policy documents remain text."""
     return msgspec.json.encode(_present(result))
 
 

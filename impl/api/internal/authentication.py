@@ -21,13 +21,13 @@ from impl.base.requester import is_account
 from impl.cluster.secret import CHALLENGE, PROOF, Secret
 
 ACCOUNT: Final = "/nodes"
-"""Under this name, other nodes have a share of their own in the budgets."""
+"""The pseudo-account for requests from other nodes, which gives them their own share of resource budgets."""
 GOOD_S: Final = 60.0
 SPENT_MAX: Final = 100_000
 
 
 class NodesOnly:
-    """Guards the operations of one node that are only for other nodes and operators."""
+    """A guard that admits only callers that prove knowledge of the cluster secret: other nodes and operators."""
 
     def __init__(self, secret: Secret, clock: Clock, random: Random) -> None:
         self._secret = secret
@@ -41,7 +41,11 @@ class NodesOnly:
         return (self._random.token() + self._random.token()).encode()
 
     def guarded(self, handle: Handler) -> Handler:
-        """Wraps `handle`: it runs only if the caller has proved the secret, and the body matches the proof."""
+        """Return a handler that calls `handle` only if the request proves knowledge of the cluster secret.
+
+        Any other request gets status 403 with a new challenge. The handler reads the whole body into `request.body`
+        first, and raises DigestMismatch if it is not the body that was signed.
+        """
 
         async def checked(request: Request) -> Response:
             try:
@@ -59,7 +63,10 @@ class NodesOnly:
         return checked
 
     def proved(self, request: Request, response: Response) -> Response:
-        """The response with a proof that the intended node sent it, unaltered, in reply to this request."""
+        """Return the response with a header that proves that this node sent it, unaltered, for this request.
+
+        The request must have passed `guarded`, and the response's body must be bytes.
+        """
         assert isinstance(response.body, bytes)
         received = (request.headers[name].decode("latin-1") for name in (CHALLENGE, PROOF))
         secret = self._secret.proved_by(request.method, _target(request), request.headers)
@@ -67,12 +74,17 @@ class NodesOnly:
         return msgspec.structs.replace(response, headers=(*response.headers, (PROOF.decode(), proof)))
 
     def _challenge(self) -> str:
-        """A new challenge. Nothing is stored until it is used, so anyone can request any number of them."""
+        """Return a new challenge. Nothing is stored until it is used, so anyone may request any number of them."""
         text = f"{int(self._clock.monotonic_s() * 1000)}.{self._random.token()}"
         return f"{text}.{self._mac(text)}"
 
     def _spend(self, challenge: str) -> None:
-        """Use up a challenge. Raises Unauthorised if it is not ours, too old or used, Overloaded at SPENT_MAX."""
+        """Validate a challenge, and mark it as used.
+
+        Raises:
+            Unauthorised: This process did not issue the challenge, or it has expired or was used before.
+            Overloaded: SPENT_MAX challenges were used within GOOD_S seconds.
+        """
         text, _, mac = challenge.rpartition(".")
         now_s = self._clock.monotonic_s()
         if not hmac.compare_digest(mac.encode(), self._mac(text).encode()):

@@ -1,7 +1,7 @@
 """Cluster membership, under /internal/v1: the configuration for joining nodes, and draining (A6, R2, O3).
 
-For callers that know the cluster secret. The node proves that it knows the secret too: each response carries a proof
-over its body.
+Callers must know the cluster secret. The node proves that it knows the secret too: each response carries a proof over
+its body.
 """
 
 from collections.abc import Callable
@@ -26,7 +26,7 @@ log = structlog.get_logger(__name__)
 
 
 class Drainable(Protocol):
-    """The flag that a drain sets: whether the node declines new work."""
+    """A node that can be drained. Setting `draining` to true diverts new work to other nodes."""
 
     draining: bool
 
@@ -36,7 +36,7 @@ class DrainRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class DrainResponse(msgspec.Struct, frozen=True):
-    """`requests` counts the other requests in progress on the node."""
+    """A node's drain status. `requests` counts the requests in progress there, apart from this one."""
 
     node_id: str
     draining: bool
@@ -44,9 +44,13 @@ class DrainResponse(msgspec.Struct, frozen=True):
 
 
 class MembershipApi:
-    """`shared` makes what is sent to a joining node (impl/server/configuration.py), if that is in the `membership`.
+    """The internal operations that send the cluster's configuration to joining nodes, and that drain this node.
 
-    `drainable` is this node. `in_flight` returns the number of requests in progress, including the current one.
+    Args:
+        membership: Returns the current membership. A joining node must already be in it.
+        shared: Builds the document that a joining node receives (impl/server/configuration.py).
+        drainable: This node.
+        in_flight: Returns the number of requests in progress, including the current one.
     """
 
     def __init__(
@@ -66,19 +70,23 @@ class MembershipApi:
         self._nodes_only = nodes_only
 
     def routes(self) -> tuple[Route, ...]:
-        """The routes of these operations."""
+        """Return the routes for joining and for draining."""
         drain = {"GET": self._operation("drain_status", self.status), "POST": self._operation("drain", self.drain)}
         return (*self.routes_of_joining(), Route(DRAIN, drain))
 
     def routes_of_joining(self) -> tuple[Route, ...]:
-        """The routes that a joining node may need before this node serves clients."""
+        """Return the routes that a joining node may need even before this node serves clients."""
         return (Route(CLUSTER, {"GET": self._operation("cluster", self.cluster)}),)
 
     def _operation(self, name: str, handle: Handler) -> Operation:
         return Operation(f"internal_{name}", self._nodes_only.guarded(handle))
 
     async def cluster(self, request: Request) -> Response:
-        """The cluster's record and configuration, for one of its nodes."""
+        """Respond with the cluster's record and configuration, for the node named by the query argument `node`.
+
+        Raises:
+            InvalidArgument: That node is not a member of the cluster.
+        """
         node_id = arguments.query_arguments(request.query).get("node", "")
         membership = self._membership()
         if node_id not in membership.present:
@@ -89,16 +97,16 @@ class MembershipApi:
         return self._nodes_only.proved(request, json_response(200, self._shared(membership)))
 
     async def status(self, request: Request) -> Response:
-        """Whether this node is draining, and how many requests are still in progress."""
+        """Respond with whether this node is draining, and how many other requests are still in progress."""
         status = DrainResponse(self._node_id, self._drainable.draining, max(0, self._in_flight() - 1))
         return self._nodes_only.proved(request, json_response(200, status))
 
     async def drain(self, request: Request) -> Response:
-        """Start or stop draining this node. A restart also ends it.
+        """Start or stop draining this node, as the JSON body says, and respond with the drain status.
 
-        A draining node still serves requests and votes, and keeps its slots, unlike one that leaves. But it reports
+        A draining node still serves requests and votes, and keeps its slots, unlike a node that leaves. But it reports
         itself unhealthy to load balancers, other nodes list it last (`slots/resolve`), and another replica takes over
-        the work that a single node does for a slot.
+        the work that a single node does for a slot. A restart also ends a drain.
         """
         assert isinstance(request.body, bytes)
         message = arguments.json_body(request.body, DrainRequest)

@@ -26,7 +26,11 @@ HEX: Final = re.compile(r"[0-9a-f]{1,4}")
 
 
 class HeadRecord(msgspec.Struct, frozen=True):
-    """A replica's own record of a path. Ballots are [round, node id] or null. `kind` is null if never written."""
+    """A replica's own record of a path.
+
+    Each ballot is [round, node id], or null. `kind` is "meta" for a live head, "tombstone" for a deleted path, and null
+    for a path that was never written.
+    """
 
     path: str
     slot_id: int
@@ -77,9 +81,11 @@ class RepairRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class RepairResponse(msgspec.Struct, frozen=True):
-    """`repaired_objects`: paths that were behind the source and have caught up, or would with `dry_run`.
+    """The result of repairing a slot from another replica, the source.
 
-    `skipped_objects`: paths that were not behind."""
+    `repaired_objects` counts the paths that were behind the source and have caught up, or would have in a dry run.
+    `skipped_objects` counts the explicitly requested paths that were not behind.
+    """
 
     slot_id: int
     repaired_objects: int
@@ -88,7 +94,7 @@ class RepairResponse(msgspec.Struct, frozen=True):
 
 
 class InternalApi:
-    """The internal API, on this node's own store."""
+    """The internal operations that inspect and repair this node's own heads and parts."""
 
     def __init__(
         self, replica: ReplicaOperations, healer: HealerOperations, nodes_only: NodesOnly, total_slots: int
@@ -99,7 +105,7 @@ class InternalApi:
         self._total_slots = total_slots
 
     def routes(self) -> tuple[Route, ...]:
-        """The routes of these operations."""
+        """Return the routes below `/internal/v1/slots`, all of which require the cluster secret."""
         slot = PREFIX + r"/slots/[^/]+"
 
         def route(name: str, method: str, handle: Handler) -> dict[str, Operation]:
@@ -115,7 +121,12 @@ class InternalApi:
         )
 
     async def head(self, request: Request) -> Response:
-        """This replica's own record of a path, without asking other replicas."""
+        """Respond with this replica's own record of a path, without asking other replicas.
+
+        Raises:
+            InvalidArgument: The path is not in the slot that the URL names.
+            NeverWritten: This replica has no record of the path.
+        """
         slot, rest = self._slot(request)
         path = arguments.raw_path(rest.removeprefix("heads/"))
         if slot_of(path, self._total_slots) != slot:
@@ -127,7 +138,11 @@ class InternalApi:
         return json_response(200, _record(path, slot, register))
 
     async def put_part(self, request: Request) -> Response:
-        """Store one part. Raises DigestMismatch if the body does not match its digest."""
+        """Store the request's body as a part on this node. Respond with 201, or with 200 if the part existed.
+
+        Raises:
+            DigestMismatch: The body does not have the SHA-256 that the URL names.
+        """
         slot, rest = self._slot(request)
         digest = _digest(rest)
         assert isinstance(request.body, bytes)
@@ -137,7 +152,7 @@ class InternalApi:
         return json_response(200 if reused else 201, PartStored(digest, len(request.body), reused))
 
     async def get_part(self, request: Request) -> Response:
-        """The bytes of one part, checked against its digest."""
+        """Respond with the bytes of a part, checked against its digest. Raise NeverWritten if this node lacks it."""
         slot, rest = self._slot(request)
         digest = _digest(rest)
         part = await self._replica.get_part(slot, digest)
@@ -146,7 +161,11 @@ class InternalApi:
         return Response(200, (("Content-Type", "application/octet-stream"),), part, len(part))
 
     async def slotlets(self, request: Request) -> Response:
-        """Digests of the slot's heads, grouped by hash prefix. Groups with equal digests need no comparison."""
+        """Respond with a digest for each group of a slot's heads whose path hashes share a prefix.
+
+        The query argument `prefix_len` gives the number of hex digits, from 1 to 4. Two replicas need not compare the
+        heads of a group whose digests are equal.
+        """
         slot, _ = self._slot(request)
         text = arguments.query_arguments(request.query).get("prefix_len", "2")
         if text not in ("1", "2", "3", "4"):
@@ -156,7 +175,7 @@ class InternalApi:
         return json_response(200, SlotletsResponse(slot, int(text), items))
 
     async def heads(self, request: Request) -> Response:
-        """The heads under the given hash prefixes, by path."""
+        """Respond with a summary of each head in a slot whose path hash has one of the prefixes in the JSON body."""
         slot, _ = self._slot(request)
         assert isinstance(request.body, bytes)
         message = arguments.json_body(request.body, HeadsRequest)
@@ -168,7 +187,10 @@ class InternalApi:
         return json_response(200, HeadsResponse(slot, heads))
 
     async def repair(self, request: Request) -> Response:
-        """Adopt what another node has accepted in the slot, for the given paths, or for all if `paths` is empty."""
+        """Copy the heads of a slot that this replica has missed from another node, and respond with the counts.
+
+        The body is a `RepairRequest`. If its `paths` is empty, the whole slot is repaired.
+        """
         slot, _ = self._slot(request)
         assert isinstance(request.body, bytes)
         message = arguments.json_body(request.body, RepairRequest)
@@ -185,7 +207,7 @@ class InternalApi:
         return json_response(200, RepairResponse(slot, repaired, skipped, found.errors))
 
     def _slot(self, request: Request) -> tuple[int, str]:
-        """The slot number in the URL, and the rest of the path after it."""
+        """Return the slot number in the URL and the rest of the path. Raise InvalidArgument for a bad number."""
         text, _, rest = request.path.removeprefix(f"{PREFIX}/slots/").partition("/")
         if not is_number(text, 0, self._total_slots - 1):
             raise InvalidArgument(f"the slot is {text[:80]!r}; use 0 to {self._total_slots - 1}")

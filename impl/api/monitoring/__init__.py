@@ -1,1 +1,1 @@
-"""What monitoring systems read: health checks, metrics and spans."""
+"""The interfaces for monitoring systems: health checks, metrics and spans."""

@@ -1,6 +1,7 @@
-"""`/_health` and `/_ready`: one list of checks for two questions, whether to restart a node and whether to use it.
+"""The liveness probe `/_health` and the readiness probe `/_ready`, which report the same list of checks.
 
-The checks read what the node already knows. They touch neither disk nor network, so they answer when those hang.
+Liveness decides whether to restart a node, and readiness whether to send it requests. The checks read only what the
+node already knows. They touch neither disk nor network, so they respond even when those hang.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -24,11 +25,15 @@ READY: Final = "/_ready"
 Status = Literal["healthy", "degraded", "unhealthy"]
 _WORST_LAST: Final[tuple[Status, ...]] = ("healthy", "degraded", "unhealthy")
 Checks = Mapping[str, tuple[Callable[[], str | None], Status]]
-"""By name: a function that returns what is wrong, if anything, and the status in that case."""
+"""A set of health checks, by name.
+
+Each value pairs a function with the status to report if it finds a problem. The function returns a description of the
+problem, or None or "" if there is none.
+"""
 
 
 class Checked(msgspec.Struct, frozen=True):
-    """The result of one check. `message` is what is wrong, or ""."""
+    """The result of one health check. `message` describes the problem, or is "" if there is none."""
 
     name: str
     status: Status
@@ -37,7 +42,7 @@ class Checked(msgspec.Struct, frozen=True):
 
 
 class HealthReport(msgspec.Struct, frozen=True):
-    """`status` is the worst of the checks."""
+    """The results of all health checks of a node. `status` is the worst status among them."""
 
     status: Status
     timestamp: datetime
@@ -45,32 +50,38 @@ class HealthReport(msgspec.Struct, frozen=True):
 
 
 class HealthApi(Collector):
-    """Serves these checks, also as a metric."""
+    """The handlers of `/_health` and `/_ready`, and the Prometheus collector of the same checks."""
 
     def __init__(self, checks: Checks, clock: Clock) -> None:
         self._checks = checks
         self._clock = clock
 
     def routes(self) -> tuple[Route, ...]:
-        """Both routes. They have the name of `healthz`, so that one setting opens or closes all three."""
+        """Return the routes of `/_health` and `/_ready`.
+
+        They share their operation name with `healthz`, so that one setting controls access to all three.
+        """
         return _route(LIVE, self._live), _route(READY, self._ready)
 
     def report(self) -> HealthReport:
-        """Run all checks."""
+        """Run all health checks, and return their results."""
         checks = [self._check(name) for name in self._checks]
         status = max((check.status for check in checks), key=_WORST_LAST.index)
         return HealthReport(status, datetime.fromtimestamp(self._clock.now_ms() / 1000, UTC), checks)
 
     def is_ready(self) -> bool:
-        """Should clients use this node?"""
+        """Return whether clients should use this node, which is so unless a check reports "unhealthy"."""
         return self.report().status != "unhealthy"
 
     def collect(self) -> Iterator[Metric]:
-        """The checks, for Prometheus."""
+        """Yield a metric that is 1 for each failing health check, and 0 for each passing one."""
         yield metrics.CHECK_FAILING.by({(each.name,): float(each.status != "healthy") for each in self.report().checks})
 
     async def _live(self, request: Request) -> Response:
-        """Always 200: a restart cures none of the checks, and restarting a node without a quorum prolongs that."""
+        """Respond with the health report, always with status 200.
+
+        A restart fixes none of the checks, and restarting a node that lacks a quorum only prolongs the outage.
+        """
         return json_response(200, self.report())
 
     async def _ready(self, request: Request) -> Response:
@@ -86,7 +97,10 @@ class HealthApi(Collector):
 
 
 def checks_of(node: TieredNode) -> Checks:
-    """The checks of a running node. Anybody may see them, so they name no path, and not the origin."""
+    """Return the health checks of a running node.
+
+    Their messages may be public, so they reveal neither paths nor the location of the origin.
+    """
 
     def peers() -> str:
         return ", ".join(f"{each.node_id} is {each.status}" for each in node.members() if each.status != "healthy")

@@ -28,7 +28,7 @@ from impl.config.monitoring import HEALTH
 from impl.host.freed_memory import resident_bytes
 
 UNINITIALISED: Final = "uninitialised"
-"""The operation of any request to a node that still waits for the others."""
+"""The operation name under which requests are counted while a new node still waits for the other nodes."""
 SLOW_S: Final = 1.0
 DELAY_PROBE_S: Final = 0.5
 METRICS: Final = "/_metrics"
@@ -38,7 +38,7 @@ log = structlog.get_logger(__name__)
 
 
 class Series(metrics.Distribution):
-    """Requests of one operation and status: their latencies, and the bytes of both bodies."""
+    """The latency histogram and the body byte counts of the requests with one operation and status."""
 
     __slots__ = ("received_bytes", "sent_bytes")
 
@@ -49,7 +49,11 @@ class Series(metrics.Distribution):
 
 
 class HttpMetrics(Collector):
-    """Counts answered requests. Logs failed and slow ones, and every `log_every`-th (0: no others)."""
+    """The collector that counts finished HTTP requests, and logs some of them.
+
+    Slow requests and those with a 5xx status are always logged. Of the others, one in `log_every` is logged, or none if
+    that is 0.
+    """
 
     def __init__(self, log_every: int = 0) -> None:
         self.log_every(log_every)
@@ -57,11 +61,11 @@ class HttpMetrics(Collector):
         self._errors: dict[tuple[str, str], int] = {}
 
     def log_every(self, count: int) -> None:
-        """From now on, log every `count`-th request; 0: only failed and slow ones."""
+        """Log one in `count` ordinary requests from now on. If it is 0, log only failed and slow requests."""
         self._log_every = self._until_log = count
 
     def responded(self, request: Request, operation: str, status: int, latency_s: float, sent_bytes: int) -> None:
-        """Record a finished request (`Observer` of the HTTP layer)."""
+        """Count a finished request, end its span, and log it if it failed, was slow or is sampled."""
         series = self._series.get((operation, status))
         if series is None:
             series = self._series[operation, status] = Series()
@@ -97,7 +101,7 @@ class HttpMetrics(Collector):
         )
 
     def collect(self) -> Iterator[Metric]:
-        """The HTTP metric families."""
+        """Yield the metrics of HTTP latencies, body bytes and S3 errors."""
         times = {(operation, str(status)): series for (operation, status), series in self._series.items()}
         yield metrics.HTTP_REQUEST_SECONDS.by(times)
         received, sent = Counter[tuple[str]](), Counter[tuple[str]]()
@@ -110,7 +114,7 @@ class HttpMetrics(Collector):
 
 
 def frontend_metrics(frontend: Frontend) -> Iterator[Metric]:
-    """The open connections and requests of a frontend."""
+    """Yield the gauges of a frontend's open connections, its requests in progress, and their memory."""
     yield metrics.HTTP_IN_FLIGHT.of(frontend.in_flight)
     yield metrics.HTTP_UNREAD_BYTES.of(frontend.unread.bytes)
     yield metrics.DOCUMENT_BYTES.of(frontend.documents.held_bytes)
@@ -118,7 +122,7 @@ def frontend_metrics(frontend: Frontend) -> Iterator[Metric]:
 
 
 class ProcessMetrics(Job):
-    """Memory, CPU and files of this process, and the delay of its event loop."""
+    """The collector of this process's memory, CPU time, open files and event loop delay."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -127,13 +131,13 @@ class ProcessMetrics(Job):
         self._delays = metrics.LOOP_DELAY_SECONDS.series()
 
     async def measure_delay(self) -> None:
-        """The step of a background task: how much later than requested does a short sleep end?"""
+        """Sleep briefly, and record by how much the sleep overran as one sample of the event loop's delay."""
         due_s = self._clock.monotonic_s() + DELAY_PROBE_S
         await self._clock.sleep(DELAY_PROBE_S)
         self._delays.add(max(0.0, self._clock.monotonic_s() - due_s))
 
     def collect(self) -> Iterator[Metric]:
-        """The process metric families."""
+        """Yield the metrics of memory, CPU time, file descriptors, garbage collection and event loop delay."""
         usage = resource.getrusage(resource.RUSAGE_SELF)
         peak_bytes = usage.ru_maxrss * 1024
         yield metrics.RESIDENT_BYTES.of(resident_bytes())
@@ -148,7 +152,7 @@ class ProcessMetrics(Job):
 
 
 def metrics_route(collectors: Iterable[Collector]) -> Route:
-    """The `/_metrics` route for these collectors."""
+    """Return the route `/_metrics`, which serves the collectors' metrics in the Prometheus text format."""
     registry = CollectorRegistry(auto_describe=False)
     for collector in collectors:
         registry.register(collector)

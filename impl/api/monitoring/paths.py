@@ -7,4 +7,4 @@ from impl.api.monitoring.metrics import METRICS
 from impl.api.native.api import HEALTH
 
 MONITORING: Final = (HEALTH, LIVE, READY, METRICS)
-"""Served on every port, even when there are too many clients."""
+"""The URL paths of health checks and metrics. Every port serves them, even when there are too many clients."""

@@ -25,14 +25,17 @@ from impl.protocol import events
 from impl.tracing.tracer import ON_EVENT
 
 EXPORT_S: Final = 2.0
-"""How long an export may take, with its retries."""
+"""The timeout for exporting a batch of spans, including retries."""
 _OF_COORDINATOR: Final = (events.Prepare, events.Propose, events.Acknowledge, events.Read, events.List)
-"""Events that a request's own task emits. Those of replicas are batched, and are reached through these as causes."""
+"""The kinds of trace events that are added to a span, which are those that the request's own task emits.
+
+Replicas emit their events in batches. Those events can be reached from these through their causes.
+"""
 _PROPAGATOR: Final = TraceContextTextMapPropagator()
 
 
 class Spans:
-    """The spans of one node."""
+    """The creator and exporter of the OpenTelemetry spans for one node's requests."""
 
     def __init__(self, settings: OpenTelemetrySettings, node_id: str, cluster_id: str) -> None:
         about = {"service.name": "amberio", "service.instance.id": node_id, "amberio.cluster_id": cluster_id}
@@ -43,11 +46,11 @@ class Spans:
         self._tracer = self._provider.get_tracer("amberio")
 
     def around(self, routes: Sequence[Route]) -> tuple[Route, ...]:
-        """The same routes, with a span for each request except health checks and scrapes."""
+        """Return copies of the routes that start a span for each request, except health checks and scrapes."""
         return tuple(route.wrapped(self._operation) for route in routes)
 
     def close(self) -> None:
-        """Export the remaining spans. Blocks."""
+        """Export the remaining spans and shut the exporter down, blocking until that is done."""
         self._provider.shutdown()
 
     def _operation(self, operation: Operation) -> Operation:
@@ -67,7 +70,7 @@ class Spans:
 
 
 class _RequestSpan:
-    """See `exchange.Span`. It ends once the whole response is sent."""
+    """The implementation of `exchange.Span`. The span ends once the whole response is sent."""
 
     def __init__(self, span: Span) -> None:
         context = span.get_span_context()

@@ -86,16 +86,17 @@ class ListResponse(msgspec.Struct, frozen=True):
 
 
 class DiskItem(msgspec.Struct, frozen=True):
-    """A disk, by number. A full disk is still readable."""
+    """The number and status of a disk in a health response. A full disk is still readable."""
 
     disk: int
     status: DiskStatus
 
 
 class HealthResponse(msgspec.Struct, frozen=True, omit_defaults=True):
-    """`status` is "ok", or "degraded" if disks of the node have failed or are full, or if its origin is `away`.
+    """The body of a successful response to `healthz`.
 
-    `disks` is present only if the node has several, or if one is not healthy.
+    `status` is "ok", or "degraded" if a disk of the node has failed or is full, or if the origin cannot be used. In the
+    last case, `archive` is "away". `disks` is present only if the node has several disks, or if one is not healthy.
     """
 
     status: str
@@ -127,7 +128,10 @@ class SlotResponse(msgspec.Struct, frozen=True):
 
 
 class NativeApi:
-    """The native API of one node. `draining`: the node is about to stop."""
+    """The request handlers of the native API on one node.
+
+    Set `draining` when the node is about to stop, so that its health check fails.
+    """
 
     def __init__(self, buckets: Buckets) -> None:
         self._buckets = buckets
@@ -135,7 +139,7 @@ class NativeApi:
         self.draining = False
 
     def routes(self) -> tuple[Route, ...]:
-        """The routes of these operations."""
+        """Return the routes of the native API. They check no permissions until `AccessGuard.guarded` wraps them."""
         blob = {
             "GET": Operation("get", self.get, on_object(BLOBS, "s3:GetObject")),
             "HEAD": Operation("head", self.get, on_object(BLOBS, "s3:GetObject")),
@@ -155,7 +159,12 @@ class NativeApi:
     # -- writes
 
     async def put(self, request: Request) -> Response:
-        """Create or replace an object. If `_is_versioned`, create a new version and keep the earlier ones."""
+        """Create or replace an object with the request's body, and respond with a `PutResponse`.
+
+        Earlier versions are kept if the bucket has versioning or, outside buckets, if the query has `versioned=true`.
+        The status is 201, or 200 for a retry that its write id identifies. A failed precondition or a reused write id
+        gives an error response.
+        """
         path = arguments.object_path(request.path[len(BLOBS) :])
         condition = _write_condition(request)
         query = arguments.query_arguments(request.query)
@@ -183,7 +192,10 @@ class NativeApi:
         return json_response(200 if replayed else 201, response, _version_headers(etag, written.generation))
 
     async def _write(self, request: Request, path: str, condition: Condition, is_versioned: bool) -> Written:
-        """The body of a version always goes into parts, as the head holds it next to other versions."""
+        """Store a request's body and write the object, applying the bucket's quota, encryption and ownership.
+
+        The body of a versioned write is never stored inline, because the head also holds other versions.
+        """
         content_type, write_id = arguments.content_type(request.header(b"content-type")), _write_id(request)
         bucket, quotas = request.bucket, self._buckets.quotas
         body: bytes | BodySource = request.body
@@ -215,10 +227,13 @@ class NativeApi:
         )
 
     async def delete(self, request: Request) -> Response:
-        """Replace an object with a tombstone. Deleting it again succeeds; deleting one that was never written fails.
+        """Delete an object by replacing it with a tombstone, and respond with a `DeleteResponse`.
 
-        `?version=` removes that version, and `?versioned=true` adds a delete marker on top of all versions. In a
-        bucket, a delete without a version does what S3 does.
+        `?version=` removes only that version, and `?versioned=true` adds a delete marker on top of all versions. In a
+        bucket, a delete without a version behaves as in S3. Deleting an object again succeeds.
+
+        Raises:
+            NeverWritten: The path was never written.
         """
         path = arguments.object_path(request.path[len(BLOBS) :])
         condition = _write_condition(request)
@@ -254,7 +269,7 @@ class NativeApi:
         return json_response(200, response, _version_headers(None, written.generation))
 
     async def _found_inherited(self, request: Request, path: str, written: Written) -> bool:
-        """Did a tenant's delete find only a tombstone that is older than its bucket?"""
+        """Return whether a tenant's delete found only a tombstone that is older than the tenant's bucket."""
         if written.outcome != "unchanged" or request.bucket is None or not request.account or request.identity.root:
             return False
         head = await self._node.head(path)
@@ -263,7 +278,15 @@ class NativeApi:
     # -- reads
 
     async def get(self, request: Request) -> Response:
-        """Read an object or a range of it. Also serves HEAD."""
+        """Serve a GET or HEAD of an object, honouring conditional headers.
+
+        `?version=` selects a version. `?start=` and `?end=`, or else a Range header, select bytes. A deleted object
+        gives the error response Deleted.
+
+        Raises:
+            NeverWritten: The path was never written, or has no such version.
+            AttachmentConflict: The bucket is in shared mode, and can only be read through S3.
+        """
         path = arguments.object_path(request.path[len(BLOBS) :])
         query = arguments.query_arguments(request.query)
         named = arguments.version_id(query.get("version"))
@@ -324,7 +347,10 @@ class NativeApi:
         return Response(status, about, await content.for_response(start, end), end - start)
 
     async def list(self, request: Request) -> Response:
-        """A page of the objects whose path begins with a prefix."""
+        """Respond with a page of the objects whose paths begin with the query argument `prefix`.
+
+        The query may also have `cursor`, `limit`, `exact` and `include_deleted`. The body is a `ListResponse`.
+        """
         query = arguments.query_arguments(request.query)
         await reserve("listing", LISTING_BYTES)
         prefix = arguments.blobs_prefix(query)
@@ -341,7 +367,7 @@ class NativeApi:
         return json_response(200, ListResponse(items, None if after is None else arguments.encode_cursor(after)))
 
     async def _require_not_shared(self, path: str) -> None:
-        """A shared bucket has no registers, and must not pass for empty."""
+        """Raise AttachmentConflict if a path is in a shared bucket, which has no registers and would seem empty."""
         name, slash, _ = path.partition("/")
         if slash and (bucket := await self._buckets.find(name)) is not None and bucket.is_shared:
             raise AttachmentConflict(f"the bucket {name} is shared with an origin; read it through S3")
@@ -349,7 +375,12 @@ class NativeApi:
     # -- the cluster, as a client may see it
 
     async def health(self, request: Request) -> Response:
-        """Is this node ready to serve requests?"""
+        """Respond with a `HealthResponse` if this node can serve requests.
+
+        Raises:
+            NotReady: The node is draining, or is otherwise not ready.
+            NoQuorum: The node cannot reach enough other nodes.
+        """
         node = self._node
         reason = "draining: the node is about to stop" if self.draining else node.not_ready()
         if reason is not None:
@@ -372,7 +403,7 @@ class NativeApi:
         return json_response(200, response)
 
     async def nodes(self, request: Request) -> Response:
-        """All nodes, with their status as seen from this one."""
+        """Respond with all nodes of the cluster, and their status as this node sees it."""
         members = [
             MemberItem(member.node_id, member.address, member.status, member.incarnation)
             for member in self._node.members()
@@ -380,7 +411,10 @@ class NativeApi:
         return json_response(200, NodesResponse(members))
 
     async def resolve(self, request: Request) -> Response:
-        """The slot and replicas of a path. Clients should ask the first node listed."""
+        """Respond with the slot and the replicas of the object named by the query argument `path`.
+
+        Clients should send their requests to the first replica listed.
+        """
         encoded = [pair[5:] for pair in request.query.split("&") if pair.startswith("path=")]
         if len(encoded) != 1:
             raise InvalidArgument("give the path to resolve once, as ?path=photos/cat.jpg")
@@ -392,7 +426,11 @@ class NativeApi:
 
 
 def _write_id(request: Request) -> str | None:
-    """The write id for the register. One id names two writes in two accounts, or in two buckets of one name."""
+    """Return the write id to store for a request, or None if the client sent none.
+
+    The client's id is qualified with its account and the bucket's creation id. The same id therefore means a different
+    write in another account, or in a recreated bucket.
+    """
     given = arguments.write_id(request.header(b"x-amberio-write-id"))
     if given is None or not request.account:
         return given
@@ -400,9 +438,12 @@ def _write_id(request: Request) -> str | None:
 
 
 def _is_versioned(request: Request, query: Mapping[str, str]) -> bool:
-    """Does this write create a new version? In a bucket, its versioning decides; elsewhere, `?versioned=`.
+    """Return whether a write creates a new version.
 
-    Raises InvalidArgument if a version is requested in a bucket without versioning: an S3 delete would not delete it.
+    In a bucket, the bucket's versioning decides. Elsewhere, the query argument `versioned` does.
+
+    Raises:
+        InvalidArgument: A version is requested in a bucket without versioning, where an S3 delete would not remove it.
     """
     is_wanted = arguments.flag("versioned", query.get("versioned"))
     if request.bucket is None:

@@ -36,7 +36,10 @@ _WRITES: Final = frozenset({"put", "delete"})
 
 
 class AccessGuard:
-    """Authorises requests before their operations start, with the keys of `verifier`."""
+    """The access check for all APIs except S3, which authenticates and authorises requests before they run.
+
+    `verifier` checks the credentials. `native` and `monitoring` say which operations are open to anonymous clients.
+    """
 
     def __init__(
         self, buckets: Buckets, verifier: Verifier, native: NativeSettings, monitoring: MonitoringSettings
@@ -48,7 +51,10 @@ class AccessGuard:
         self._monitoring = monitoring
 
     def guarded(self, routes: Sequence[Route]) -> tuple[Route, ...]:
-        """The same routes, with an access check in front of each operation."""
+        """Return copies of the routes whose operations raise AccessDenied unless the caller has their `right`.
+
+        Operations that the settings open to anonymous clients skip this check.
+        """
         return tuple(route.wrapped(self._operation) for route in routes)
 
     def _operation(self, operation: Operation) -> Operation:
@@ -103,7 +109,10 @@ class AccessGuard:
         return checked
 
     def _within_share(self, handle: Handler, needs: RightOf) -> Handler:
-        """Wrap an operation so that a request claims a share even if no bucket has authorised it, as for a root key."""
+        """Wrap a handler so that every request counts against a fair share of the concurrent requests.
+
+        This covers requests that were not authorised through a bucket, such as those of root keys.
+        """
 
         async def within_share(request: Request) -> Response:
             if request.bucket is None:
@@ -113,9 +122,12 @@ class AccessGuard:
         return within_share
 
     async def _claim_share(self, request: Request, right: Right | None) -> None:
-        """Claim a share of the origin that this node last knew for a path. Raises Overloaded.
+        """Count a request against the fair share of the origin that this node last knew for its path.
 
         The bucket is read only before a refusal, so that an ordinary read does not need the quorum of its register.
+
+        Raises:
+            Overloaded: The share is used up.
         """
         buckets = self._buckets
         if right is None or not right.bucket:
@@ -131,16 +143,16 @@ class AccessGuard:
             claim_share(buckets.origin_id_of(bucket, right.key))
 
     def _admit_to_cluster(self, request: Request, verified: Verified, right: Right) -> None:
-        """Raises AccessDenied unless a key that is not root may do this to the cluster."""
+        """Raise AccessDenied unless a caller without a root key is allowed all the admin actions in `right`."""
         if verified.identity.anonymous or not all(action.startswith("admin:") for action in right.actions):
             raise self._refusal(verified, f"{', '.join(right.actions) or 'this'} is not allowed")
         for action in right.actions:
             require(verified.identity, action, "*", self._properties(request, verified, right))
 
     def _for_expected_owner(self, handle: Handler, needs: RightOf) -> Handler:
-        """Wraps an operation: checks the owner that the client expects the bucket to have.
+        """Wrap a handler so that it denies a request whose x-amz-expected-bucket-owner is not the bucket's owner.
 
-        Outside buckets, and for operations that only root keys may use, no expectation is met.
+        No expected owner matches outside buckets, or for operations that only root keys may use.
         """
 
         async def for_expected_owner(request: Request) -> Response:
@@ -153,9 +165,9 @@ class AccessGuard:
         return for_expected_owner
 
     def _write_in_bucket(self, handle: Handler) -> Handler:
-        """Wraps a write: looks up the object's bucket.
+        """Wrap a write's handler so that it first looks up the object's bucket, and sets `request.bucket`.
 
-        This also applies to root keys and to an open native API: they, too, must preserve the versions that S3
+        This also applies to root keys and to an open native API, because they too must preserve the versions that S3
         promises.
         """
 
@@ -170,7 +182,11 @@ class AccessGuard:
         return write_in_bucket
 
     async def _write_outside(self, handle: Handler, request: Request, name: str) -> Response:
-        """Write below a name that is not a bucket. It is acknowledged only if no tenant's new bucket can adopt it."""
+        """Run a write to a path whose first component, `name`, is not a bucket.
+
+        The write is acknowledged only if no tenant's new bucket can adopt the object. If that cannot be confirmed after
+        the write, OutcomeUnknown is raised.
+        """
         if isinstance(request.body, BodyStream):
             request.body.before_end(partial(self._buckets.guard.require_unowned, name))
         response = await handle(request)
@@ -182,7 +198,7 @@ class AccessGuard:
         return response
 
     async def _write(self, handle: Handler, request: Request, bucket: Bucket) -> Response:
-        """Write into the bucket that the request was authorised for, however long the body takes to arrive."""
+        """Run a write, and check that its bucket was not deleted or recreated while the body was arriving."""
         if isinstance(request.body, BodyStream):
             request.body.before_end(partial(self._buckets.guard.require_same, bucket))
         response = await handle(request)
@@ -194,7 +210,7 @@ class AccessGuard:
         return response
 
     async def _authorizer(self, request: Request, verified: Verified, right: Right) -> Authorizer[Bucket] | None:
-        """The authorizer for this requester and bucket, or None if there is no such bucket."""
+        """Return the authorizer for this requester and bucket, or None if there is no such bucket."""
         bucket = await self._buckets.find(right.bucket)
         if bucket is None:
             return None
@@ -215,7 +231,7 @@ class AccessGuard:
 
 
 def owners_expected(request: Request) -> Iterator[str]:
-    """The owners that the client expects: in the header, and in the query, where presigned URLs have it."""
+    """Yield each x-amz-expected-bucket-owner of a request, from its header and (if presigned) its query."""
     if (expected := request.header(OWNER_EXPECTED)) is not None:
         yield expected
     for pair in request.query.split("&") if request.query else ():
@@ -227,7 +243,10 @@ def owners_expected(request: Request) -> Iterator[str]:
 async def _hiding_absence(
     handle: Handler, request: Request, authorizer: Authorizer[Bucket], key: str | None
 ) -> Response:
-    """As in S3, a client that may not list the key cannot tell a missing object from a forbidden one."""
+    """Run a handler, but raise AccessDenied for a missing object if the client may not list the key.
+
+    As in S3, such a client must not be able to tell a missing object from a forbidden one.
+    """
     try:
         response = await handle(request)
     except NeverWritten:
@@ -239,7 +258,12 @@ async def _hiding_absence(
 
 
 def check_body(request: Request, payload: Payload) -> None:
-    """Require the signed body. Raises DigestMismatch; for a stream, only when it has been read to its end."""
+    """Require the request's body to have the SHA-256 that was signed, if one was.
+
+    Raises:
+        DigestMismatch: A complete body differs. A stream raises this later, when it is read to its end.
+        InvalidRequest: The body is aws-chunked, which only the S3 API supports.
+    """
     if payload.kind.chunked:
         raise InvalidRequest(
             "bodies in signed chunks are for S3; send it as it is, with x-amz-content-sha256 its SHA-256 or "

@@ -1,8 +1,8 @@
-"""What a request to the native API asks for: the permission that `guard.py` checks, and the inputs of a write.
+"""The permissions that native API requests need (which `guard.py` checks), and validation of the inputs of writes.
 
-Each header and argument of a write is honoured or refused, never accepted and ignored.
-S3 writes follow the same rule (`impl/api/s3/input_policy.py`). An unknown header or argument might restrict the write
-or change its meaning, so nothing is written.
+Each header and argument of a write is honoured or refused, never accepted and ignored. An unknown header or argument
+might restrict the write or change its meaning, so nothing is written. S3 writes follow the same rule
+(`impl/api/s3/input_policy.py`).
 """
 
 import base64
@@ -18,7 +18,7 @@ from impl.base.errors import InvalidArgument, NotYetBuilt
 
 BLOBS: Final = "/_/api/v1/blobs/"
 _REVEALING: Final = frozenset({b"if-match", b"x-amberio-if-generation"})
-"""Write conditions whose refusal reveals something about the existing object."""
+"""The conditional headers of writes whose failure reveals something about the existing object."""
 
 OWNER_EXPECTED: Final = b"x-amz-expected-bucket-owner"
 _AMZ: Final = b"x-amz-"
@@ -35,7 +35,15 @@ _MD5_BYTES: Final = 16
 
 
 def on_object(start: str, action: str, parse: Callable[[str], str] = arguments.object_path) -> RightOf:
-    """Permission for `action` on the object whose path follows `start` in the URL; `parse` is the handler's."""
+    """Return a function that gives the permission needed to perform `action` on the object in a request's URL.
+
+    A write whose condition could reveal the object's state also needs s3:GetObject. A path that is not of the form
+    `bucket/key` needs a root key.
+
+    Args:
+        start: The part of the URL that precedes the object's path.
+        parse: The function that decodes the path. It must be the one that the handler uses.
+    """
 
     def right(request: Request) -> Right | None:
         bucket, _, key = parse(request.path.removeprefix(start)).partition("/")
@@ -52,12 +60,17 @@ def on_object(start: str, action: str, parse: Callable[[str], str] = arguments.o
 
 
 def on_requested_path(request: Request) -> Right | None:
+    """Return the permission to read the object in the query argument `path`, or None if it needs a root key."""
     bucket, _, key = arguments.query_arguments(request.query).get("path", "").lstrip("/").partition("/")
     return Right(("s3:GetObject",), bucket, key) if key else None
 
 
 def on_list(action: str, parse: Callable[[Mapping[str, str]], str] = arguments.blobs_prefix) -> RightOf:
-    """Permission to list a bucket. None if the prefix does not contain a whole bucket name, as it may match several."""
+    """Return a function that gives the permission needed for a listing: `action` on the prefix's bucket.
+
+    Listing deleted objects also needs s3:ListBucketVersions. A prefix without a slash needs a root key, because it may
+    match several buckets. `parse` extracts the prefix from the query arguments.
+    """
 
     def right(request: Request) -> Right | None:
         query = arguments.query_arguments(request.query)
@@ -71,10 +84,10 @@ def on_list(action: str, parse: Callable[[Mapping[str, str]], str] = arguments.b
 
 
 def _preconditions(request: Request) -> Context:
-    """The preconditions of a write as condition keys.
+    """Return the preconditions of a write as policy condition keys.
 
-    An If-None-Match other than `*` may replace an object. S3 refuses such a header, so policies take the mere presence
-    of the key as a guarantee that nothing is replaced. It is therefore hidden from them.
+    An If-None-Match other than `*` is left out, because such a write may replace an object. S3 refuses that header, so
+    policies take the mere presence of the key as a guarantee that nothing is replaced.
     """
     if request.method not in ("PUT", "DELETE"):
         return {}
@@ -83,7 +96,12 @@ def _preconditions(request: Request) -> Context:
 
 
 def check(request: Request, arguments: Collection[str]) -> None:
-    """Raises NotYetBuilt for a header that writes do not support, and InvalidArgument for such an argument."""
+    """Refuse a native write that has an input which would be ignored. `arguments` are the names in its query.
+
+    Raises:
+        NotYetBuilt: A header is not supported.
+        InvalidArgument: A query argument is not supported.
+    """
     for name in request.headers:
         if name in _UNSAFE or (name.startswith(_AMZ) and name not in _KNOWN):
             raise NotYetBuilt(
@@ -98,7 +116,7 @@ def check(request: Request, arguments: Collection[str]) -> None:
 
 
 def content_md5(request: Request) -> str | None:
-    """The MD5 that the body must have, in hex, or None. Raises InvalidArgument if the header is malformed."""
+    """Return the Content-MD5 header in hex, or None if it is absent. Raise InvalidArgument if it is malformed."""
     text = request.header(b"content-md5")
     if text is None:
         return None

@@ -1,7 +1,7 @@
 """The operator's API for bucket ownership, next to the native API: look up owners, and transfer buckets.
 
-For root keys only, like every operation that names no right. It also finds buckets whose owner has no keys
-left.
+These operations require a root key, like every operation that names no permission. They also reveal buckets whose owner
+has no keys left.
 """
 
 from functools import partial
@@ -26,7 +26,11 @@ log = structlog.get_logger(__name__)
 
 
 class OwnedBucket(msgspec.Struct, frozen=True):
-    """`owner` is an account, or "" for none. `has_keys`: it is in this node's keys file, or an active tenant."""
+    """A bucket and its owner.
+
+    `owner` is an account, or "" for none. `has_keys` is true if the account is in this node's keys file, or is an
+    active tenant.
+    """
 
     bucket: str
     owner: str
@@ -43,14 +47,14 @@ class NewOwner(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class OwnershipApi:
-    """The ownership operations of one node."""
+    """The request handlers that show and change the owners of buckets. They require a root key."""
 
     def __init__(self, buckets: Buckets) -> None:
         self._buckets = buckets
         self._directory = buckets.directory
 
     def routes(self) -> tuple[Route, ...]:
-        """The routes of these operations."""
+        """Return the routes below `/_/api/v1/buckets`."""
         owner = {"GET": Operation("bucket_owner", self.get), "PUT": Operation("bucket_give", self.give)}
         return (
             Route(PREFIX, {"GET": Operation("bucket_owners", self.list)}),
@@ -58,7 +62,7 @@ class OwnershipApi:
         )
 
     async def list(self, request: Request) -> Response:
-        """A page of all buckets, by name."""
+        """Respond with a page of all buckets and their owners, sorted by bucket name."""
         query = arguments.query_arguments(request.query)
         after = arguments.decode_cursor(query.get("cursor"))
         listing = await self._buckets.node.list(registers.START, arguments.list_limit(query.get("limit")), after, False)
@@ -67,11 +71,15 @@ class OwnershipApi:
         return json_response(200, BucketsResponse([await self._owned(bucket) for bucket in found], cursor))
 
     async def get(self, request: Request) -> Response:
-        """The owner of one bucket."""
+        """Respond with the owner of the bucket that the URL names."""
         return json_response(200, await self._owned(await self._buckets.get(_name(request))))
 
     async def give(self, request: Request) -> Response:
-        """Transfer a bucket and everything in it to another account. Its policy stays as it is."""
+        """Transfer a bucket and its contents to the account named in the JSON body. Its policy stays as it is.
+
+        Raises:
+            InvalidArgument: The account is neither a tenant nor in the keys file.
+        """
         message = arguments.json_body(await read_body(request, _BODY_BYTES_MAX), NewOwner)
         if not await self._has_keys(message.owner):
             raise InvalidArgument(

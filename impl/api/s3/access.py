@@ -37,12 +37,18 @@ from impl.services.rules.bucket import Bucket, object_path
 from impl.services.rules.replication import ORIGINAL_HEADER, STAMP_HEADER, Stamp
 
 Selector = tuple[str, str, str]
-"""Method, level (service, bucket, object, or control for S3 Control), and sub-resource ("" for none)."""
+"""The part of a request that selects its operation: (HTTP method, level, sub-resource or "").
+
+The level is "service", "bucket", "object", or "control" for S3 Control. An example is ("GET", "bucket", "acl").
+"""
 
 OF_EACH: Final = "each object"
-"""For operations that check each object separately with `S3Call.may`, such as DeleteObjects."""
+"""The placeholder action of operations that authorise each object separately, such as DeleteObjects."""
 OF_ANY_KEY: Final = "any key"
-"""For operations on no existing bucket: the keys of every account may use them, and users whose policies allow it."""
+"""The placeholder action of operations that concern no existing bucket: CreateBucket and ListBuckets.
+
+The keys of every account may use these operations, and so may users whose policies allow it.
+"""
 
 _READ: Final = "s3:GetObject"
 _WRITE: Final = "s3:PutObject"
@@ -52,7 +58,7 @@ _FOR_HEADERS: Final = {
     **dict.fromkeys(acls.HEADERS, "s3:PutObjectAcl"),
     "x-amz-tagging": _TAG,
 }
-"""What a write needs besides its own permission if it has these headers."""
+"""The additional permission that a write needs for each of these request headers."""
 _OWNER_EXPECTED: Final = "x-amz-expected-bucket-owner"
 _SOURCE_OWNER_EXPECTED: Final = "x-amz-source-expected-bucket-owner"
 _PAYER: Final = "x-amz-request-payer"
@@ -67,11 +73,17 @@ _FOR_REPLICAS: Final = {
     "PutObjectTagging": "s3:ReplicateTags",
     "DeleteObject": "s3:ReplicateDelete",
 }
-"""What a replicated operation needs besides its own permission: otherwise any writer could evade replication."""
+"""The additional permission that each operation needs if it claims to replicate another cluster's change.
+
+Without this requirement, any writer could evade replication.
+"""
 
 
 class Deferred(msgspec.Struct, frozen=True):
-    """A permission that depends on the ACL or the tags of an object; `version_id` is None for its current version."""
+    """A permission check that is postponed until an object is read, because it depends on its ACL or tags.
+
+    `version_id` is None for the object's current version.
+    """
 
     authorizer: Authorizer[Bucket]
     action: str
@@ -85,11 +97,14 @@ class Deferred(msgspec.Struct, frozen=True):
 
     @property
     def version(self) -> str | None:
-        """The id of the version that is named. Raises InvalidArgument."""
+        """The validated version id, or None for the current version. A malformed id raises InvalidArgument."""
         return None if self.version_id is None else versions.read(self.version_id)
 
     def check(self, found: Found) -> None:
-        """Raises AccessDenied unless this head allows it. Only a client that may list can learn that there is none."""
+        """Raise AccessDenied unless the action is allowed, given the ACL and tags of the object that was read.
+
+        If the object is missing, only a client that may list its key is allowed to learn so.
+        """
         seen = found.head if self.version is None else found.version
         if seen is not None and not (seen.deleted and self.version_id is None):
             self.authorizer.require(self.action, self.key, self.version_id, stored=metadata.for_access(seen.attributes))
@@ -101,10 +116,17 @@ class Deferred(msgspec.Struct, frozen=True):
 
 
 async def admit(call: S3Call, action: str) -> S3Call:
-    """The authorised request for an operation that needs `action`, with its bucket.
+    """Authorise a call for the policy action `action`, and return the call with its bucket and authorizer set.
 
-    Raises AccessDenied, NoSuchBucket, InvalidArgument for a bad source or ACL, and InvalidRequest if an anonymous
-    read overrides response headers. Raises Overloaded if its account or origin has used up its share of requests.
+    Permissions that depend on an object's ACL or tags are put into `deferred`, and `S3Call.find` checks them at each
+    read. `action` may also be OF_EACH or OF_ANY_KEY; the latter sets no bucket.
+
+    Raises:
+        AccessDenied: The caller lacks a permission.
+        NoSuchBucket: The bucket, or that of a copy's source, does not exist.
+        InvalidArgument: The copy source or the ACL is malformed.
+        InvalidRequest: An anonymous read overrides response headers.
+        Overloaded: The account or the origin has used up its share of the concurrent requests.
     """
     call = await _authorize(call, action)
     claim_share(_origin_id(call))  # A deferred check may already wait for the origin.
@@ -147,7 +169,7 @@ async def _authorize(call: S3Call, action: str) -> S3Call:
 
 
 async def _admit_to_account(call: S3Call) -> S3Call:
-    """CreateBucket; and ListBuckets, which shows each caller what it may see."""
+    """Authorise CreateBucket or ListBuckets, and return the call. ListBuckets filters its own result."""
     identity, may_all = call.verified.identity, _may_all(call)
     if identity.anonymous and not may_all:
         raise AccessDenied()
@@ -179,9 +201,11 @@ async def _with_all_parameters(call: S3Call, authorizer: Authorizer[Bucket], act
 
 
 async def _with_upload(call: S3Call, authorizer: Authorizer[Bucket]) -> S3Call:
-    """Without an upload, the request can only get NoSuchUpload, or the response to the completion it repeats.
+    """Give the authorizer the condition keys that were stored with the call's multipart upload.
 
-    That of a shared bucket is at the origin, and was checked for these parameters only when it was created.
+    If there is no such upload, conditions on those keys are waived, and the returned call has `is_upload_missing` set.
+    The request can then only get NoSuchUpload, or the response to a completion that it repeats. An upload to a shared
+    bucket is kept at the origin, so these keys are checked only when it is created.
     """
     upload = await call.buckets.uploads.find(call.found, call.key, call.arguments["uploadId"])
     if upload is None:
@@ -206,7 +230,7 @@ async def _admit_to_write(call: S3Call, authorizer: Authorizer[Bucket], source: 
 
 
 async def _authorizer(call: S3Call, name: str, expected: str) -> Authorizer[Bucket]:
-    """The authorizer for a bucket. Raises AccessDenied if the header `expected` names another owner."""
+    """Return the authorizer for a bucket. Raise AccessDenied if the header named `expected` has another owner."""
     may_adopt = call.node.is_importing() and _may_all(call)  # nobody else could use an imported bucket
     bucket = await (call.buckets.require_or_adopt(name) if may_adopt else call.buckets.require(name))
     check_owner(expected, call.headers.get(expected), bucket.owner)
@@ -218,7 +242,10 @@ def _may_all(call: S3Call) -> bool:
 
 
 def masked(call: S3Call, error: AmberioError) -> AmberioError:
-    """The error to send instead: without the right to list, a missing object must look like a forbidden one."""
+    """Return the error to send to the client, which is `error` unless that would reveal a missing object.
+
+    NoSuchKey and NoSuchVersion become AccessDenied for a client that may not list the key.
+    """
     if describe(error).code in (NoSuchKey.code, NoSuchVersion.code):
         try:
             if call.source is not None:
@@ -231,9 +258,13 @@ def masked(call: S3Call, error: AmberioError) -> AmberioError:
 
 
 def charged(call: S3Call) -> HeaderPairs:
-    """The response's headers if the requester pays. Nobody is billed, but other accounts must agree to be, as in S3.
+    """Enforce a bucket's Requester Pays setting, and return the response headers that confirm a charge.
 
-    Raises AccessDenied.
+    Nobody is billed, but other accounts must agree to pay, as in S3. The result is empty for the bucket's owner, for
+    root keys, and if the setting is off.
+
+    Raises:
+        AccessDenied: The requester must pay, but is anonymous or has not sent x-amz-request-payer.
     """
     identity = call.verified.identity
     if call.authorizer is None or not call.found.documents.requester_pays:
@@ -246,9 +277,15 @@ def charged(call: S3Call) -> HeaderPairs:
 
 
 def stamped(call: S3Call, operation: str) -> S3Call:
-    """Admit a change that another cluster replicates: the call with the stamp and the original in its headers.
+    """Authorise a change that another cluster replicates, and return the call with `stamp` and `original` set.
 
-    Raises AccessDenied, InvalidArgument, InvalidRequest, InvalidBucketState.
+    Both values come from the request's replication headers. `operation` is an S3 name, such as "PutObject".
+
+    Raises:
+        AccessDenied: The caller lacks the permission to replicate.
+        InvalidArgument: A replication header is malformed.
+        InvalidRequest: The operation cannot be replicated, has a condition, or is presigned.
+        InvalidBucketState: The bucket's versioning is not enabled.
     """
     removes = operation == "DeleteObject" and "versionId" in call.arguments
     if operation not in _FOR_REPLICAS or removes or any(name.startswith(("if-", "x-amz-if-")) for name in call.headers):
@@ -266,12 +303,12 @@ def stamped(call: S3Call, operation: str) -> S3Call:
 
 
 def _overrides_headers(call: S3Call) -> bool:
-    """Does an object request override response headers, as a link that anyone can make might do?"""
+    """Return whether an object request has `response-*` arguments, which anyone could put into a link."""
     return call.target.key is not None and any(name.startswith("response-") for name in call.arguments)
 
 
 def _needs(call: S3Call, action: str) -> Sequence[tuple[str, str | None]]:
-    """The permissions that a request needs in its own bucket, each with the version that it applies to."""
+    """Return the permissions that a request needs in its own bucket, as pairs of (action, version id or None)."""
     version = call.arguments.get("versionId") if call.target.key is not None else None
     needs = [(action_on(action, version), version)]
     if action == "s3:GetObjectAttributes":
@@ -282,7 +319,7 @@ def _needs(call: S3Call, action: str) -> Sequence[tuple[str, str | None]]:
 
 
 def _needs_to_create(call: S3Call) -> Iterator[str]:
-    """The permissions for CreateBucket, whose headers can also configure the bucket."""
+    """Yield the actions that CreateBucket needs, including those for the settings in its headers."""
     yield "s3:CreateBucket"
     if any(call.headers.get(header, "private") != "private" for header in acls.HEADERS):
         yield "s3:PutBucketAcl"
@@ -293,7 +330,10 @@ def _needs_to_create(call: S3Call) -> Iterator[str]:
 
 
 async def _admit_to_create(call: S3Call) -> S3Call:
-    """CreateBucket, whose body has parameters too. Raises AccessDenied, MalformedXML."""
+    """Authorise CreateBucket, and return the call with its body read, because policies can test the body too.
+
+    Raises AccessDenied if a permission is missing, and MalformedXML for an invalid body.
+    """
     call = await _with_document(call)
     wanted = await call.read(CreateBucketConfiguration, CreateBucketConfiguration())
     parameters = {
@@ -306,16 +346,17 @@ async def _admit_to_create(call: S3Call) -> S3Call:
 
 
 async def _with_document(call: S3Call) -> S3Call:
-    """The call with its body read. It is not authorised yet, so only a small one is accepted."""
+    """Return the call with its body in `read_ahead`. Only a small body is accepted before authorisation."""
     return msgspec.structs.replace(call, read_ahead=await call.body().read_all(SMALL_BYTES_MAX))
 
 
 def _check_or_defer(
     authorizer: Authorizer[Bucket], action: str, key: str | None, version_id: str | None
 ) -> tuple[Deferred, ...]:
-    """Check a permission, or defer it if it depends on the object. Raises AccessDenied.
+    """Check a permission, and return () if it is granted, or one `Deferred` if it depends on the object.
 
-    In a shared bucket it is denied then: objects have no ACLs there, and tags cannot be read atomically with bytes.
+    Otherwise raise AccessDenied. In a shared bucket, a permission that depends on the object is denied too: objects
+    have no ACLs there, and tags cannot be read atomically with the bytes.
     """
     if authorizer.may(action, key, version_id):
         return ()

@@ -1,4 +1,4 @@
-"""One request as a line of an access log ("Amazon S3 server access log format"). Pure."""
+"""Pure functions that format a request as a line of an access log ("Amazon S3 server access log format")."""
 
 import re
 from datetime import UTC, datetime
@@ -29,7 +29,7 @@ _OPERATIONS: Final = {
 
 
 class ServedRequest(NamedTuple):
-    """A request, its response, and the time until that began."""
+    """A request, its response, and the milliseconds that passed until the response began."""
 
     request: Request
     response: Response
@@ -37,7 +37,11 @@ class ServedRequest(NamedTuple):
 
 
 def record(bucket: Bucket, key: str | None, served: ServedRequest, now_ms: int, node_id: str) -> bytes:
-    """The line. Clients cannot forge fields or lines, and it has nothing that allows a replay."""
+    """Return the line of an S3 server access log for a served request, including its newline.
+
+    Text from the client is escaped, so that it cannot forge fields or lines. Signatures, tokens and keys in the query
+    are redacted, so that the line allows no replay. `key` is None if the request names no object.
+    """
     request, response, took_ms = served
     query = "&".join(map(_redacted, request.query.split("&")))
     fields = (
@@ -82,7 +86,7 @@ def _object_bytes(request: Request, response: Response) -> str | None:
 
 
 def _signature(request: Request) -> tuple[str | None, None, str | None]:
-    """Its version, the cipher suite (not known here), and where it is."""
+    """Return the log fields for a request's signature version, cipher suite (always None) and signature location."""
     header = request.header(b"authorization") or ""
     if header.startswith("AWS"):
         return "SigV4" if header.startswith("AWS4") else "SigV2", None, "AuthHeader"

@@ -45,17 +45,22 @@ OTHERS: Final = ("/_", "/internal/", "/iceberg/v1/", "/delta-sharing/v1/")
 PATTERN: Final = r"/(?!_|internal/|iceberg/v1/|delta-sharing/v1/).*"
 METHODS: Final = ("GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "OPTIONS")
 FORM: Final[Selector] = ("POST", "bucket", "")
-"""A form upload: its key and its credentials are in the body."""
+"""The selector of a form upload (PostObject), whose key and credentials are in the body."""
 
 log = structlog.get_logger(__name__)
 
 
 class S3Api:
-    """The S3 API of one node. Without keys in `verifier` all is denied, unless `settings.anonymous` is set.
+    """The S3 API of one node.
 
-    `iam` answers the requests of AWS's query protocol, which share the URL `/` with ListBuckets.
-    `require_servable` may interrupt a request that this process cannot serve. It gets the name of the operation before
-    anything is read, and again with the admitted call before anything is done (impl/server/http_workers).
+    If `verifier` has no keys, every request is denied unless `settings.anonymous` is set.
+
+    Args:
+        iam: The handler for requests in AWS's query protocol, which share the URL `/` with ListBuckets.
+        of_components: The handlers that components supply, by the name of their operation.
+        require_servable: A hook that may raise to interrupt a request that this process cannot serve
+            (impl/server/http_workers). It is called with the operation's name and None before anything is read, and
+            again with the authorised call before anything is done.
     """
 
     def __init__(
@@ -84,9 +89,9 @@ class S3Api:
         self._backend = S3Backend(buckets, cache, of_components, settings, self.upload_meter)
 
     def routes(self) -> tuple[Route, ...]:
-        """The S3 route: all paths that no other API serves, and every path on a host that names a bucket.
+        """Return the route for all paths that no other API serves, and for every host that names a bucket.
 
-        It must come last.
+        This route must come last in the route table.
         """
         operations = {method: Operation(f"s3_{method.lower()}", self.handle) for method in METHODS}
         owns_host = self._is_bucket if self._settings.domains or self._settings.website_domains else None
@@ -104,7 +109,7 @@ class S3Api:
         return target(host, request.path, self._settings.domains)
 
     async def handle(self, request: Request) -> Response:
-        """The response to any request; never raises."""
+        """Authenticate, authorise and serve an S3 request. Errors are returned as responses, never raised."""
         began_s = self._clock.monotonic_s()
         seq: HeaderPairs = ()
         try:
@@ -127,14 +132,14 @@ class S3Api:
         return Response(response.status, headers, response.body, response.length)
 
     def render_http_error(self, request: Request, error: AmberioError) -> Response:
-        """The response to a request that the connection layer refused, in the error format of its API."""
+        """Return the response to a request that the HTTP layer refused: XML for S3, and JSON for other APIs."""
         is_of_others = not request.path.startswith("/") or request.path.startswith(OTHERS)
         if is_of_others and not self._is_bucket(request.header(b"host") or ""):
             return error_response(error, request.request_id)
         return self.refusal(request, error)
 
     def refusal(self, request: Request, error: Exception) -> Response:
-        """An error response in S3's format."""
+        """Return the response for an error in S3's XML format, and record the error's code in the request."""
         self._verifier.add_reference(error, request.request_id)
         reply = describe(error)
         request.error_code = reply.code
@@ -200,7 +205,10 @@ class S3Api:
         return Response(served.status, served.headers + charge, served.body, served.length) if charge else served
 
     async def _log_access(self, served: ServedRequest) -> None:
-        """A request that was denied has not read its bucket yet."""
+        """Add a request to its bucket's access log, if logging is on.
+
+        A denied request has no `bucket` yet, so the bucket is looked up here.
+        """
         with suppress(AmberioError):  # there is no such bucket
             about = self._target_of(served.request)
             if about.bucket is not None:
@@ -220,7 +228,7 @@ class S3Api:
         )
 
     async def _form_call(self, request: Request, row: S3Operation, about: S3Resource) -> S3Call:
-        """The call for a form upload: with the form's key, its fields as headers, and the signer of its policy."""
+        """Read a form upload's fields, and return a call with its key, its signer, and the fields as headers."""
         assert about.bucket is not None
         self._require_keys()
         now_s = self._clock.now_ms() / 1000
@@ -237,7 +245,10 @@ class S3Api:
         return request.properties(self._clock.now_ms(), self._settings.region, verified.signature, parameters)
 
     async def _with_lock_document(self, call: S3Call, row: S3Operation) -> S3Call:
-        """The call with the lock in its body. As elsewhere, a denial or a bad header counts before a bad body."""
+        """Read the retention or legal hold in a call's body, and return the call with it as headers.
+
+        As in other operations, a denial or a bad header is reported in preference to a bad body.
+        """
         try:
             return await locks.with_document(call)
         except S3Error:
@@ -257,10 +268,10 @@ def _as_path(about: S3Resource) -> str:
 
 
 def _responds_instead_of_continue(request: Request) -> bool:
-    """Does the client wait for `100 Continue` without having a body, so that it gets the final response instead?
+    """Return whether a request without a body expects `100 Continue`, and gets the final response instead.
 
-    If the connection is kept alive, botocore then takes the status of this response for that of the next one too, and
-    waits for the next response until it times out.
+    The connection must then be closed. Otherwise botocore takes the status of this response for that of the next one
+    too, and waits for the next response until it times out.
     """
     headers = request.headers
     return headers.get(b"expect", b"").lower() == b"100-continue" and headers.get(b"content-length", b"0") == b"0"

@@ -1,4 +1,4 @@
-"""How S3 requests reach the objects of a bucket in shared mode, as their target or as the source of a copy."""
+"""Access to the objects of a bucket in shared mode, as the target of an S3 request or as the source of a copy."""
 
 from collections.abc import AsyncGenerator, Mapping
 from typing import Final, NamedTuple
@@ -25,14 +25,20 @@ COPIED: Final = ("cache-control", "content-", "expires", "x-amz-meta-")
 
 
 def shared_bucket(call: S3Call, bucket: Bucket | None = None) -> SharedBucket:
-    """The request's bucket, or another one, which must be shared."""
+    """Return the cache's handle for a bucket in shared mode, by default for the call's own bucket."""
     bucket = bucket or call.found
     assert bucket.origin is not None
     return call.backend.cache.shared(bucket.name, bucket.origin)
 
 
 def check_key(origin: Origin, key: str) -> None:
-    """Raises KeyTooLong; or InvalidArgument if the origin might take it for a key that policies have not seen."""
+    """Check that an object key can safely be sent to an origin.
+
+    Raises:
+        KeyTooLong: The key is too long once the origin's prefix is added.
+        InvalidArgument: The key is reserved, or the origin might interpret it as another key, which policies have not
+            been checked for.
+    """
     if (excess := len((origin.location.prefix + key).encode()) - KEY_BYTES_MAX) > 0:
         raise KeyTooLong(f"with the prefix of the bucket's origin, the key is too long by {excess} bytes")
     if is_reserved(key):
@@ -44,13 +50,16 @@ def check_key(origin: Origin, key: str) -> None:
 
 
 def check_id(name: str, value: str | None) -> None:
-    """Raises InvalidArgument for the id of an upload or a version that an origin might ignore, or take for a path."""
+    """Raise InvalidArgument if an upload id or version id is blank or has a `.` or `..` segment.
+
+    An origin might ignore such an id, or interpret it as a path. `name` is used in the message, and None passes.
+    """
     if value is not None and (not value.strip() or has_dot_segment(value)):
         raise InvalidArgument(f"{name} is {value[:200]!r}; use one that this bucket has returned.", ArgumentName=name)
 
 
 def head_of(description: Description, attributes: Attributes = ()) -> Head:
-    """An object of the origin in the form that conditions and ranges are evaluated on."""
+    """Convert the description of an object at an origin to a `Head`, for evaluating conditions and ranges."""
     headers = dict(description.headers)
     modified_ms = 1000 * (http_date_s(headers.get("last-modified", "")) or 0)
     content_type = headers.get("content-type", CONTENT_TYPE_DEFAULT)
@@ -58,7 +67,15 @@ def head_of(description: Description, attributes: Attributes = ()) -> Head:
 
 
 async def content_of(call: S3Call, bucket: Bucket, key: str, version_id: str | None) -> Content:
-    """The current version of an object, for this node to process. Raises NoSuchKey, and what `SharedBucket` does."""
+    """Return the metadata and a reader for the current version of an object in a shared bucket.
+
+    This serves operations in which this node processes the bytes, such as copies. The errors of `SharedBucket` are
+    passed on.
+
+    Raises:
+        NoSuchKey: The object does not exist.
+        NotImplementedByS3: `version_id` names a version other than the current one.
+    """
     shared = shared_bucket(call, bucket)
     check_key(shared.origin, key)
     found = await shared.lookup(key, None, shared.origin.ttl_s)
@@ -74,7 +91,10 @@ async def content_of(call: S3Call, bucket: Bucket, key: str, version_id: str | N
 
 
 async def tags_of(shared: SharedBucket, key: str, query: Mapping[str, str]) -> tuple[Tag, ...]:
-    """The tags of an object, from the origin; none if that has no tags, or does not show them to the cache."""
+    """Fetch an object's tags from the origin. `query` holds further arguments, such as `versionId`.
+
+    Return () if the origin does not support tags, or denies the cache access to them.
+    """
     try:
         _, document = await shared.call(OriginRequest("GET", key, {"tagging": "", **query}))
     except NegativeResponse as refusal:

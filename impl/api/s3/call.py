@@ -1,4 +1,4 @@
-"""A parsed S3 request, as the handlers of all operations get it, and what their responses share."""
+"""The parsed S3 request that every operation's handler receives, and functions for building responses."""
 
 import hashlib
 from collections.abc import Awaitable, Callable, Iterator, Mapping
@@ -45,12 +45,15 @@ from impl.services.rules.replication import Stamp
 
 XML_TYPE: Final = ("Content-Type", "application/xml")
 _CALL_CHARACTERS: Final = len(DERIVED_START) + 8
-"""The start of a write id that does not depend on what is written."""
+"""The length of the prefix of a write id that identifies the call, regardless of what is written."""
 _INVOCATION_CHARACTERS_MAX: Final = 100
 
 
 class DeferredPermission(Protocol):
-    """A permission that depends on the ACL or the tags of the object at `path`."""
+    """A permission that must be checked whenever the object at `path` is read, as it depends on its ACL or tags.
+
+    `version` is the id of the version to check, or None for the current one.
+    """
 
     @property
     def path(self) -> str: ...
@@ -58,7 +61,7 @@ class DeferredPermission(Protocol):
     def version(self) -> str | None: ...
 
     def check(self, found: Found) -> None:
-        """Raises AccessDenied unless this head allows it."""
+        """Raise AccessDenied unless the permission holds for the object as it was just read."""
 
 
 Document = TypeVar("Document", bound=msgspec.Struct)
@@ -76,11 +79,17 @@ class S3Backend(msgspec.Struct, frozen=True):
 
 
 class S3Call(msgspec.Struct, frozen=True):
-    """An S3 request. `arguments` are the decoded query arguments; `headers` have lower-case names.
+    """A parsed and authenticated S3 request, with access to the services that its handler needs.
 
-    access.py sets `authorizer`, the requester's authorizer for the bucket, if the request is for an existing bucket;
-    `source`, the same for the source bucket of a copy; and `may_all` if every request is allowed. For a form upload,
-    `target`, `headers` and `verified` come from the form, and the body is its file.
+    For a form upload, `target`, `headers` and `verified` come from the form, and the body is the form's file.
+    `access.admit` sets `authorizer`, `source` and `may_all`.
+
+    Attributes:
+        arguments: The decoded query arguments.
+        headers: The header values, by lower-case name.
+        authorizer: The requester's authorizer for the bucket, if the request is for an existing bucket.
+        source: The requester's authorizer for the source bucket of a copy.
+        may_all: Whether the requester is exempt from all checks. It is set only for CreateBucket and ListBuckets.
     """
 
     backend: S3Backend
@@ -99,38 +108,50 @@ class S3Call(msgspec.Struct, frozen=True):
     acl: Acl = PRIVATE
     """The ACL of the object that the request writes."""
     read_ahead: bytes | None = None
-    """The body, if access control had to read it."""
+    """The request's body if access control has already read it, or else None."""
     is_upload_missing: bool = False
     """Whether access control found no multipart upload. Then the request is not authorised to write to one."""
     stamp: Stamp | None = None
-    """Set if another cluster replicates this change."""
+    """The source and position of the change if another cluster is replicating it to this one, or else None."""
     original: Original | None = None
-    """What its replica keeps."""
+    """The version id and time that a replicated version has at its source, and keeps here."""
     data_key: DataKey | None = None
-    """Encrypts what the request writes (`object/object_keys.py`)."""
+    """The key that encrypts the body being written, or None for no encryption (`object/object_keys.py`)."""
 
     @property
     def found(self) -> Bucket:
-        """The bucket as read at the start of the request. Only for operations on a bucket."""
+        """The request's bucket, as it was read during authorisation. The call must be for an existing bucket."""
         assert self.authorizer is not None
         return self.authorizer.bucket
 
     @property
     def node(self) -> TieredNode:
-        """The node. Objects are read with `head` instead, and changed through `writer`."""
+        """The node that serves the call.
+
+        Read objects with `head` or `find` instead, and change them through `writer`, so that permissions and the
+        bucket's rules apply.
+        """
         return self.backend.buckets.node
 
     @property
     def buckets(self) -> Buckets:
-        """The cluster's buckets."""
+        """The service that looks up and changes the cluster's buckets."""
         return self.backend.buckets
 
     async def head(self, path: str) -> Head | None:
-        """An object's head. Raises what `find` does."""
+        """Return the head (metadata record) of an object, which may be a tombstone, or None if there is none.
+
+        Raises:
+            AccessDenied: A permission that depends on the object's ACL or tags does not hold.
+        """
         return (await self.find(path, None)).head
 
     async def find(self, path: str, version_id: str | None) -> Found:
-        """An object's head and one of its versions. Raises AccessDenied unless it grants what is `deferred`."""
+        """Return the head (metadata record) of an object, together with the named version if it exists.
+
+        Raises:
+            AccessDenied: A permission that depends on the object's ACL or tags does not hold.
+        """
         found = await find_version(self.node, path, version_id)
         for each in self.deferred:
             if each.path == path:
@@ -139,58 +160,61 @@ class S3Call(msgspec.Struct, frozen=True):
         return found
 
     def require(self, action: str, key: str, version_id: str | None = None, if_match: str | None = None) -> None:
-        """Raises AccessDenied unless the requester may do this to an object; for requests with several of them."""
+        """Raise AccessDenied unless the requester may perform a policy action on an object of the bucket.
+
+        Requests that name several objects call this for each of them.
+        """
         if self.authorizer is None:
             raise AccessDenied()
         self.authorizer.require(action, key, version_id, if_match)
 
     def may(self, action: str, key: str, version_id: str | None = None) -> bool:
-        """May the requester do this to an object of the bucket?"""
+        """Return whether the requester may perform a policy action on an object of the bucket."""
         return self.authorizer is not None and self.authorizer.may(action, key, version_id)
 
     def bypasses_governance(self, key: str) -> bool:
-        """Does the requester ask to override this object's retention in governance mode, and have the right to?"""
+        """Return whether the requester asks to bypass an object's governance-mode retention, and is allowed to."""
         is_asked = self.headers.get(BYPASS, "").lower() == "true"
         return is_asked and self.may("s3:BypassGovernanceRetention", key)
 
     @property
     def bucket(self) -> str:
-        """The bucket's name. Only for operations on a bucket."""
+        """The name of the request's bucket. The request must name a bucket."""
         assert self.target.bucket is not None
         return self.target.bucket
 
     @property
     def key(self) -> str:
-        """The object's key. Only for operations on an object."""
+        """The key of the request's object. The request must name an object."""
         assert self.target.key is not None
         return self.target.key
 
     @property
     def path(self) -> str:
-        """The path of the object's register."""
+        """The path under which the cluster stores the request's object: `bucket/key`."""
         return object_path(self.bucket, self.key)
 
     async def recheck_bucket(self) -> None:
-        """After a streamed body, check that the bucket is still the same. Raises NoSuchBucket.
+        """Raise NoSuchBucket if the bucket was deleted or recreated while a streamed body was arriving.
 
-        This only protects the next bucket of that name: a client that may change the old one must not change the new
-        one by sending its body slowly. Call it before acting on the content of a body.
+        Call this before acting on the content of a body. It protects only the next bucket of that name: a client that
+        may change the old bucket must not change the new one by sending its body slowly.
         """
         if isinstance(self.request.body, BodyStream):
             await self.buckets.guard.require_same(self.found)
 
     @property
     def writer(self) -> ObjectWriter:
-        """What the request changes objects through, so that the rules of its bucket apply."""
+        """The writer through which the request must change objects, so that the rules of its bucket apply."""
         return self.buckets.writers.into(self.found, self.request.origin(self.stamp), self.original)
 
     def write_id(self, *wanted: object) -> str | None:
-        """The register's write id for this call, or None if the client sent no invocation id.
+        """Return the idempotency key for this call's write, or None if the client sent no usable invocation id.
 
         SDKs send the same `amz-sdk-invocation-id` with every attempt of a call, so a retry after a lost response finds
-        the outcome of the first attempt. But clients may reuse an invocation id. So the write id also covers the
-        account, the bucket, the operation and `wanted`, the intended result: if any of these differs, it is another
-        write.
+        the outcome of the first attempt. But clients may reuse an invocation id. The key therefore also covers the
+        account, the bucket, the operation and `wanted`, which describes the intended result. If any of these differs,
+        the request is a different write.
         """
         invocation = self.headers.get("amz-sdk-invocation-id", "")
         if not invocation or len(invocation) > _INVOCATION_CHARACTERS_MAX or not invocation.isprintable():
@@ -201,13 +225,19 @@ class S3Call(msgspec.Struct, frozen=True):
         return of_call[:_CALL_CHARACTERS] + write_id_of(of_call, wanted)[_CALL_CHARACTERS:]
 
     def may_repeat(self, earlier: Applied) -> bool:
-        """May this call be the retry of an earlier write, as far as that is known before its body is read?"""
+        """Return whether this call could be a retry of an earlier write, as far as is known without its body."""
         return earlier.write_id[:_CALL_CHARACTERS] == (self.write_id() or "")[:_CALL_CHARACTERS]
 
     def body(
         self, algorithm: Algorithm | None = None, also: Algorithm | None = None, is_described: bool = True
     ) -> CheckedBody:
-        """The body, to be read once (see CheckedBody). `is_described`: the checksum headers are those of this body."""
+        """Return a reader that decodes the request's body and verifies its digests. The body can be read once.
+
+        Args:
+            algorithm: The checksum to compute if the request declares none.
+            also: A checksum to compute in any case.
+            is_described: False if the checksum headers do not describe this body, as in CompleteMultipartUpload.
+        """
         body = self.request.body if self.form is None else self.form.file
         headers = self.headers
         if not is_described:
@@ -216,7 +246,14 @@ class S3Call(msgspec.Struct, frozen=True):
         return CheckedBody(body, self.verified.payload, self.request.headers, declared, algorithm, also)
 
     async def document(self, required: bool = True, is_described: bool = True) -> bytes:
-        """The whole of a small body. Raises MissingRequestBody if it is required but empty."""
+        """Read and verify a body of up to 4 MiB, and return its bytes.
+
+        If `is_described` is false, the checksum headers are not applied to the body.
+
+        Raises:
+            MissingRequestBody: The body is empty, and `required` is true.
+            MaxMessageLengthExceeded: The body is too large.
+        """
         if (body := self.read_ahead) is None:
             body = await self.body(is_described=is_described).read_all(requests.BYTES_MAX)
         if required and not body:
@@ -224,7 +261,10 @@ class S3Call(msgspec.Struct, frozen=True):
         return body
 
     async def read(self, kind: type[Document], default: Document | None = None, is_described: bool = True) -> Document:
-        """The XML body; `default` stands for an empty one. Raises the errors of `document` and `xml.read`."""
+        """Read the body, and parse it as the XML document `kind`. An empty body gives `default`, if there is one.
+
+        The errors are those of `document` and `xml.read`, such as MissingRequestBody and MalformedXML.
+        """
         body = await self.document(default is None, is_described)
         if default is not None and not body.strip():
             return default
@@ -232,17 +272,20 @@ class S3Call(msgspec.Struct, frozen=True):
 
 
 Handle = Callable[[S3Call], Awaitable[Response]]
-"""The handler of an operation. Its call is authorised already."""
+"""The handler of an S3 operation, which receives a call that is already authorised."""
 
 
 def write_id_of(*covered: object) -> str:
-    """A write id that is equal only if all of `covered` are, which may be anything that msgspec encodes."""
+    """Return a write id (an idempotency key) that is a hash of the arguments, which msgspec must be able to encode."""
     return f"{DERIVED_START}{hashlib.blake2b(msgspec.msgpack.encode(covered), digest_size=16).hexdigest()}"
 
 
 @contextmanager
 def once_written(text: str) -> Iterator[None]:
-    """Turns an error after a write took effect into OutcomeUnknown, as the write must not be reported as failed."""
+    """Return a context that turns any AmberioError into OutcomeUnknown, with `text` before its message.
+
+    Use it for the steps after a write has taken effect, because that write must not be reported as failed.
+    """
     try:
         yield
     except OutcomeUnknown:
@@ -252,9 +295,10 @@ def once_written(text: str) -> Iterator[None]:
 
 
 def query_arguments(query: str) -> dict[str, str]:
-    """The decoded arguments of a query. If a name is repeated, the first value counts.
+    """Decode a query string into values by name. If a name is repeated, the first value counts.
 
-    Raises InvalidURI if it is not UTF-8.
+    Raises:
+        InvalidURI: A name or a value is not UTF-8.
     """
     arguments: dict[str, str] = {}
     for pair in query.split("&") if query else ():
@@ -265,7 +309,7 @@ def query_arguments(query: str) -> dict[str, str]:
 
 
 def bare_names(query: str) -> set[str]:
-    """The names in a query without `=`, each of which selects a sub-resource."""
+    """Return the names that appear in a query without `=`, such as `acl`. Each selects a sub-resource."""
     return {_decoded(pair) for pair in query.split("&") if pair and "=" not in pair} if query else set()
 
 
@@ -277,7 +321,11 @@ def _decoded(encoded: str) -> str:
 
 
 def number_argument(call: S3Call, name: str, low: int, high: int) -> int:
-    """An integer from the query. Raises InvalidArgument unless it is between `low` and `high`."""
+    """Return the query argument `name`, which must be present, as an integer.
+
+    Raises:
+        InvalidArgument: The value is not a whole number from `low` to `high`, inclusive.
+    """
     text = call.arguments[name]
     if not is_number(text, low, high):
         raise InvalidArgument(
@@ -289,18 +337,18 @@ def number_argument(call: S3Call, name: str, low: int, high: int) -> int:
 
 
 def xml_response(document: msgspec.Struct | bytes, headers: HeaderPairs = (), status: int = 200) -> Response:
-    """A response whose body is an XML document."""
+    """Return a response whose body is an XML document, given as a struct or as serialized bytes."""
     body = document if isinstance(document, bytes) else xml.write(document)
     return Response(status, (XML_TYPE, *headers), body, len(body))
 
 
 def owner_of(account: str) -> Owner:
-    """An account as an XML owner; "" is the anonymous one."""
+    """Return the XML Owner element for an account name. The name "" stands for the anonymous account."""
     return Owner(canonical_user_id(account), account or "anonymous")
 
 
 def http_time(at_ms: int) -> str:
-    """Milliseconds since the epoch as an HTTP date."""
+    """Format milliseconds since the Unix epoch as an HTTP date."""
     return _http_date(at_ms // 1000)
 
 
@@ -308,12 +356,15 @@ _http_date = lru_cache(maxsize=4096)(format_date_time)
 
 
 def refusal_of_condition(condition: Condition) -> str:
-    """The name of the header that the refused condition came from."""
+    """Return "If-Match" or "If-None-Match", whichever header a failed precondition came from."""
     return "If-None-Match" if condition.kind in ("absent", "etag_is_not") else "If-Match"
 
 
 def by_component(operation: str) -> Handle:
-    """Return a handler that passes each call to the component that serves an operation."""
+    """Return a handler that passes each call to the optional component that serves the named operation.
+
+    The handler raises NotImplementedByS3 if the server lacks that component.
+    """
 
     async def serve(call: S3Call) -> Response:
         if (handle := call.backend.of_components.get(operation)) is None:

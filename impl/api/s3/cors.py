@@ -18,14 +18,17 @@ from impl.services.rules.bucket import CorsRule
 METHODS: Final = ("GET", "PUT", "POST", "DELETE", "HEAD")
 ID_CHARS_MAX: Final = 255
 PATTERNS_MAX: Final = 1000
-"""AllowedOrigin and AllowedHeader entries in all rules of a bucket: anyone's preflight is compared with all of them."""
+"""The maximum number of AllowedOrigin and AllowedHeader entries in all rules of a bucket.
+
+The number is limited because anyone's preflight request is compared with all of them.
+"""
 REQUESTED_HEADERS_MAX: Final = 100
 
 _VARY: Final = ("vary", "Origin, Access-Control-Request-Headers, Access-Control-Request-Method")
 
 
 def check_rules(rules: Sequence[CorsRule]) -> None:
-    """Raises MalformedXML or InvalidRequest for rules that S3 would refuse."""
+    """Validate a bucket's CORS rules. Raise MalformedXML or InvalidRequest for rules that S3 would refuse."""
     patterns = sum(len(rule.allowed_origins) + len(rule.allowed_headers) for rule in rules)
     if patterns > PATTERNS_MAX:
         raise InvalidRequest(f"The rules have {patterns} AllowedOrigin and AllowedHeader; use up to {PATTERNS_MAX}.")
@@ -53,7 +56,11 @@ def check_rules(rules: Sequence[CorsRule]) -> None:
 
 
 def actual(rules: Sequence[CorsRule], origin: str | None, method: str) -> HeaderPairs:
-    """The headers to add to a response. None without an Origin or rules; only Vary if no rule matches."""
+    """Return the CORS headers for the response to an ordinary request, from the first rule that matches.
+
+    `origin` is the request's Origin header. The result is empty if there is no such header or there are no rules, and
+    has only Vary if no rule matches.
+    """
     if not origin or not rules:
         return ()
     for rule in rules:
@@ -63,9 +70,14 @@ def actual(rules: Sequence[CorsRule], origin: str | None, method: str) -> Header
 
 
 def preflight(rules: Sequence[CorsRule], origin: str | None, method: str | None, headers: str | None) -> HeaderPairs:
-    """The response headers for OPTIONS. `method` and `headers` describe the request to come (Access-Control-Request-*).
+    """Return the response headers for a CORS preflight request, from the first rule that allows it.
 
-    Raises BadRequest for an invalid preflight, CorsForbidden if no rule allows it.
+    `origin`, `method` and `headers` are the values of Origin, Access-Control-Request-Method and
+    Access-Control-Request-Headers.
+
+    Raises:
+        BadRequest: The origin is missing, the method is invalid, or too many headers are named.
+        CorsForbidden: No rule allows the request.
     """
     if not origin:
         raise BadRequest("Insufficient information. Origin request header needed.")
@@ -115,7 +127,7 @@ def _allows_header(rule: CorsRule, name: str) -> bool:
 
 
 def _matches(pattern: str, text: str) -> bool:
-    """A pattern has at most one `*`, which matches any characters or none."""
+    """Return whether a text matches a pattern with at most one `*`, which stands for zero or more characters."""
     before, star, after = pattern.partition("*")
     if not star:
         return pattern == text
@@ -130,7 +142,12 @@ class CrossOrigin:
         self._bucket_of = bucket_of
 
     async def preflight(self, request: Request) -> Response:
-        """The response to OPTIONS. Raises BadRequest, CorsForbidden."""
+        """Return the response to an OPTIONS request, according to the CORS rules of its bucket.
+
+        Raises:
+            BadRequest: The request is not a valid preflight.
+            CorsForbidden: There is no such bucket, or none of its rules allows the request.
+        """
         if (name := self._bucket_of(request)) is None:
             raise CorsForbidden("CORSResponse: CORS is not enabled for this bucket.", Method=request.method)
         if (bucket := await self._buckets.find(name)) is None:
@@ -139,7 +156,10 @@ class CrossOrigin:
         return Response(200, _titled(preflight(bucket.documents.cors, *map(request.header, names))))
 
     async def headers(self, request: Request) -> HeaderPairs:
-        """The CORS headers for the response to any other request."""
+        """Return the CORS headers to add to the response to a request other than a preflight.
+
+        The result is empty if the request has no Origin header, or if its bucket has no rules or cannot be read.
+        """
         origin = request.header(b"origin")
         if origin is None or request.method == "OPTIONS" or request.refusal is not None:
             return ()

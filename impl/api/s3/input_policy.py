@@ -1,12 +1,12 @@
-"""How each input of a request is treated.
+"""The rules that decide which headers, query arguments and XML elements an S3 request may have.
 
 **Every input is honoured, harmless or refused; none is accepted and ignored.** The row of each operation
 (`operations.py`) says which of these applies to each input in AWS's model. An unknown `x-amz-*` header is refused, as
 it may be a feature that a newer client relies on.
 
 Header names are in lower case here, and query arguments have a leading `?`. The elements of an XML body are named by
-their path below the root, such as `Object/Key`; `Object/*` is that element with all it contains.
-`body` is any other body.
+their path below the root, such as `Object/Key`; `Object/*` is that element with all it contains. `body` is any other
+body.
 """
 
 from collections.abc import Mapping
@@ -26,9 +26,10 @@ from impl.base.s3_errors import (
 
 
 class InputPolicy(msgspec.Struct, frozen=True):
-    """Inputs that are treated alike. `why` ends the sentence "this is harmless / refused, as ...".
+    """A group of request inputs that an operation treats as harmless, or refuses, for the same reason.
 
-    For refused inputs, `but` is a value that is accepted, because it asks for what is true anyway.
+    `why` completes the sentence "this is harmless (or refused), as ...". A refused input raises `error`, unless its
+    value is `but`. That value is accepted because it asks for what is true anyway.
     """
 
     names: tuple[str, ...]
@@ -113,7 +114,7 @@ EVERYWHERE: Final = frozenset(
         *_named("x-amz-", "trailer decoded-content-length date content-sha256 security-token"),
     )
 )
-"""Honoured by all operations: every body is checked against all headers that describe it."""
+"""The headers that all operations honour. Every body is checked against all headers that describe it."""
 OF_OTHERS: Final = frozenset(_named("x-amz-", "user-agent api-version te cf-id id-2 request-id"))
 """Headers that SDKs and proxies add by themselves, and that ask for nothing."""
 _OF_WRITES: Final = frozenset({"if-match", "if-none-match", "if-unmodified-since", "content-range"})
@@ -123,7 +124,7 @@ USER_METADATA: Final = _USER + "*"
 
 
 class Inputs(msgspec.Struct, frozen=True):
-    """The inputs that an operation knows, by their names on the wire."""
+    """The headers, query arguments and XML elements that an S3 operation honours, tolerates or refuses."""
 
     honoured: frozenset[str]
     harmless: tuple[InputPolicy, ...]
@@ -134,6 +135,7 @@ class Inputs(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, honours: str, harmless: tuple[InputPolicy, ...], refuses: tuple[InputPolicy, ...]) -> "Inputs":
+        """Return an operation's inputs. `honours` has the names that it honours besides EVERYWHERE, space-separated."""
         honoured = frozenset(honours.split()) | EVERYWHERE
         accepted = {name for input_policy in harmless for name in input_policy.names}
         arguments = tuple(name[1:] for input_policy in refuses for name in input_policy.names if name[0] == "?")
@@ -141,11 +143,15 @@ class Inputs(msgspec.Struct, frozen=True):
 
     @property
     def refused_elements(self) -> dict[str, str]:
-        """The paths of the elements that are refused with all they contain, each with the reason."""
+        """A map from the path of each XML element that is refused, with all that it contains, to the reason."""
         return {name[:-2]: each.why for each in self.refused for name in each.names if name.endswith("/*")}
 
     def check(self, headers: Mapping[str, str], arguments: Mapping[str, str], is_write: bool) -> None:
-        """Raises the error of the first input that is refused or unknown."""
+        """Raise an S3 error if a request has a header or a query argument that the operation refuses.
+
+        An unknown `x-amz-*` header raises NotImplementedByS3. If `is_write` is true, so does an unsupported standard
+        header that would restrict the write, such as If-Unmodified-Since.
+        """
         known = self.known
         for name in headers:
             if name in known:
@@ -180,12 +186,14 @@ _NOT_HEADERS: Final = frozenset(
 
 
 def moved_to_query(arguments: Mapping[str, str]) -> dict[str, str]:
-    """The headers that SDKs put into the query of a presigned URL. Raises InvalidArgument.
+    """Return the headers that an SDK has put into the query of a presigned URL, by lower-case name.
 
-    The media type is there only in URLs of Signature Version 2.
+    These are the `x-amz-*` arguments other than those of the signature, and Content-Type in URLs of Signature Version
+    2. Checksums are ignored, as in S3: there is no body yet when the URL is created, and SDKs add the checksum of an
+    empty one.
 
-    Checksums are ignored, as in S3: when the URL is created there is no body yet, and SDKs add the checksum of an empty
-    one.
+    Raises:
+        InvalidArgument: A name or a value is not valid in a header.
     """
     is_version_2 = "AWSAccessKeyId" in arguments
     # the last of several spellings counts, as it does for the signature

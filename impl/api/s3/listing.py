@@ -22,7 +22,7 @@ from impl.config.limits import ADVANCED_DEFAULTS
 
 ENTRIES_MAX: Final = 1000
 PAGE_ITEMS_MAX: Final = ENTRIES_MAX + 1
-"""The most that is requested from a source at once: the largest page, plus one to see whether there is more."""
+"""The maximum number of items requested from a source at once: a full page, plus one to see whether more follow."""
 
 
 _TOKEN_VERSION: Final = b"\x01"
@@ -33,13 +33,17 @@ T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
 Member = TypeVar("Member")
 Members = Callable[[str, T, str | None, int], AsyncGenerator[tuple[str, Member], None]]
-"""The versions or uploads of a key with their ids, given its item, the id that they follow, and how many are wanted."""
+"""A function that yields the versions or uploads of one key, as pairs of (id, value).
+
+Its arguments are the key, the source's item for it, the id to continue after (or None), and the number wanted.
+"""
 
 
 class SourcePage(msgspec.Struct, Generic[T_co], frozen=True):
-    """Items in order. There may be more after `next_after`; None means that there are none.
+    """A batch of (key, value) pairs from a `PageSource`, in key order.
 
-    A page may be shorter than requested, or empty, even if there are more.
+    `next_after` is the key after which to continue, or None if there are no more items. A batch may be shorter than
+    requested, or empty, even if more items follow.
     """
 
     items: Sequence[tuple[str, T_co]]
@@ -47,7 +51,11 @@ class SourcePage(msgspec.Struct, Generic[T_co], frozen=True):
 
 
 class PageSource(Protocol[T_co]):
-    """Returns up to `limit` items with `prefix`, above `after`, which may have up to 1027 bytes of UTF-8."""
+    """An asynchronous function from which a listing reads sorted keys.
+
+    It must return, in key order, up to `limit` items whose keys begin with `prefix` and are greater than `after`.
+    `after` is None at the start. It need not be an existing key, and may have up to 1027 bytes of UTF-8.
+    """
 
     async def __call__(self, prefix: str, after: str | None, limit: int) -> SourcePage[T_co]: ...
 
@@ -74,7 +82,7 @@ class NestedPage(msgspec.Struct, Generic[T], frozen=True):
 
 
 class _Entry(msgspec.Struct, Generic[T], frozen=True):
-    """`value` is None for a common prefix, otherwise a tuple of one."""
+    """An entry of a listing. `value` is a 1-tuple with the key's item, or None for a common prefix."""
 
     name: str
     value: tuple[T] | None
@@ -89,7 +97,14 @@ async def list_keys(
     max_keys: int,
     seek_items: int = ADVANCED_DEFAULTS.seek_page_paths,
 ) -> KeyPage[T]:
-    """ListObjects, v1 and v2. An empty delimiter is none. `marker` is v1's, v2's start-after, or from a token."""
+    """Return one page of keys and common prefixes, as in ListObjects and ListObjectsV2.
+
+    Args:
+        delimiter: The text at which keys are grouped into common prefixes, or "" for no grouping.
+        marker: The name after which the page begins, from `marker`, `start-after` or a continuation token.
+        max_keys: The maximum number of keys and common prefixes together.
+        seek_items: The number of items to request from the source at a time while skipping common prefixes.
+    """
     items: list[tuple[str, T]] = []
     groups: list[str] = []
     if max_keys == 0:
@@ -110,7 +125,7 @@ async def list_keys(
 
 
 async def _flat(source: PageSource[T], prefix: str, after: str | None, max_keys: int) -> KeyPage[T]:
-    """Without a delimiter, keys need not be examined one by one."""
+    """Return a page of keys for a listing without a delimiter, which need not examine the keys one by one."""
     items: list[tuple[str, T]] = []
     while len(items) <= max_keys:
         page = await source(prefix, after, max_keys + 1 - len(items))
@@ -131,7 +146,13 @@ async def list_versions(
     max_keys: int,
     seek_items: int = ADVANCED_DEFAULTS.seek_page_paths,
 ) -> NestedPage[Member]:
-    """ListObjectVersions. Raises InvalidArgument for a version marker without a key marker."""
+    """Return one page of versions and common prefixes, as in ListObjectVersions.
+
+    `source` supplies the keys, and `members` the versions of each key.
+
+    Raises:
+        InvalidArgument: A version marker is given without a key marker.
+    """
     if version_id_marker and not key_marker:
         raise InvalidArgument(
             "A version-id marker cannot be specified without a key marker.",
@@ -151,7 +172,10 @@ async def list_uploads(
     max_uploads: int,
     seek_items: int = ADVANCED_DEFAULTS.seek_page_paths,
 ) -> NestedPage[T]:
-    """ListMultipartUploads. For each key, the source returns (upload id, upload) pairs, ordered by id."""
+    """Return one page of multipart uploads and common prefixes, as in ListMultipartUploads.
+
+    For each key, the source must return pairs of (upload id, upload), ordered by id.
+    """
 
     async def above(
         key: str, uploads: Sequence[tuple[str, T]], after: str | None, wanted: int
@@ -178,7 +202,7 @@ async def _list_nested(
     last: tuple[str | None, str | None] = None, None
 
     async def fits(key: str, item: T, after: str | None) -> bool:
-        """Add the members of a key; False if the page ends before they do."""
+        """Add the versions or uploads of a key to the page, and return whether all of them fitted."""
         nonlocal last
         async with aclosing(members(key, item, after, max_items + 1 - len(items) - len(groups))) as found:
             async for name, member in found:
@@ -207,7 +231,7 @@ async def _list_nested(
 async def _entries(
     source: PageSource[T], prefix: str, delimiter: str, marker: str | None, wanted: int, seek_items: int
 ) -> AsyncGenerator[_Entry[T], None]:
-    """The entries after the marker, in order. `wanted` is roughly how many will be consumed."""
+    """Yield the keys and common prefixes after the marker, in order. `wanted` estimates how many are needed."""
     passing = _group(marker, prefix, delimiter) if marker else None
     after = past(passing) if passing else marker or None
     limit, items_an_entry = seek_items if delimiter else PAGE_ITEMS_MAX, 1
@@ -230,7 +254,7 @@ async def _entries(
 
 
 def _group(key: str, prefix: str, delimiter: str) -> str | None:
-    """The common prefix that the key is grouped under, or None if it is listed by itself."""
+    """Return the common prefix under which a key is grouped, or None if the key is listed by itself."""
     if not delimiter or not key.startswith(prefix):
         return None
     at = key.find(delimiter, len(prefix))
@@ -238,18 +262,21 @@ def _group(key: str, prefix: str, delimiter: str) -> str | None:
 
 
 def past(prefix: str) -> str:
-    """A string above every key with this prefix, and below every higher key without it."""
+    """Return a string after which a listing can continue in order to skip all keys with this prefix.
+
+    No key with the prefix sorts after the result, and every later key without the prefix does.
+    """
     return prefix + _HIGHEST * -(-(KEY_BYTES_MAX - len(prefix.encode())) // 4)
 
 
 def encode_token(marker: str) -> str:
-    """A continuation token: opaque to clients, valid on every node and after restarts."""
+    """Encode a listing's marker as an opaque continuation token, which is valid on any node and after restarts."""
     payload = _TOKEN_VERSION + marker.encode()
     return base64.urlsafe_b64encode(zlib.crc32(payload).to_bytes(4, "big") + payload).decode()
 
 
 def decode_token(token: str) -> str:
-    """The marker in a continuation token. Raises InvalidArgument if no listing can have returned it."""
+    """Return the marker in a continuation token. Raise InvalidArgument if the token is malformed or damaged."""
     try:
         if len(token) > _TOKEN_CHARS_MAX:
             raise ValueError
@@ -267,7 +294,11 @@ def decode_token(token: str) -> str:
 
 
 def max_entries(name: str, text: str | None) -> int:
-    """The page size, 0 to 1000. Higher values count as 1000, which is also the default. Raises InvalidArgument."""
+    """Parse a page size such as `max-keys`, and return it capped at 1000. A missing value also gives 1000.
+
+    Raises:
+        InvalidArgument: The text is not a whole number from 0 to 2**31 - 1. The message calls it `name`.
+    """
     if not text:
         return ENTRIES_MAX
     if not is_number(text, 0, 2**31 - 1):
@@ -278,7 +309,7 @@ def max_entries(name: str, text: str | None) -> int:
 
 
 def is_url_encoded(text: str | None) -> bool:
-    """Does encoding-type ask for percent-encoded names? Raises InvalidArgument."""
+    """Return whether the value of `encoding-type` is "url". Raise InvalidArgument for any other non-empty value."""
     if text and text != "url":
         raise InvalidArgument(
             "Invalid Encoding Method specified in Request", ArgumentName="encoding-type", ArgumentValue=text[:200]

@@ -32,10 +32,14 @@ from impl.services.rules.website import WebsiteConfiguration
 
 
 class S3Operation(msgspec.Struct, frozen=True):
-    """One operation. `name` is AWS's; `metric` is the same name in snake case, as the Python SDK writes it.
+    """The declaration of one S3 operation: how it is routed, authorised and served.
 
-    `action` is the permission that it needs, as bucket policies name it, or OF_EACH or OF_ANY_KEY (`access.py`).
-    `given` is a header, or a query argument with a leading `?`, that distinguishes operations at the same place.
+    Attributes:
+        name: AWS's name for the operation, such as "PutObject".
+        place: The HTTP method, level and sub-resource that select the operation.
+        action: The policy action that it needs, or OF_EACH or OF_ANY_KEY (`access.py`).
+        metric: The name in snake case, as the Python SDK writes it, after "s3_".
+        given: A header, or a query argument with a leading `?`, that distinguishes operations at the same place.
     """
 
     name: str
@@ -59,9 +63,16 @@ def row(
     given: str = "",
     needs: str = "",
 ) -> S3Operation:
-    """An operation. It needs the permission of its own name, unless it says what it `needs`.
+    """Return the declaration of an S3 operation, for the table OPERATIONS.
 
-    The elements that its `body` declares are honoured, unless they are harmless or refused.
+    Args:
+        place: The method, the level and any sub-resource, such as "GET bucket acl".
+        honours: The headers and `?arguments` that the handler acts on, separated by spaces.
+        harmless: The inputs that are accepted although they have no effect.
+        refuses: The inputs that cause an error.
+        body: The type of the XML body. Its elements are honoured, unless they are harmless or refused.
+        given: The header or `?argument` that distinguishes this operation from another at the same place.
+        needs: The policy action that the operation needs. The default is `s3:<name>`.
     """
     method, level, sub_resource = f"{place} ".split(" ")[:3]
     elements = set(xml.paths_in(body) if body else ()).difference(*(each.names for each in (*harmless, *refuses)))
@@ -71,7 +82,7 @@ def row(
 
 
 def _nothing_set(root: str, content: str) -> Handle:
-    """Reads a configuration that is always empty."""
+    """Return a handler that responds with a fixed XML document, for a configuration that can never be set."""
 
     async def nothing_set(call: S3Call) -> Response:
         return xml_response(xml.document_of(root, content))
@@ -80,7 +91,7 @@ def _nothing_set(root: str, content: str) -> Handle:
 
 
 def _none_of(kind: str, sub_resource: str, root: str) -> tuple[S3Operation, ...]:
-    """The rows that list, read and delete configurations with ids, of a kind that no bucket can have."""
+    """Return the List, Get and Delete operations for a kind of configuration that no bucket can have."""
     name, place = f"{kind}Configuration", f"bucket {sub_resource}"
     empty = _nothing_set(root, "<IsTruncated>false</IsTruncated>")
     absent = shown(lambda _: None, s3_errors.NoSuchConfiguration)
@@ -102,7 +113,7 @@ _STORED: Final = (
 _PAGE: Final = "?prefix ?delimiter ?encoding-type"
 _KEY: Final = " ".join(sse.CUSTOMER)
 _REPEATED: Final = " ".join(sse.OF_WRITES)
-"""minio-go repeats all encryption headers of an upload in its later requests. They must agree with the upload."""
+"""The encryption headers that minio-go repeats in all requests of an upload. They must agree with the upload."""
 _READ: Final = (
     "if-match if-none-match if-modified-since if-unmodified-since if-range range ?versionId ?partNumber "
     "x-amz-checksum-mode ?response-cache-control ?response-content-disposition ?response-content-encoding "
@@ -536,7 +547,12 @@ _NOT_ALONE: Final = frozenset({"partNumber"})
 def operation_of(
     request: Request, about: S3Resource, headers: Mapping[str, str], arguments: Mapping[str, str]
 ) -> S3Operation:
-    """The operation that a request asks for. Raises NotImplementedByS3, MethodNotAllowed."""
+    """Return the S3 operation that a request selects by its method, its target `about`, its query and its headers.
+
+    Raises:
+        NotImplementedByS3: The sub-resource is not offered with this method, or several are named.
+        MethodNotAllowed: No sub-resource is named, and the target does not support the method.
+    """
     for row in _AT[_place(request, about, arguments)]:
         if not row.given or row.given in headers or (row.given[0] == "?" and row.given[1:] in arguments):
             return row

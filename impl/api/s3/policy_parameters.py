@@ -1,7 +1,7 @@
-"""The parameters of an S3 operation as condition keys. Pure.
+"""Pure functions that turn the parameters of an S3 request into the condition keys that policies can test.
 
-A key gets a value only from an input that the operation's row honours. Otherwise a client could satisfy a condition by
-adding a parameter that has no effect.
+A key gets a value only from an input that the operation honours. Otherwise a client could satisfy a condition by adding
+a parameter that has no effect.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -17,7 +17,7 @@ from impl.base.model import Attributes
 from impl.services.rules.bucket import Tag
 
 UPLOAD_ATTRIBUTE: Final = "upload-conditions"
-"""The attribute of a multipart upload with the headers of its first request, by condition key, as JSON."""
+"""The name of the attribute in which a multipart upload stores the condition keys of its first request, as JSON."""
 _KEY_OF: Final = {key.parameter: key.name.lower() for key in KEYS if key.parameter}
 _DIRECTIVE: Final = "s3:x-amz-metadata-directive"
 _CREATE_NO_OBJECT: Final = frozenset({"CreateMultipartUpload", "UploadPart", "UploadPartCopy"})
@@ -26,9 +26,10 @@ _CREATE_NO_OBJECT: Final = frozenset({"CreateMultipartUpload", "UploadPart", "Up
 def of_request(
     operation: str, honoured: Collection[str], headers: Mapping[str, str], arguments: Mapping[str, str]
 ) -> Context:
-    """The keys from the `honoured` headers and arguments, as the operation interprets them.
+    """Return the policy condition keys that a request's headers and query arguments set, with their values.
 
-    Raises the errors of `copy_source`.
+    Only the inputs named in `honoured` count, and values are normalised as the operation interprets them. A malformed
+    x-amz-copy-source raises the errors of `copy_source`.
     """
     values = of_headers(headers, honoured)
     for name, value in arguments.items():
@@ -45,27 +46,30 @@ def of_request(
 
 
 def of_headers(headers: Mapping[str, str], honoured: Collection[str]) -> dict[str, str]:
-    """The keys from the `honoured` headers. An empty header asks for nothing, so it sets no key."""
+    """Return the policy condition keys set by the headers named in `honoured`. An empty header sets no key."""
     return {_KEY_OF[name]: value for name, value in headers.items() if name in _KEY_OF and name in honoured and value}
 
 
 def of_object_tags(tags: Iterable[Tag]) -> Context:
-    """The keys for the tags that an object gets."""
+    """Return the condition keys s3:RequestObjectTag/* and s3:RequestObjectTagKeys for an object's new tags."""
     return of_requested_tags({tag.key: tag.value for tag in tags}, "s3:requestobjecttag/", "s3:requestobjecttagkeys")
 
 
 def of_bucket_tags(tags: Iterable[Tag]) -> Context:
-    """The keys for the tags that a bucket gets."""
+    """Return the condition keys aws:RequestTag/* and aws:TagKeys for a bucket's new tags."""
     return of_requested_tags({tag.key: tag.value for tag in tags})
 
 
 def upload_attributes(parameters: Context) -> Attributes:
-    """What a new multipart upload stores of its parameters, for `of_upload`."""
+    """Return the attributes in which a new multipart upload stores the condition keys for its later requests."""
     inherited = {key: value for key, value in parameters.items() if key in FROM_UPLOAD}
     return ((UPLOAD_ATTRIBUTE, msgspec.json.encode(inherited).decode()),) if inherited else ()
 
 
 def of_upload(attributes: Attributes) -> Context:
-    """The keys that a request inherits from the upload with these attributes. They replace the request's own."""
+    """Return the policy condition keys that a request inherits from the multipart upload with these attributes.
+
+    The inherited values replace those of the request itself.
+    """
     stored = msgspec.json.decode(dict(attributes).get(UPLOAD_ATTRIBUTE, "{}"), type=dict[str, str])
     return {**dict.fromkeys(FROM_UPLOAD, ()), **stored, **of_object_tags(metadata.tags_of(attributes))}

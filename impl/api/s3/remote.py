@@ -1,4 +1,4 @@
-"""The S3 requests that replay one change on an object of another store."""
+"""The S3 client of bucket replication, which repeats one change of an object in another store."""
 
 import base64
 import hashlib
@@ -31,18 +31,28 @@ from impl.services.rules.object_lock import LegalHold
 from impl.services.rules.replication import LATEST_HEADER, ORIGINAL_HEADER, STAMP_HEADER, Destination, Stamp
 
 PART_BYTES: Final = 1024**3
-"""For a body that is too large for one request, and was not uploaded in parts."""
+"""The part size for replicating a body that is too large for one request, and was not uploaded in parts."""
 _EMPTY: Final = Body.of(b"")
 _FINAL_CODES: Final = frozenset((
     "EntityTooLarge", "EntityTooSmall", "InvalidArgument", "InvalidRequest", "InvalidStorageClass", "InvalidTag",
     "InvalidURI", "KeyTooLongError", "MetadataTooLarge", "NoSuchKey", "NoSuchVersion", "NotImplemented",
     "PreconditionFailed", "RequestHeaderSectionTooLarge",
 ))  # fmt: skip
-"""Errors about the change itself. Any other, such as a missing bucket or right, is retried until it is fixed."""
+"""The S3 error codes that reject the change itself, so that it is not retried.
+
+After any other error, such as a missing bucket or permission, the change is retried until the cause is fixed.
+"""
 
 
 class S3Remote:
-    """A `RemoteObject` in an S3 store. Raises Refused if its URL could mean anything else: the operator signs it."""
+    """An object in another S3 store, to which bucket replication sends one change. It implements `RemoteObject`.
+
+    The constructor raises ReplicaRefused if the URL for the bucket and key could address anything but that object,
+    because requests are signed with the operator's key.
+
+    The methods raise ReplicaOutdated if the destination already has this change or a later one, ReplicaRefused if it
+    rejects the change for good, and TargetUnavailable if a retry may succeed.
+    """
 
     def __init__(
         self, client: DeliveryClient, target: TargetSettings, destination: Destination, key: str, stamp: Stamp
@@ -60,7 +70,10 @@ class S3Remote:
             self._common["x-amz-expected-bucket-owner"] = destination.account
 
     async def put(self, content: Content, lock: ObjectLock) -> str:
-        """Write a version, in the parts that it was uploaded in so that it keeps its ETag. Returns its id there."""
+        """Copy a version to the destination, and return the version id that it has there.
+
+        An object that was uploaded in parts is sent in the same parts, so that it keeps its ETag.
+        """
         headers = self._headers(content.head, lock) | _original(content.head)
         content = content._replace(head=revealed(content.head, content.key))
         size_bytes, sizes = content.head.size_bytes, part_sizes(content.head.attributes)
@@ -74,11 +87,14 @@ class S3Remote:
         return reply.headers.get("x-amz-version-id", "null")[:1024]
 
     async def add_delete_marker(self, marker: Head) -> None:
-        """Add a delete marker."""
+        """Replicate a delete marker by sending the destination a DELETE for the key."""
         await self._send("DELETE", "", _original(marker))
 
     async def amend(self, copy: str, event: EventName, version: Head, lock: ObjectLock) -> None:
-        """Replace the tags, the retention or the legal hold of a version."""
+        """Replicate a change of a version's tags, retention or legal hold, whichever `event` names.
+
+        `copy` is the version id at the destination. The new values come from `version` and `lock`.
+        """
         if event == "ObjectRetention:Put":
             sub_resource, document = "retention", xml.write(retention_of(lock))
         elif event == "ObjectLegalHold:Put":
@@ -89,7 +105,7 @@ class S3Remote:
         await self._send("PUT", f"?{sub_resource}=&versionId={quote(copy, safe='')}", headers, Body.of(document))
 
     def _headers(self, version: Head, lock: ObjectLock) -> dict[str, str]:
-        """What a copy inherits, and the lock and the kind of encryption."""
+        """Return the request headers for a replica's metadata, lock, storage class and kind of encryption."""
         destination = self._destination
         headers = dict(metadata.without_checksum(version.attributes)) | lock_headers.of_retention(lock)
         headers["content-type"] = version.content_type
@@ -130,7 +146,7 @@ class S3Remote:
 
 
 def _original(version: Head) -> dict[str, str]:
-    """The header by which Amberio keeps the id and the time of a version. Other stores ignore it."""
+    """Return the header by which an Amberio destination keeps a version's id and time. Other stores ignore it."""
     return {ORIGINAL_HEADER: str(original)} if (original := original_of(version)) else {}
 
 

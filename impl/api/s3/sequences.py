@@ -20,11 +20,18 @@ _READS_OF_THE_PAST: Final = {
     "ListObjectsV2": "s3:ListBucketVersions",
     "ListObjectVersions": "s3:ListBucketVersions",
 }
-"""What each needs besides its usual permission: the past has objects that were deleted since."""
+"""The operations that can read an earlier state of a bucket, each with the additional permission that this needs.
+
+The permission is required because an earlier state has objects that were deleted since.
+"""
 
 
 class Viewing:
-    """A context in which the node knows from where this request reads. Raises InvalidArgument."""
+    """A context manager that tells the log tier how recent a state the current request must see.
+
+    It sets VIEWPOINT from the header x-amberio-min-seq, and returns that `Viewpoint`. The constructor raises
+    InvalidArgument if the header is not a number.
+    """
 
     def __init__(self, request: Request) -> None:
         at_least = request.header(AT_LEAST.encode())
@@ -43,9 +50,13 @@ class Viewing:
 
 
 async def go_back(call: S3Call, operation: str, node: TieredNode) -> None:
-    """Let an admitted call read at the number in its header AT, if the bucket was the same one then.
+    """Make an authorised call read its bucket as of the sequence number in the header x-amberio-at-seq.
 
-    Raises InvalidRequest, InvalidArgument, AccessDenied, NoSuchBucket.
+    Raises:
+        InvalidRequest: The operation does not read or list objects, or the bucket is not in the log tier.
+        InvalidArgument: The header is not a number.
+        AccessDenied: The caller may not read or list old versions.
+        NoSuchBucket: The bucket did not exist at that point, or has been recreated since.
     """
     view = VIEWPOINT.get()
     if view is None or operation not in _READS_OF_THE_PAST or not node.is_logged(f"{call.bucket}/"):
@@ -60,7 +71,7 @@ async def go_back(call: S3Call, operation: str, node: TieredNode) -> None:
 
 
 def headers_of(view: Viewpoint) -> HeaderPairs:
-    """The sequence number that a response reflects, if it is about a logged bucket."""
+    """Return the header x-amberio-seq with the log position that a response reflects, or () if it used no log."""
     return () if view.seen is None else ((SEQ, str(view.seen)),)
 
 

@@ -21,7 +21,7 @@ GENERATION: Final = "x-amberio-generation"
 
 
 def read(text: str) -> str:
-    """The version that a client names. Raises InvalidArgument if it cannot be one of ours."""
+    """Return a client's version id unchanged, or raise InvalidArgument if it does not have Amberio's format."""
     if not is_version_id(text):
         raise InvalidArgument(
             "Invalid version id specified", ArgumentName="versionId", ArgumentValue=text[:200] or "(empty)"
@@ -30,34 +30,40 @@ def read(text: str) -> str:
 
 
 def requested(arguments: dict[str, str]) -> str | None:
-    """The requested version, or None for the current one. Raises InvalidArgument."""
+    """Return the query argument `versionId`, or None if it is absent. Raise InvalidArgument if it is malformed."""
     return read(arguments["versionId"]) if "versionId" in arguments else None
 
 
 def headers_of_head(bucket: Bucket, head: Head) -> HeaderPairs:
-    """The headers that describe the version that was read."""
+    """Return the response headers for a version that was read: its id, generation and delete marker flag."""
     return (*_id(bucket, id_of(head)), *(((MARKER, "true"),) if head.marker else ()), _generation(head.generation))
 
 
 def headers_of_write(bucket: Bucket, version_id: str, generation: int) -> HeaderPairs:
-    """The headers that describe the version that was written."""
+    """Return the response headers with the id and the generation of a version that was written.
+
+    The id "null" is left out if the bucket's versioning was never configured.
+    """
     return (*_id(bucket, version_id), _generation(generation))
 
 
 def headers_of_delete(bucket: Bucket, written: Written, requested: str | None) -> HeaderPairs:
-    """The headers that describe the `requested` version, which a delete removed, or the marker that it created."""
+    """Return the response headers that name the version that a delete removed, or the marker that it created.
+
+    `requested` is the version id in the request, or None if it named none.
+    """
     is_marker = marker_of(written, requested) is not None
     version = requested or id_of(written)
     return (*(((MARKER, "true"),) if is_marker else ()), *_id(bucket, version), _generation(written.generation))
 
 
 def headers_of_source(source: Head) -> HeaderPairs:
-    """The header that names the version that was copied, to an object or to a part."""
+    """Return the header x-amz-copy-source-version-id for the source of a copy, or () for the null version."""
     return () if source.version == NULL_VERSION else ((SOURCE_ID, id_of(source)),)
 
 
 def marker_of(written: Written, requested: str | None) -> str | None:
-    """The id of the delete marker that a delete created or removed, or None."""
+    """Return the id of the delete marker that a delete created or removed, or None if it did neither."""
     return (requested or id_of(written)) if written.marker and written.outcome != "unchanged" else None
 
 
@@ -70,9 +76,12 @@ def _generation(generation: int) -> tuple[str, str]:
 
 
 def named(bucket: Bucket, key: str, lookup: Found, version_id: str | None) -> Head:
-    """The object to read: its current version, or the one named.
+    """Return the version to read from the result of a lookup, which is the current one if `version_id` is None.
 
-    Raises NoSuchKey, NoSuchVersion, and MethodNotAllowed if the named version is a delete marker.
+    Raises:
+        NoSuchKey: The object does not exist, or its current version is a delete marker.
+        NoSuchVersion: The named version does not exist.
+        MethodNotAllowed: The named version is a delete marker.
     """
     head, found = lookup
     if version_id is None:

@@ -30,7 +30,10 @@ _REDIRECT: Final = "x-amz-website-redirect-location"
 
 
 class Websites:
-    """The websites below `domains`. `s3` answers an S3 request, or raises its error."""
+    """The server for the static websites of buckets, on host names in or below `domains`.
+
+    Pages are fetched with `s3`, which must serve an S3 request or raise its error.
+    """
 
     def __init__(self, buckets: Buckets, domains: Sequence[str], s3: Handler) -> None:
         self._buckets = buckets
@@ -38,11 +41,14 @@ class Websites:
         self._s3 = s3
 
     def bucket_of(self, host: str) -> str | None:
-        """The bucket whose website is at this host: `BUCKET.DOMAIN`, or the bucket that is named like a domain."""
+        """Return the name of the bucket whose website a Host header addresses, or None if it addresses no website.
+
+        The host is either `BUCKET.DOMAIN`, or a configured domain that is itself the bucket's name.
+        """
         return name if (name := host_name(host)) in self._domains else bucket_of_host(host, self._domains)
 
     async def respond(self, request: Request, bucket: str) -> Response:
-        """The response to a browser; errors are HTML."""
+        """Serve a request for a bucket's website with a page or a redirect. Errors are returned as HTML pages."""
         request.operation = "s3_website"
         try:
             if request.method not in ("GET", "HEAD"):
@@ -57,7 +63,7 @@ class Websites:
 
 
 class _Visit:
-    """One request to a website."""
+    """The handling of one request to a website: redirect rules, index documents and error documents."""
 
     def __init__(self, request: Request, bucket: str, website: WebsiteConfiguration, s3: Handler) -> None:
         self._request = request

@@ -1,1 +1,1 @@
-"""The cluster's configuration, agreed on once: the first one that is written wins."""
+"""Registries, which store the cluster record: the initial nodes and placement. The first record written wins."""

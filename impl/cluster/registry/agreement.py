@@ -1,7 +1,7 @@
-"""At a node's start, its configuration, its copy of the cluster's configuration, and the registry's record must agree.
+"""Checks at startup that a node's configuration, its copy of the cluster record, and the registry all agree.
 
-The registry decides: the first record written there wins. A node with a copy can start while the registry is down, as
-the record never changes.
+The first record that is written to the registry wins. The record never changes, so a node that has a copy can start
+while the registry is down.
 """
 
 import msgspec
@@ -22,7 +22,10 @@ from impl.config.cluster import RegistrySettings
 
 
 class AgreedCluster(msgspec.Struct, frozen=True):
-    """The cluster; whether this start made it; and a notice for the operator, which may be empty."""
+    """The cluster record with which a node starts.
+
+    `is_fresh` is true if this start created the record. `notice` is a warning for the operator, or "".
+    """
 
     cluster: Cluster
     is_fresh: bool
@@ -30,7 +33,7 @@ class AgreedCluster(msgspec.Struct, frozen=True):
 
 
 def registry_of(settings: RegistrySettings) -> ExternalRegistry | None:
-    """The external registry; None for the embedded one, which is the node's own disk."""
+    """Return a client for the configured Redis or etcd registry, or None if the registry is embedded."""
     if settings.backend == "redis":
         from impl.cluster.registry.redis import RedisRegistry  # loaded only if it is used
 
@@ -43,10 +46,15 @@ def registry_of(settings: RegistrySettings) -> ExternalRegistry | None:
 
 
 def agree(file: ClusterFile, registry: Registry | None, wanted: Wanted) -> AgreedCluster:
-    """This node's cluster, made from `wanted` if it is the very first. Keeps a copy in `file`.
+    """Return the cluster record that this node must use, creating it from `wanted` if none exists yet.
 
-    Raises ConfigError that names each difference between `wanted` and what was agreed on, or RegistryUnavailable if the
-    registry does not answer and there is no copy.
+    Args:
+        file: The node's own copy of the record, which is written if it is missing.
+        registry: The external registry, or None to use only `file`.
+
+    Raises:
+        ConfigError: The configuration or the copy contradicts the record. The message names each difference.
+        RegistryUnavailable: The registry does not respond, and the node has no copy.
     """
     if registry is None:
         cluster, is_fresh = open_cluster(file, wanted)

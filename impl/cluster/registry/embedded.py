@@ -1,7 +1,8 @@
-"""The cluster's configuration as it is persisted, and the registry that needs no server: a file on each node's disk.
+"""The cluster record, the interface of registries, and the embedded registry, which is a file on each node.
 
-The record is written at first start and never changed. A later start must present the same one: placement follows from
-it, and two nodes with different tables would count different quorums. Addresses are not part of it: a node may move.
+The record is written at the first start, and never changes. The configuration of each later start must match it,
+because it determines placement, and nodes with different placements would count different quorums. The record contains
+no addresses, so a node may move.
 """
 
 import hashlib
@@ -17,34 +18,38 @@ FORMAT: Final = 1
 
 
 class Registry(Protocol):
-    """Stores one record. `name` identifies the registry for operators, and where it is; it contains no secrets."""
+    """A write-once store for the cluster record. `name` describes it and its location, without any secrets."""
 
     @property
     def name(self) -> str: ...
 
     def create(self, record: bytes) -> tuple[bytes, bool]:
-        """Store `record` unless there is one already; returns the stored record, and whether this call created it.
+        """Store a record unless one exists, and return the stored record and whether this call created it.
 
-        Of any number of concurrent callers exactly one gets True, and all get the same record. It is as durable as the
-        registry is. Raises RegistryUnavailable, ConfigError.
+        An implementation must be atomic: of concurrent first calls, exactly one gets True, and all get the same record.
+        The record is as durable as the registry itself.
+
+        Raises:
+            RegistryUnavailable: The registry is unreachable, or refuses to store the record.
+            ConfigError: The registry's credentials or path cannot be used.
         """
 
 
 class ExternalRegistry(Registry, Protocol):
-    """A registry in a server."""
+    """A registry that keeps the cluster record in a separate server, such as etcd or Redis."""
 
     def read(self) -> bytes | None:
-        """The record, if there is one. Raises as `create`."""
+        """Return the cluster record, or None if there is none yet. Raises RegistryUnavailable or ConfigError."""
 
 
 class ClusterFile(Registry, Protocol):
-    """A registry in a file, durable when `create` returns."""
+    """A registry that keeps the cluster record in a local file, which is durable when `create` returns."""
 
     def read(self) -> bytes | None: ...
 
 
 class Wanted(msgspec.Struct, frozen=True):
-    """The cluster as the configuration file of this start describes it."""
+    """The initial nodes (`sites`) and replication parameters of a cluster, as a configuration file specifies them."""
 
     namespace: str
     sites: tuple[Site, ...]
@@ -54,7 +59,10 @@ class Wanted(msgspec.Struct, frozen=True):
 
 
 class Cluster(msgspec.Struct, frozen=True):
-    """The cluster as all its nodes know it. `table[slot]` is the slot's replica set, preferred coordinator first."""
+    """The content of the cluster record: the cluster's id, its initial parameters, and its initial placement.
+
+    `table[slot]` lists the replicas of a slot, preferred coordinator first.
+    """
 
     cluster_id: str
     wanted: Wanted
@@ -70,7 +78,7 @@ class Cluster(msgspec.Struct, frozen=True):
 
     @property
     def first_membership(self) -> Membership:
-        """Epoch 0. Later ones are in a register of the cluster (impl/node/membership)."""
+        """The initial membership, that of epoch 0. Later ones are kept in a register (impl/node/membership)."""
         return founded(self.wanted.sites, self.table, self.write_quorum)
 
 
@@ -80,10 +88,12 @@ class _Record(msgspec.Struct, frozen=True):
 
 
 def open_cluster(file: ClusterFile, wanted: Wanted) -> tuple[Cluster, bool]:
-    """The persisted cluster, made from `wanted` at the first start. Also: was it made just now?
+    """Return the cluster that is recorded in a file, and whether this call created the record from `wanted`.
 
-    The id is a digest of the configuration, so that nodes that start apart agree on it without talking.
-    Raises ConfigError if `wanted` is not the persisted one, naming what differs, or if the file cannot be understood.
+    The cluster id is a digest of `wanted`, so nodes that start separately agree on it without communicating.
+
+    Raises:
+        ConfigError: The file is unusable, or differs from `wanted`. The message names each difference.
     """
     content = file.read()
     is_fresh = False
@@ -93,17 +103,17 @@ def open_cluster(file: ClusterFile, wanted: Wanted) -> tuple[Cluster, bool]:
 
 
 def record_of(wanted: Wanted) -> bytes:
-    """The record of a new cluster."""
+    """Compute the id and placement of a new cluster, and return its encoded record."""
     return recorded(Cluster(_cluster_id(wanted), wanted, place(wanted.sites, wanted.factor, wanted.total_slots)))
 
 
 def recorded(cluster: Cluster) -> bytes:
-    """The record of an existing cluster."""
+    """Encode a cluster as the JSON record that registries store."""
     return msgspec.json.encode(_Record(FORMAT, cluster))
 
 
 def understood(record: bytes, wanted: Wanted) -> Cluster:
-    """The cluster of a record. Raises ConfigError as `open_cluster`."""
+    """Decode a cluster record. Raises ConfigError if it is unreadable, or contradicts the configuration `wanted`."""
     cluster = _decode(record)
     differences = differing(cluster.wanted, wanted)
     if differences:
@@ -112,7 +122,7 @@ def understood(record: bytes, wanted: Wanted) -> Cluster:
 
 
 def differing(persisted: Wanted, wanted: Wanted) -> list[str]:
-    """One line for each difference between a configuration and the persisted one."""
+    """Return an error message for each difference between the recorded and the configured cluster, except weights."""
     lines = []
     for name in ("namespace", "factor", "min_write_replicas", "total_slots"):
         before, now = getattr(persisted, name), getattr(wanted, name)
@@ -137,9 +147,10 @@ def differing(persisted: Wanted, wanted: Wanted) -> list[str]:
 
 
 def reweighted(persisted: Wanted, wanted: Wanted) -> str:
-    """A notice if the nodes' disks have other weights by now; "" if not.
+    """Return a warning if the configured node weights differ from the recorded ones, and otherwise "".
 
-    The persisted ones count. But a node that has lost all disks would derive another cluster from the configuration.
+    The recorded weights stay in effect. However, a node that has lost all its disks would derive a different cluster id
+    from the configuration. A cluster of one node gets no warning.
     """
     now = {site.node_id: site.weight for site in wanted.sites}
     changed = [f"`weight: {at.weight:g}` to {at.node_id}" for at in persisted.sites if now[at.node_id] != at.weight]

@@ -11,7 +11,7 @@ from impl.etcd.client import EtcdClient, EtcdDenied, EtcdError, TransactionResul
 
 
 class EtcdRegistry:
-    """See `embedded.ExternalRegistry`. Each call runs an event loop of its own."""
+    """A registry that keeps the cluster record in etcd. Each call blocks, and runs an event loop of its own."""
 
     def __init__(self, settings: RegistrySettings) -> None:
         self._settings = settings

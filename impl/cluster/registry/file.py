@@ -1,6 +1,7 @@
-"""The embedded registry's file in a node's data directory: written atomically, and synced before it is linked.
+"""The file `cluster.json`, which holds the cluster record in a node's data directories.
 
-With another registry it is this node's copy, with which it starts while that one is down.
+With the embedded registry, this file is the registry. With an external registry, the file is a copy that lets the node
+start while the registry is down.
 """
 
 import json
@@ -22,7 +23,7 @@ log = structlog.get_logger(__name__)
 
 
 class DirectoryFile:
-    """`cluster.json` in `directory`, which is made if it is missing."""
+    """The cluster record in the file `cluster.json` of one directory, which is created on the first write."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -33,7 +34,7 @@ class DirectoryFile:
         return str(self._file)
 
     def read(self) -> bytes | None:
-        """The content, or None if it was never written. Raises ConfigError if it cannot be read."""
+        """Return the file's content, or None if it does not exist. Raises ConfigError if it cannot be read."""
         try:
             return self._file.read_bytes()
         except FileNotFoundError:
@@ -42,7 +43,11 @@ class DirectoryFile:
             raise ConfigError(f"{self._file}: cannot be read: {error.strerror}; check disks[].path") from None
 
     def create(self, record: bytes) -> tuple[bytes, bool]:
-        """See `agreement.Registry`. A temporary file, fsync, a link to it, fsync of the directory."""
+        """Write the file atomically and durably unless it exists, and return its content and whether it is new.
+
+        Raises:
+            ConfigError: The file cannot be written.
+        """
         try:
             make_directory_durably(self._directory)
             with tempfile.NamedTemporaryFile(dir=self._directory, prefix=NAME, suffix=".tmp") as file:
@@ -63,7 +68,7 @@ class DirectoryFile:
         return record, True
 
     def read_intact(self) -> bytes | None:
-        """The content, or None if it is missing, cannot be read, or is not JSON."""
+        """Return the file's content, or None if the file is missing, unreadable or not valid JSON."""
         with suppress(ConfigError, ValueError):
             if (content := self.read()) is not None:
                 json.loads(content)
@@ -78,7 +83,7 @@ class DirectoryFile:
 
 
 class EveryDisk:
-    """A copy of the file on each disk of a node, so that the configuration survives while one disk is left."""
+    """A `ClusterFile` with a copy of the cluster record on each disk, so that it survives while any disk does."""
 
     def __init__(self, directories: Sequence[Path]) -> None:
         self._files = [DirectoryFile(directory) for directory in directories]
@@ -88,10 +93,13 @@ class EveryDisk:
         return self._files[0].name
 
     def read(self) -> bytes | None:
-        """The content, or None if it was never written to any disk. Raises ConfigError if no copy can be read.
+        """Return the cluster record, or None if no disk has one, and repair missing or damaged copies.
 
-        Disks without an intact copy get one, as the others may be gone at the next start. A disk that fails at this
-        must not keep the node from starting with the others.
+        Copies are repaired because the other disks may be gone at the next start. A failed repair is only logged, so
+        that the node can start with its other disks. If all copies are damaged, a damaged one is returned.
+
+        Raises:
+            ConfigError: No copy is intact, and one cannot be read.
         """
         intact = {file: file.read_intact() for file in self._files}
         if (content := next(filter(None, intact.values()), None)) is None:
@@ -104,7 +112,7 @@ class EveryDisk:
         return content
 
     def create(self, record: bytes) -> tuple[bytes, bool]:
-        """See `agreement.Registry`; an existing copy on any disk wins."""
+        """Write the record to all disks unless any has one, and return the stored record and whether it is new."""
         if (before := self.read()) is not None:
             return before, False
         created = [file.create(record) for file in self._files]

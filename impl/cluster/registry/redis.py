@@ -14,7 +14,7 @@ PORT: Final = 6379
 
 
 class RedisRegistry:
-    """See `agreement.Registry`."""
+    """An `ExternalRegistry` that keeps the cluster record in Redis. Each call blocks, and opens a new connection."""
 
     def __init__(self, settings: RegistrySettings) -> None:
         own, parts = settings.redis, urlsplit(settings.redis.url)
@@ -28,7 +28,10 @@ class RedisRegistry:
         self._timeout_s = settings.timeout_s
 
     def create(self, record: bytes) -> tuple[bytes, bool]:
-        """See `agreement.Registry`."""
+        """Store a record unless one exists, and return the stored record and whether this call created it.
+
+        Raises RegistryUnavailable if Redis fails, and ConfigError if it rejects the login.
+        """
         with self._connected() as client:
             is_ours = client.set(self._key, record, nx=True) is not None
             kept = client.get(self._key)
@@ -37,7 +40,7 @@ class RedisRegistry:
         return kept, is_ours
 
     def read(self) -> bytes | None:
-        """See `embedded.ExternalRegistry`."""
+        """Return the cluster record, or None if there is none yet. Raises RegistryUnavailable or ConfigError."""
         with self._connected() as client:
             return cast(bytes | None, client.get(self._key))
 

@@ -1,4 +1,5 @@
-"""The console, under /_console (docs/operate/console.md). Its pages hold no data and no privilege.
+"""The web console, which is served under /_console (docs/operate/console.md).
 
-The scripts in `static` fill them, by requests to the other APIs that the browser signs with the user's own key.
+The console's pages contain no data and have no privileges. The scripts in `static` fill them by sending requests to the
+other APIs, which the browser signs with the user's own key.
 """

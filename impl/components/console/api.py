@@ -1,4 +1,7 @@
-"""Serves the console's pages and files, to anybody: they say nothing about the cluster but its region."""
+"""Serves the console's pages and static files.
+
+No authentication is required, because the pages reveal only the cluster's region and the node's time.
+"""
 
 import json
 from functools import cache
@@ -33,7 +36,7 @@ PAGES: Final = {
     "audit": "Audit log",
     "verify": "Verify",
 }
-"""Their titles, by the name of their template and script."""
+"""The title of each page of the console, keyed by the name of the page's template and script."""
 
 POLICY: Final = (
     # by nonce, as 'self' would allow every stored object
@@ -51,7 +54,7 @@ _HERE: Final = Path(str(resources.files("impl.components.console")))
 
 
 class ConsoleApi:
-    """The console of one node. Nothing is imported or read until its first page is asked for."""
+    """The HTTP handlers of one node's web console. Templates and static files are loaded at their first use."""
 
     def __init__(self, region: str, clock: Clock, random: Random) -> None:
         self._region = region
@@ -59,14 +62,17 @@ class ConsoleApi:
         self._random = random
 
     def routes(self) -> tuple[Route, ...]:
-        """The routes of files and pages."""
+        """Return the HTTP routes for the console's static files and pages."""
         return (
             Route(PREFIX + "/static/.+", {"GET": Operation("console_file", self.file)}),
             Route(PREFIX + "(?:/[a-z]*)?", {"GET": Operation("console_page", self.page)}),
         )
 
     async def page(self, request: Request) -> Response:
-        """A page. It has this node's time, so that a browser with a wrong clock can sign."""
+        """Render the page that the URL names, or redirect to the cluster page if there is no such page.
+
+        The page includes this node's time, so that a browser with a wrong clock can still sign requests.
+        """
         name = request.path.removeprefix(PREFIX).lstrip("/")
         if name not in PAGES:
             return Response(302, (("Location", f"{PREFIX}/cluster"),))
@@ -76,7 +82,11 @@ class ConsoleApi:
         return Response(200, (*_PAGE_HEADERS, ("Content-Security-Policy", POLICY.format(nonce=nonce))), body, len(body))
 
     async def file(self, request: Request) -> Response:
-        """A script, style sheet or image."""
+        """Serve a script, style sheet or image, or respond with 304 if the browser's copy is current.
+
+        Raises:
+            NoSuchRoute: The console has no such file.
+        """
         name = request.path.removeprefix(f"{PREFIX}/")
         if (body := _files().get(name)) is None:
             raise NoSuchRoute(f"the console has no file {name[:100]!r}")

@@ -12,7 +12,7 @@ from impl.config.settings import Settings
 
 
 class ConsoleComponent(Component):
-    """The console's pages, and the sandbox that protects their credentials from stored pages."""
+    """The component that serves the web console, and sandboxes stored pages to protect the console's credentials."""
 
     settings_sections = (ConsoleSettings,)
 

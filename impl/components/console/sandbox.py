@@ -19,11 +19,17 @@ _PASSIVE: Final = re.compile(
     r"((application|binary)/octet-stream|application/(json|pdf)|text/plain|(image|audio|video)/[a-z0-9-]+)"
     r"(; ?charset=[\w-]+)?"
 )
-"""Types that browsers neither run nor sniff as one that they run. Their viewers of PDF and video fail in a sandbox."""
+"""The content types that browsers neither execute nor sniff as an executable type.
+
+These types are not sandboxed, because the browsers' PDF and video viewers fail in a sandbox.
+"""
 
 
 def sandboxed(response: Response) -> Response:
-    """The response, in a sandbox unless it is certain to be passive."""
+    """Return the response with a Content-Security-Policy header that makes browsers run it in a sandbox.
+
+    The response is returned unchanged if browsers never execute its content type, or if its status is 304.
+    """
     for name, value in response.headers:
         if name == "Content-Type" and _is_passive(value):
             return response

@@ -9,11 +9,12 @@ from impl.config.settings import ComponentSection
 class ConsoleSettings(ComponentSection, frozen=True):
     """The web console (docs/operate/console.md).
 
-    Nodes must agree: behind one address, a page that one serves without a sandbox could read the console of another.
+    All nodes must have the same setting. Otherwise, if they share one address, a stored page that one node serves
+    without a sandbox could read the credentials of the console that another node serves.
     """
 
     KEY: ClassVar[str] = "console"
     IS_FOR_CLIENTS: ClassVar[bool] = True
 
     enabled: Annotated[bool, Agreed()] = True
-    """Serve the console, and put stored pages into a sandbox."""
+    """Serve the web console, and make browsers run stored pages in a sandbox, away from the console's credentials."""

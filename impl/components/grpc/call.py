@@ -1,4 +1,4 @@
-"""One gRPC call: who sent it, and its messages in both directions, each within a time limit."""
+"""The state of a single gRPC call: its sender, and the receiving and sending of its messages with timeouts."""
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping
@@ -23,7 +23,7 @@ USER_METADATA: Final = "x-amz-meta-"
 
 
 class CallLimits(NamedTuple):
-    """What the calls of a service share."""
+    """The limits that all calls of a gRPC service share: request slots, memory for messages, and message size."""
 
     in_progress: "InProgress"
     documents: DocumentBudget
@@ -31,9 +31,15 @@ class CallLimits(NamedTuple):
 
 
 class Call:
-    """A call of `method`, a protobuf descriptor. `trailers` are sent with its status.
+    """A gRPC call in progress, through which a method receives and sends its messages.
 
-    It holds one of `limits.in_progress` from `enter` to `leave`, and is the `Connection` that they know.
+    The call holds one request slot of `limits.in_progress` from `enter` until `leave`, and acts as the `Connection` of
+    that slot. The attribute `trailers` collects the metadata that is sent with the final status.
+
+    Args:
+        context: grpcio's context of the call.
+        method: The protobuf descriptor of the method that was called.
+        relay: The client connection on which the call arrived.
     """
 
     def __init__(self, context: Any, method: Any, relay: Relay, frontend: Frontend, limits: CallLimits) -> None:
@@ -61,11 +67,15 @@ class Call:
 
     @property
     def has_credentials(self) -> bool:
-        """Did the client send any, right or wrong?"""
+        """Whether the call's metadata contains credentials, valid or not."""
         return "authorization" in self.metadata or {"x-access-key", "x-secret-key"} <= self.metadata.keys()
 
     def enter(self) -> None:
-        """Acquire a request slot. Raises Overloaded; call `leave` in any case."""
+        """Acquire a request slot for the call. The caller must call `leave` afterwards, even if this method raises.
+
+        Raises:
+            Overloaded: The node has too many concurrent calls.
+        """
         self._has_place = True
         self.relay.count_calls(1)
         self._in_progress.begin(self)
@@ -73,7 +83,7 @@ class Call:
             raise Overloaded("too many concurrent gRPC calls on this node; try again, or use another one")
 
     def leave(self) -> None:
-        """Release the request slot, if that has not happened yet."""
+        """Release the call's request slot and reserved memory. Repeated calls are harmless."""
         self.scope.close()
         if self._has_place:
             self._has_place = False
@@ -85,29 +95,41 @@ class Call:
             self._in_progress.claim(self, holder)
 
     def give_way(self) -> None:
-        """Stop waiting for the client, as others need this request slot."""
+        """Make the current and all later waits for the client raise Overloaded, to free the slot for other calls."""
         self._is_displaced = True
         if self._timeout is not None and not self._timeout.expired():
             self._timeout.reschedule(0)
 
     def report(self, headers: Mapping[str, str]) -> None:
-        """Pass S3's and our own headers of a response on to the client, as far as gRPC's metadata can hold them."""
+        """Copy the `x-amz-*`, `x-amberio-*` and `retry-after` headers of an S3 response into the call's trailers.
+
+        User metadata is skipped, as are values that are not printable ASCII, which gRPC metadata cannot hold.
+        """
         for name, value in headers.items():
             is_wanted = name.startswith(_REPORTED) and not name.startswith(USER_METADATA)
             if is_wanted and value.isascii() and value.isprintable():
                 self.trailers[name] = value
 
     async def request(self) -> Message:
-        """The first message. Raises as `receive` does."""
+        """Receive the first message of the call.
+
+        Raises InvalidArgument if the client sent no message, and otherwise the errors of `receive`.
+        """
         message = await self.receive()
         if message is None:
             raise InvalidArgument("the call has no message")
         return message
 
     async def receive(self) -> Message | None:
-        """The next message; None after the last. Raises InvalidArgument, RequestTimeout, Overloaded, BodyCutShort.
+        """Receive the client's next message, or return None if the client has sent its last one.
 
-        The previous one no longer counts against the budget, so it must have been dropped.
+        The caller must have dropped the previous message, because its memory reservation is released here.
+
+        Raises:
+            InvalidArgument: The message is malformed, or its fields other than `data` are too large.
+            RequestTimeout: The message did not arrive in time.
+            Overloaded: The node has no memory for the message, or needs the call's request slot.
+            BodyCutShort: The client has cancelled the call.
         """
         self.scope.keep_only(0)
         await self.scope.reserve("message", self._message_bytes_max)  # grpcio reports the size only at the end
@@ -126,11 +148,17 @@ class Call:
             raise InvalidArgument(f"the message is not a {self._method.input_type.full_name}") from None
 
     async def reply(self, **fields: object) -> None:
-        """Send a message with these fields. Raises as `send` does."""
+        """Build a response message from the given fields, and send it. Raises the errors of `send`."""
         await self.send(GetMessageClass(self._method.output_type)(**fields))
 
     async def send(self, message: Message) -> None:
-        """Send a message, no faster than the client reads. Raises RequestTimeout, Overloaded, BodyCutShort."""
+        """Send a message to the client, waiting as long as flow control requires.
+
+        Raises:
+            RequestTimeout: The client did not read in time. Its connection is aborted.
+            Overloaded: Other calls need the request slot. The client's connection is aborted.
+            BodyCutShort: The client has cancelled the call.
+        """
         self._frontend.before_bytes()
         try:
             async with self._waiting(self._frontend.limits.write_stall_s):

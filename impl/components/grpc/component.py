@@ -15,7 +15,7 @@ from impl.config.extras import importing
 
 
 class GrpcComponent(Component):
-    """The gRPC API, which turns each call into a request to the route of S3."""
+    """The component that provides the gRPC API, which translates each call into a request to the S3 API."""
 
     settings_sections = (GrpcSettings,)
 
@@ -24,7 +24,10 @@ class GrpcComponent(Component):
 
 
 class RunningGrpc(RunningComponent):
-    """Serves the HTTP/2 connections of the ports for clients. Its metrics are zero while the API is disabled."""
+    """The gRPC API of one server, which takes over the HTTP/2 connections that arrive at the client ports.
+
+    If the API is disabled, its metrics are still reported, as zero.
+    """
 
     def __init__(self, host: Host) -> None:
         super().__init__()
@@ -47,7 +50,10 @@ class RunningGrpc(RunningComponent):
 
 
 async def _account_of(host: Host, metadata: Mapping[str, str]) -> str:
-    """Wrong credentials count as none here. S3 refuses them, and records that."""
+    """Return the account that a call's metadata authenticates, or "" if the credentials are missing or wrong.
+
+    Wrong credentials are not an error here, because the S3 API later refuses them and records the refusal.
+    """
     headers = {name.encode(): value.encode() for name, value in metadata.items()}
     try:
         return (await host.verifier.verify("GET", "/", "", headers, host.clock.now_ms() / 1000)).identity.owner

@@ -1,7 +1,7 @@
-"""Makes S3 requests for gRPC calls, with the caller's credentials and address, and without a privilege of its own.
+"""Sends S3 requests on behalf of gRPC calls, with the caller's credentials and address.
 
-They take the same route as requests from HTTP, and are reported to the same observer. So whatever S3 enforces or
-records applies to gRPC, too.
+The gateway has no privileges of its own. Its requests take the same route as HTTP requests, and are reported to the
+same observer. Therefore everything that the S3 API enforces or records also applies to gRPC.
 """
 
 from collections.abc import AsyncIterator, Mapping
@@ -29,13 +29,16 @@ _FORWARDED: Final = (
     "x-amberio-client-request-id", "x-amberio-min-seq",
     "forwarded", "x-forwarded-",
 )  # fmt: skip
-"""The metadata that become headers, by the beginnings of their names."""
+"""The name prefixes of the gRPC metadata that is forwarded as S3 request headers."""
 _REFUSED: Final = ("x-amz-account-id", "x-amz-copy-source", "x-amz-decoded-content-length", USER_METADATA)
-"""These would make the request differ from what the message describes."""
+"""The name prefixes of metadata that is refused, because it would make the S3 request differ from the message."""
 
 
 class S3Request(msgspec.Struct, frozen=True):
-    """A request on an object, or on the bucket if `key` is None. Arguments with empty values are left out."""
+    """An S3 request on an object, or on the bucket itself if `key` is None.
+
+    `arguments` holds the query parameters. Parameters with empty values are not sent.
+    """
 
     method: str
     bucket: str
@@ -46,7 +49,7 @@ class S3Request(msgspec.Struct, frozen=True):
 
 
 class Reply:
-    """A successful response. `headers` have lower-case names."""
+    """A response of the S3 API to a request of the gateway. The names in `headers` are in lower case."""
 
     def __init__(self, request: Request, response: Response) -> None:
         self.status = response.status
@@ -59,7 +62,7 @@ class Reply:
         self._body = response.body
 
     async def pieces(self) -> AsyncIterator[bytes]:
-        """The body, in pieces that fit in a message."""
+        """Yield the response body in pieces of at most PIECE_BYTES_MAX bytes, each of which fits in a message."""
         async for whole in _once(self._body) if isinstance(self._body, bytes) else self._body:
             for start in range(0, len(whole), PIECE_BYTES_MAX):
                 piece = bytes(whole[start : start + PIECE_BYTES_MAX])
@@ -67,11 +70,11 @@ class Reply:
                 yield piece
 
     async def read(self) -> bytes:
-        """The whole body."""
+        """Read the whole response body into memory, and return it."""
         return b"".join([piece async for piece in self.pieces()])
 
     async def close(self) -> None:
-        """Release the memory of what was not read."""
+        """Close the response body, and release the memory of any part that was not read."""
         if isinstance(self._body, bytes):
             return
         try:
@@ -82,7 +85,7 @@ class Reply:
 
 
 class Gateway:
-    """Sends requests to the route `s3`."""
+    """An in-process S3 client, which sends requests to the route `s3` on behalf of gRPC calls."""
 
     def __init__(self, s3: Route, frontend: Frontend) -> None:
         self._s3 = s3
@@ -90,7 +93,12 @@ class Gateway:
 
     @asynccontextmanager
     async def open(self, call: Call, wanted: S3Request) -> AsyncIterator[Reply]:
-        """The response, whose body can be read in the context. Raises Refused, or AmberioError for bad arguments."""
+        """Send an S3 request with the call's credentials, and yield the response, whose body is closed on exit.
+
+        Raises:
+            Refused: The S3 API responded with a status of 400 or more.
+            AmberioError: The request has an invalid name or metadata, or exceeds a size limit.
+        """
         request, operation = self._request(call, wanted), self._s3.operations[wanted.method]
         began_s = self._frontend.clock.monotonic_s()
         reply = Reply(request, await respond_to(request, operation))
@@ -106,7 +114,10 @@ class Gateway:
             await reply.close()
 
     async def send(self, call: Call, wanted: S3Request) -> Reply:
-        """The response, without its body; its headers become the call's trailers. Raises as `open` does."""
+        """Send an S3 request, and return the response with its body discarded.
+
+        The response's headers are added to the call's trailers (see `Call.report`). Raises the errors of `open`.
+        """
         async with self.open(call, wanted) as reply:
             call.report(reply.headers)
             return reply
@@ -137,7 +148,12 @@ class Gateway:
 
 
 class StreamedBody(BodyStream):
-    """A body of `size_bytes` that begins with `first`. It receives a message only when its reader wants more."""
+    """The body of an S3 request, read on demand from the messages of a streaming gRPC call.
+
+    Args:
+        first: The data of the first message, which has been received already.
+        size_bytes: The declared size of the whole body. Exactly that many bytes must arrive.
+    """
 
     def __init__(self, call: Call, first: bytes, size_bytes: int) -> None:
         super().__init__(size_bytes, size_bytes, on_full=lambda _: None)
@@ -146,7 +162,11 @@ class StreamedBody(BodyStream):
         self._missing_bytes = size_bytes
 
     async def read(self) -> bytes:
-        """See BodyStream. Also raises the errors of `Call.receive`."""
+        """Return the next piece of the body, or b"" at its end.
+
+        Raises InvalidArgument if the client sends more than the declared size, BodyCutShort if it sends less, and the
+        errors of `Call.receive`.
+        """
         if not self.ended:
             piece = await self._receive()
             self._missing_bytes -= len(piece)
@@ -161,7 +181,10 @@ class StreamedBody(BodyStream):
         return await super().read()
 
     async def _receive(self) -> bytes:
-        """A copy of the next piece, so that no reader keeps a whole message while the next one is awaited."""
+        """Return the next piece of data from the call's messages, or b"" after the last message.
+
+        The piece is a copy, so that no reader keeps a whole message in memory while the next one is awaited.
+        """
         while not self._rest and (message := await self._call.receive()) is not None:
             if any(field.name != "data" for field, _ in message.ListFields()):
                 raise InvalidArgument("only the first message may have fields other than data; nothing was written")

@@ -10,7 +10,10 @@ from impl.base import metrics
 
 
 class GrpcMetrics(Collector):
-    """Counts finished calls. `calls` and `connections` are those that are open."""
+    """The collector of gRPC metrics: the latency of finished calls, and the numbers of open calls and connections.
+
+    `calls` and `connections` are live collections, whose lengths are read at each scrape.
+    """
 
     def __init__(self, calls: Sized, connections: Sized) -> None:
         self.calls = calls
@@ -18,11 +21,11 @@ class GrpcMetrics(Collector):
         self._times = defaultdict[tuple[str, str], metrics.Distribution](metrics.GRPC_CALL_SECONDS.series)
 
     def count(self, method: str, code: str, latency_s: float) -> None:
-        """Record a finished call."""
+        """Record the latency of a finished call, under its method and the name of its gRPC status code."""
         self._times[method, code].add(latency_s)
 
     def collect(self) -> Iterator[Metric]:
-        """The gRPC metric families."""
+        """Yield the gRPC metric families."""
         yield metrics.GRPC_CALL_SECONDS.by(self._times)
         yield metrics.GRPC_IN_FLIGHT.of(len(self.calls))
         yield metrics.GRPC_CONNECTIONS.of(len(self.connections))

@@ -27,21 +27,24 @@ Fields = dict[str, Any]
 PAGE_MAX: Final = 1000
 HEAD_CONCURRENCY: Final = 16
 RESPONSE_COPIES: Final = 4
-"""While a message is sent, its data exists as bytes, as a field, encoded, and in grpcio."""
+"""The number of copies of a response's data in memory while it is sent: bytes, field, encoding and grpcio's own."""
 METADATA_BYTES: Final = 2048
-"""The most user metadata that an object has."""
+"""The maximum size of one object's user metadata, used to reserve memory for a listing."""
 _WRITE_ID: Final = re.compile(r"[ -~]{1,100}")
 
 
 class ObjectStore:
-    """`message_bytes_max` is the most that GetObject returns."""
+    """The gRPC service `mems3.v1.ObjectStore`, implemented by requests to the S3 API.
+
+    `message_bytes_max` is the size of the largest body that GetObject returns. Larger bodies must be streamed.
+    """
 
     def __init__(self, gateway: Gateway, message_bytes_max: int) -> None:
         self._s3 = gateway
         self._message_bytes_max = message_bytes_max
 
     def methods(self) -> Mapping[str, Method]:
-        """The methods, by their names in `mems3.proto`, which documents them."""
+        """Return the handler of each method, keyed by the method's name in `mems3.proto`, which documents it."""
         return {
             "CreateBucket": self._create_bucket,
             "DeleteBucket": self._delete_bucket,
@@ -145,7 +148,11 @@ class ObjectStore:
         )
 
     async def _add_metadata(self, call: Call, bucket: str, listed: Fields) -> None:
-        """The permission to list a bucket does not cover the metadata of its objects, so each is requested."""
+        """Add an object's content type and user metadata to its entry in a listing, using a HEAD request.
+
+        A separate request is needed because the permission to list a bucket does not cover the metadata of its objects.
+        If that request fails with a 4xx status, the entry is left unchanged.
+        """
         request = S3Request("HEAD", bucket, listed["key"], headers=_conditions(listed["etag"], ""))
         try:
             async with self._s3.open(call, request) as reply:
@@ -193,7 +200,10 @@ def _write_id(message: Message) -> dict[str, str]:
 
 
 def _user_headers(metadata: Mapping[str, str]) -> dict[str, str]:
-    """In the order of their names: a map has none, and a retry must be the same request."""
+    """Convert user metadata to `x-amz-meta-*` headers. Raises InvalidArgument for an invalid or duplicate name.
+
+    The headers are sorted by name, because a protobuf map has no order and a retry must produce the same request.
+    """
     headers: dict[str, str] = {}
     for name in sorted(metadata):
         header = USER_METADATA + name.lower()

@@ -18,7 +18,10 @@ log = structlog.get_logger(__name__)
 
 
 class Relays:
-    """The open relays to the server at `port`, by the name that grpcio has for their end of the connection."""
+    """The open relays, which forward client connections to grpcio's server on the loopback port `port`.
+
+    `by_peer` maps the peer name that grpcio reports for a call, such as "ipv4:127.0.0.1:50000", to the call's relay.
+    """
 
     def __init__(self, frontend: Frontend, port: int) -> None:
         self.frontend = frontend
@@ -26,7 +29,10 @@ class Relays:
         self.by_peer: dict[str, Relay] = {}
 
     def take_over(self, transport: asyncio.Transport, source_ip: str, received: bytes) -> None:
-        """Relay this connection from now on; `received` has been read from it already."""
+        """Start relaying a client connection to grpcio's server, or abort it if there are too many connections.
+
+        `received` holds the bytes that have already been read from the connection.
+        """
         relay = Relay(self, transport, source_ip)
         transport.set_protocol(relay)
         if self.frontend.connections.admit(relay):
@@ -36,7 +42,10 @@ class Relays:
 
 
 class Relay(asyncio.Protocol):
-    """The client's side of a relay. Neither side is read faster than the other takes the bytes."""
+    """A client's HTTP/2 connection, whose bytes are forwarded to and from grpcio's server.
+
+    Neither side is read faster than the other side accepts the bytes.
+    """
 
     def __init__(self, relays: Relays, transport: asyncio.Transport, source_ip: str) -> None:
         self.source_ip = source_ip
@@ -53,7 +62,7 @@ class Relay(asyncio.Protocol):
         self._used_s = self._frontend.now_s
 
     def open(self, received: bytes) -> None:
-        """Connect to the server, and send it what was `received` so far."""
+        """Start connecting to grpcio's server, which will first get the bytes already `received` from the client."""
         self._early = received
         self._client.pause_reading()
         self._connecting = asyncio.create_task(self._connect())
@@ -77,7 +86,7 @@ class Relay(asyncio.Protocol):
         self._client.resume_reading()
 
     def count_calls(self, more: int) -> None:
-        """A call has begun (1) or ended (-1)."""
+        """Record that a call on this connection has begun (`more` is 1) or ended (`more` is -1)."""
         self._calls += more
         self._used_s = self._frontend.now_s
 
@@ -111,13 +120,16 @@ class Relay(asyncio.Protocol):
         return None if self._calls else self._used_s
 
     def check_deadlines(self) -> None:
-        """Cut off a client that does not read its last responses. Calls have their own time limits."""
+        """Abort the connection if no call is in progress and the client has not read its last responses in time.
+
+        Calls in progress have their own time limits.
+        """
         is_stalled = not self._calls and self._frontend.now_s - self._used_s > self._frontend.limits.write_stall_s
         if is_stalled and self._client.get_write_buffer_size():
             self.abort()
 
     def drain(self) -> None:
-        """Nothing to do: the server sends GOAWAY, and closes the connection after its last call."""
+        """Do nothing, because grpcio's server itself sends GOAWAY and closes the connection after its last call."""
 
     def abort(self) -> None:
         self._client.abort()

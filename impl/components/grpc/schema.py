@@ -21,7 +21,11 @@ Message: TypeAlias = Any
 
 @cache
 def object_store() -> Any:
-    """The descriptor of the service. It is in the default pool, where reflection finds it."""
+    """Compile `mems3.proto`, and return the protobuf descriptor of the ObjectStore service.
+
+    The descriptor is added to the default pool, where server reflection finds it. Raises InternalError if the file does
+    not compile.
+    """
     with TemporaryDirectory() as directory:
         compiled = Path(directory, "descriptors")
         includes = (f"-I{PROTO.parent}", f"-I{resources.files('grpc_tools') / '_proto'}")
@@ -35,7 +39,11 @@ def object_store() -> Any:
 
 
 def _clear_json_names(messages: Any) -> None:
-    """Generated code omits these defaults. If the process has a client too, the pool requires equal definitions."""
+    """Clear the `json_name` of every field in the given message descriptors, including nested ones.
+
+    Generated code omits these default names. If the process also has a generated client, the descriptor pool requires
+    both definitions to be equal.
+    """
     for message in messages:
         for field in message.field:
             field.ClearField("json_name")
@@ -43,9 +51,10 @@ def _clear_json_names(messages: Any) -> None:
 
 
 def size_beside_data(kind: Any, encoded: bytes) -> int:
-    """The bytes of a message of this type, other than its field `data`. Raises DecodeError.
+    """Return the size in bytes of an encoded message, not counting the content of its field `data`.
 
-    Those fields are not decoded, which for a map would take many times their size.
+    `kind` is the message's descriptor. The other fields are not decoded, because a decoded map would take many times
+    its encoded size. Raises DecodeError if the message is found to be malformed.
     """
     field = kind.fields_by_name.get("data")
     return len(encoded) - (0 if field is None else len(_only_data(field.number).FromString(encoded).data))

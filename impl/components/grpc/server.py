@@ -27,7 +27,10 @@ from impl.components.grpc.settings import GrpcSettings
 from impl.components.grpc.statuses import Refused
 
 STANDARD_CALLS_MAX: Final = 32
-"""Health checks and reflection have their own request slots and memory, so that a busy node still answers them."""
+"""The maximum number of concurrent health checks and reflection calls.
+
+These calls have their own request slots and memory, so that a busy node still answers them.
+"""
 STREAMS_PER_CONNECTION_MAX: Final = 100
 READ_AHEAD_BYTES: Final = 256 * 1024
 DETAILS_CHARACTERS_MAX: Final = 500
@@ -36,10 +39,13 @@ log = structlog.get_logger(__name__)
 
 
 class GrpcServer:
-    """The gRPC API of one node, on the HTTP/2 connections of `frontend`.
+    """The gRPC server of one node, which serves the HTTP/2 connections that `frontend` accepts.
 
-    `account_of` takes the metadata of a call, and returns the account that they prove, or "". A call is authenticated
-    before its message is read, so that the message counts against that account's share.
+    Args:
+        s3: The route of the S3 API, to which the calls are translated.
+        is_ready: Returns whether health checks should report the node as serving.
+        account_of: Takes a call's metadata, and returns the account that it authenticates, or "". A call is
+            authenticated before its message is read, so that the message counts against that account's share of memory.
     """
 
     def __init__(
@@ -70,20 +76,21 @@ class GrpcServer:
         self.metrics = GrpcMetrics(ordinary.in_progress, self._relays.by_peer)
 
     async def start(self) -> Http2Server:
-        """Start the server. It serves the connections that are given to the result."""
+        """Start the server, and return the function to which the frontend hands each new HTTP/2 connection."""
         logging.getLogger("grpc._cython.cygrpc").addFilter(_is_worth_logging)
         await self._server.start()
         return self._relays.take_over
 
     async def stop(self, drain_s: float) -> None:
-        """Send clients elsewhere, and let their calls finish for `drain_s` seconds."""
+        """Stop accepting calls, and give the calls in progress up to `drain_s` seconds to finish."""
         self._health.is_stopping = True
         await self._server.stop(drain_s)
 
     def _add(self, name: str, service: Any, methods: Mapping[str, Method], limits: CallLimits) -> None:
-        """Each method is registered as a stream in both directions, which is the same on the wire.
+        """Register the methods of a service under the service name `name`.
 
-        grpcio would read the message of a unary call before that is admitted, and without a time limit.
+        Every method is registered as a bidirectional stream, which is the same on the wire. For a unary method, grpcio
+        would read the message before the call is admitted, and without a time limit.
         """
         handlers = {
             each: grpc.stream_stream_rpc_method_handler(
@@ -115,7 +122,7 @@ class GrpcServer:
         context.set_details(details[:DETAILS_CHARACTERS_MAX])
 
     async def _run(self, method: Method, call: Call) -> tuple[grpc.StatusCode, str]:
-        """The status of the call, and its text; never raises."""
+        """Admit and execute a call, and return its status code and details. Errors become statuses, not exceptions."""
         began_s = self._frontend.clock.monotonic_s()
         code, details = grpc.StatusCode.OK, ""
         CLIENT.set(call.client)
@@ -145,7 +152,7 @@ def _refusal(call: Call, error: Exception) -> Refused:
 
 
 def _is_worth_logging(record: logging.LogRecord) -> bool:
-    """grpcio logs an error, with a traceback, whenever a client has gone before its status is sent."""
+    """Return False for the error that grpcio logs whenever a client has gone before its status is sent."""
     return not (record.exc_info and type(record.exc_info[1]).__name__ == "ExecuteBatchError")
 
 

@@ -14,11 +14,11 @@ class GrpcSettings(ComponentSection, frozen=True):
     IS_FOR_CLIENTS: ClassVar[bool] = True
 
     enabled: bool = False
-    """Serve gRPC on the ports for clients. With access keys, it needs `s3.simple_keys`."""
+    """Serve gRPC on the client ports. If the cluster has access keys, `s3.simple_keys` must also be true."""
     calls_max: Annotated[int, Range(1, 65536)] = 128
-    """Concurrent calls. Beyond it, the address with the most calls loses its slowest."""
+    """The maximum number of concurrent calls. At the limit, the address with the most calls loses its slowest call."""
     message_bytes_max: Annotated[int, Range(KIB, GIB)] = 4 * MIB
-    """The size of one message. Larger objects are streamed."""
+    """The maximum size of one message. Larger objects must be transferred with the streaming methods."""
 
     def check_cluster(self, source: Source, settings: Settings) -> None:
         if not self.enabled:

@@ -15,14 +15,14 @@ from impl.components.grpc.schema import SERVICE, Message
 HEALTH: Final = health_pb2.DESCRIPTOR.services_by_name["Health"]
 REFLECTION: Final = reflection_pb2.DESCRIPTOR.services_by_name["ServerReflection"]
 REFLECTION_V1: Final = "grpc.reflection.v1.ServerReflection"
-"""The library has only v1alpha, whose messages are the same."""
+"""The name of version 1 of the reflection service. The library has only v1alpha, whose messages are the same."""
 WATCH_EVERY_S: Final = 0.5
 WATCHES_MAX: Final = 1024
 WATCHES_PER_ADDRESS_MAX: Final = 128
 
 
 class Health:
-    """`grpc.health.v1.Health`: SERVING exactly when `/_ready` answers 200."""
+    """The service `grpc.health.v1.Health`, which reports SERVING exactly when `/_ready` responds with 200."""
 
     def __init__(self, is_ready: Callable[[], bool], clock: Clock) -> None:
         self.is_stopping = False
@@ -31,13 +31,16 @@ class Health:
         self._watches = Counter[str]()
 
     async def check(self, call: Call) -> None:
-        """The current status; NOT_FOUND for an unknown service."""
+        """Reply with the node's current health. Raises NeverWritten (NOT_FOUND) if the service name is unknown."""
         if not await _is_about_us(call):
             raise NeverWritten(f"there is no such service; use {SERVICE}, or an empty name")
         await call.reply(status=self._status())
 
     async def watch(self, call: Call) -> None:
-        """The current status, and then each change, until the node stops."""
+        """Send the node's current health and then each change, until the client cancels or the node stops.
+
+        Raises Overloaded if the client's address, or the node as a whole, has too many such calls.
+        """
         is_known = await _is_about_us(call)
         call.leave()  # it lasts as long as its connection, and needs no more memory
         address = call.client.address
@@ -70,7 +73,7 @@ async def _is_about_us(call: Call) -> bool:
 
 
 async def reflect(call: Call) -> None:
-    """`ServerReflectionInfo`: the schemas of the services, which are not secret."""
+    """Serve a `ServerReflectionInfo` call, which gives any client the schemas of the services."""
 
     async def requests() -> AsyncIterator[Message]:
         while (message := await call.receive()) is not None:

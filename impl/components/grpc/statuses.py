@@ -1,4 +1,4 @@
-"""How errors reach a gRPC client: the table from S3's codes and HTTP's statuses to gRPC's."""
+"""The mapping from S3 error codes and HTTP statuses to gRPC status codes."""
 
 from typing import Final
 
@@ -30,7 +30,7 @@ BY_STATUS: Final = {
 
 
 class Refused(Exception):
-    """An error response of the S3 API. `headers` have lower-case names."""
+    """An error response of the S3 API, with its HTTP status, S3 error code and headers (named in lower case)."""
 
     def __init__(self, status: int, code: str, message: str, headers: dict[str, str]) -> None:
         super().__init__(f"{code}: {message}")
@@ -39,6 +39,9 @@ class Refused(Exception):
         self.headers = headers
 
     def status_code(self, has_credentials: bool) -> StatusCode:
-        """The gRPC status for a call with or without credentials."""
+        """Return the gRPC status code for this error.
+
+        PERMISSION_DENIED becomes UNAUTHENTICATED if the call had no credentials.
+        """
         code = BY_CODE.get(self.code) or BY_STATUS.get(self.status, StatusCode.INTERNAL)
         return StatusCode.UNAUTHENTICATED if code is StatusCode.PERMISSION_DENIED and not has_credentials else code

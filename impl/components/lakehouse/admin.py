@@ -1,4 +1,4 @@
-"""The provider's side of Delta Sharing: shares, their tables, and recipients."""
+"""The admin API of Delta Sharing, with which a data provider manages shares, their tables, and recipients."""
 
 import ipaddress
 from datetime import UTC, datetime
@@ -32,27 +32,28 @@ _Seconds = Annotated[int, msgspec.Meta(ge=0, le=3650 * 86_400)]
 
 
 class SharingName(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A share or a recipient. Case does not matter."""
+    """The name of a share or of a recipient. Names are not case-sensitive."""
 
     name: _Name
 
 
 class TableInShare(SharingName, frozen=True):
-    """The name under which recipients see a table."""
+    """The share, schema and name under which recipients see a shared table."""
 
     share: _Name
     schema: _Name
 
     @property
     def key(self) -> str:
-        """Its key in `Share.tables`."""
+        """The table's key in `Share.tables`, which is "schema.name" in lower case."""
         return f"{self.schema}.{self.name}".lower()
 
 
 class TableToShare(TableInShare, frozen=True):
-    """`source` is WAREHOUSE.NAMESPACE.TABLE, a list of these levels, or the s3:// URL of a Delta table.
+    """A table in a share: the name under which recipients see it, and the source of its data.
 
-    With `history`, recipients can also read earlier versions and changes, and so rows that were deleted.
+    For an Iceberg table, `source` is WAREHOUSE.NAMESPACE.TABLE or a list of these levels. For a Delta table, it is the
+    s3:// URL. If `history` is true, recipients can also read earlier versions and changes, including deleted rows.
     """
 
     source: str | list[str]
@@ -60,40 +61,49 @@ class TableToShare(TableInShare, frozen=True):
 
 
 class ShareShown(msgspec.Struct, frozen=True):
-    """A share."""
+    """A share (a named set of tables that recipients can be allowed to read), as the admin API reports it."""
 
     name: str
     tables: list[TableToShare]
 
 
 class RecipientRights(SharingName, frozen=True):
-    """What a recipient may read, and from which networks (CIDR; none: from anywhere). Null leaves it as it is."""
+    """The shares that a recipient may read, and the networks from which it may connect.
+
+    Networks are in CIDR notation, and an empty list allows all networks. A null field keeps its current value.
+    """
 
     shares: list[_Name] | None = None
     networks: list[str] | None = None
 
 
 class NewRecipient(RecipientRights, frozen=True):
-    """A recipient, and how long its token lasts."""
+    """A request to create a recipient, with its rights and the lifetime of its first token in seconds."""
 
     lifetime_s: _Seconds = LIFETIME_S
 
 
 class TokenRotation(SharingName, frozen=True):
-    """The previous token lasts at most another `grace_s`; earlier ones end now."""
+    """A request to give a recipient a new token, which is valid for `lifetime_s` seconds.
+
+    The previous token stays valid for at most another `grace_s` seconds. Any earlier token is revoked at once.
+    """
 
     lifetime_s: _Seconds = LIFETIME_S
     grace_s: _Seconds = 0
 
 
 class RecipientShown(RecipientRights, frozen=True, kw_only=True):
-    """A recipient, and when its newest token expires."""
+    """A recipient as the admin API reports it, with the Unix time in milliseconds when its newest token expires."""
 
     expires_ms: int
 
 
 class Profile(msgspec.Struct, frozen=True, rename="camel"):
-    """The profile file for a recipient's client. Its token is not stored, and never shown again."""
+    """The profile file that configures a recipient's Delta Sharing client.
+
+    The server does not store the bearer token, and cannot show it again.
+    """
 
     share_credentials_version: int
     endpoint: str
@@ -102,7 +112,7 @@ class Profile(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class SharingAdmin:
-    """The operations on shares and recipients."""
+    """The admin API's operations on the shares and recipients of Delta Sharing."""
 
     HAS_UNVERSIONED_URLS: Final = True  # as in ObjectIO
 
@@ -112,7 +122,7 @@ class SharingAdmin:
 
     @endpoint("GET", SHARES, "ListShares")
     async def list_shares(self) -> list[ShareShown]:
-        """All shares with their tables."""
+        """List all shares with their tables."""
         return [_share(each) for each in await self._registry.shares.all()]
 
     @endpoint("POST", SHARES, "CreateShare")
@@ -124,12 +134,12 @@ class SharingAdmin:
 
     @endpoint("DELETE", SHARES + "/{name}", "DeleteShare")
     async def delete_share(self, params: SharingName) -> ShareShown:
-        """Delete a share. Its recipients do not get a later one of the same name."""
+        """Delete a share. Its recipients do not get access to a later share of the same name."""
         return _share(await self._registry.shares.edit(params.name, lambda _: None))
 
     @endpoint("POST", SHARES + "/{share}/tables", "AddSharedTable")
     async def add_table(self, params: TableToShare, request: Request) -> ShareShown:
-        """Share a table, for as long as the key that signs this request may read it."""
+        """Add a table to a share. Recipients can read it only while the key that signed this request may read it."""
         table = await self._table(params, request)
         request.details += f" {params.key}={table.location}"
 
@@ -153,12 +163,12 @@ class SharingAdmin:
 
     @endpoint("GET", RECIPIENTS, "ListRecipients")
     async def list_recipients(self) -> list[RecipientShown]:
-        """All recipients."""
+        """List all recipients with their shares, networks and token expiry."""
         return [_recipient(each) for each in await self._registry.recipients.all()]
 
     @endpoint("POST", RECIPIENTS, "CreateRecipient")
     async def create_recipient(self, params: NewRecipient, request: Request) -> Profile:
-        """Create a recipient, and return its profile."""
+        """Create a recipient, and return the profile file for its client, which contains its token."""
         token, profile = self._token(params.name, params.lifetime_s, request)
         new = Recipient(params.name.lower(), self._catalog.random.token(), tokens=(token,))
         await self._registry.recipients.create(replace(new, **await self._rights(params, request)))
@@ -172,7 +182,7 @@ class SharingAdmin:
 
     @endpoint("POST", RECIPIENTS + "/{name}/rotate", "RotateRecipientToken")
     async def rotate(self, params: TokenRotation, request: Request) -> Profile:
-        """Give a recipient a new token, and return its profile."""
+        """Give a recipient a new token, and return the profile file that contains it."""
         token, profile = self._token(params.name, params.lifetime_s, request)
         end_ms = self._catalog.clock.now_ms() + params.grace_s * 1000
 

@@ -1,4 +1,7 @@
-"""`amberio catalog`: access to Iceberg tables, their namespaces and their maintenance. Engines create tables."""
+"""The `amberio catalog` commands, which manage Iceberg namespaces, access to tables, and table maintenance.
+
+There is no command to create a table, because query engines do that.
+"""
 
 import csv
 from pathlib import Path
@@ -35,7 +38,7 @@ tables_app = subgroup(app, "tables", "Iceberg tables: their content, data filter
 
 
 class Named(NamedTuple):
-    """A warehouse, a namespace or a table."""
+    """A warehouse, namespace or table named on the command line, with the session for sending requests about it."""
 
     session: Session
     warehouse: str
@@ -43,37 +46,44 @@ class Named(NamedTuple):
     table: str | None = None
 
     def ask(self, method: str, ending: str = "", /, **fields: object) -> Any:
-        """Send a request to its URL with this ending."""
+        """Send a request to the URL of this warehouse, namespace or table, and return the decoded JSON response.
+
+        `ending` is appended to the URL. `fields` are sent as in `ask_warehouse`.
+        """
         url = f"/namespaces/{SEPARATOR.join(self.namespace)}" if self.namespace else "/catalog"
         return self.ask_warehouse(method, url + (f"/tables/{self.table}" if self.table else "") + ending, **fields)
 
     def ask_warehouse(self, method: str, url: str, /, **fields: object) -> Any:
-        """Send a request to a URL of its warehouse. Underscores in the names of fields become hyphens."""
+        """Send a request to a URL relative to the warehouse, and return the decoded JSON response.
+
+        `fields` become the JSON body of a PUT or POST, and the query of any other request. Underscores in their names
+        become hyphens.
+        """
         path, given = f"/iceberg/v1/{self.warehouse}{url}", {k.replace("_", "-"): v for k, v in fields.items()}
         query, body = (None, msgspec.json.encode(given)) if method in ("PUT", "POST") else (given, b"")
         return msgspec.json.decode(self.session.send(method, path, query, body) or b"{}")
 
 
 def levels_of(text: str) -> list[str]:
-    """The levels of a name, quoted as in SQL."""
+    """Split a dotted name into its levels. As in SQL, a level in double quotes may contain dots."""
     return next(csv.reader([text], delimiter=".")) or [""]
 
 
 def level(session: Session, text: str, table: str | None = None) -> Named:
-    """A warehouse or a namespace; or this table in it."""
+    """Parse WAREHOUSE[.NAMESPACE]. If `table` is given, the result names that table within the namespace."""
     warehouse, *namespace = levels_of(text)
     return Named(session, warehouse, namespace, table)
 
 
 def table_named(session: Session, text: str) -> Named:
-    """A table. Raises CommandError."""
+    """Parse WAREHOUSE.NAMESPACE.TABLE. Raises CommandError if a level is missing or empty."""
     if len(levels := levels_of(text)) < 3 or not all(levels):
         raise CommandError(f"{text!r} does not name a table; use WAREHOUSE.NAMESPACE.TABLE")
     return Named(session, levels[0], levels[1:-1], levels[-1])
 
 
 def pairs(texts: list[str] | None) -> dict[str, str]:
-    """Arguments of the form KEY=VALUE."""
+    """Parse arguments of the form KEY=VALUE into a dictionary."""
     return {key: value for key, _, value in (text.partition("=") for text in texts or ())}
 
 
@@ -81,7 +91,7 @@ def pairs(texts: list[str] | None) -> dict[str, str]:
 def storage_key(
     session: Session, warehouse: Annotated[str, typer.Argument(help="The warehouse's name.")], removes: Removes = False
 ) -> None:
-    """Make your key the storage key: a role on a table then includes access to its files."""
+    """Make your access key the warehouse's storage key, so that a role on a table includes access to its files."""
     done = level(session, warehouse).ask("DELETE" if removes else "PUT", "/storage-key")
     session.show(done, f"{warehouse} has no storage key" if removes else f"this key is the storage key of {warehouse}")
 
@@ -125,7 +135,7 @@ def policy(
 
 @command(warehouses_app, "catalog warehouses tags lake.sales class=secret")
 def tags(session: Session, name: Level, new: Pairs = None, only: OfTable = None, removes: Removes = False) -> None:
-    """Show the tags that conditions see; with arguments, first replace those of this level."""
+    """Show the tags that policy conditions see. With KEY=VALUE arguments, first replace the tags of this level."""
     named = level(session, name, only)
     if new or removes:
         named.ask("PUT", "/tags", tags=pairs(new))
@@ -141,7 +151,7 @@ def simulate(
     action: Annotated[str, typer.Argument(help="The action to test, such as LoadTable.")],
     only: OfTable = None,
 ) -> None:
-    """Would an account, or a user or role of yours, be allowed an action? Says why."""
+    """Show whether an account, or one of your users or roles, would be allowed an action, and why."""
     named = level(session, name)
     found = named.ask_warehouse(
         "POST", "/simulate-policy", principal=principal, action=action, namespace=named.namespace, table=only
@@ -165,7 +175,7 @@ def list_namespaces(session: Session, name: Level) -> None:
     "catalog namespaces create lake.logs commit.rebase-appends=true",
 )
 def create_namespace(session: Session, name: Level, properties: Pairs = None) -> None:
-    """Create a namespace, with properties."""
+    """Create a namespace, optionally with properties."""
     named = level(session, name)
     made = named.ask_warehouse("POST", "/namespaces", namespace=named.namespace, properties=pairs(properties))
     session.show(made, f"created {name}")
@@ -273,7 +283,7 @@ def maintain(
 
 @command(tables_app, "catalog tables unschedule lake.sales.orders")
 def unschedule(session: Session, name: TableName) -> None:
-    """End the regular maintenance of a table."""
+    """Remove the maintenance schedule of a table."""
     session.show(table_named(session, name).ask("DELETE", "/maintenance"), f"{name} has no schedule")
 
 

@@ -40,7 +40,10 @@ TRANSFER_POLL_S: Final = 0.5
 
 @dataclass(frozen=True)
 class TablesCut:
-    """The catalog of a bucket between two transactions, once the origin has the files that it names."""
+    """Saves the Iceberg catalog of one bucket in the checkpoint, from which a lost site is recovered.
+
+    The saved state contains no partial transaction, and is finished only when the origin has the files that it names.
+    """
 
     node: RoutedNode
     resolver: Resolver

@@ -30,7 +30,7 @@ from impl.services.rules.bucket import Bucket
 
 
 class LakehouseComponent(Component):
-    """The Iceberg catalog and Delta Sharing."""
+    """The component that provides the Iceberg catalog and Delta Sharing."""
 
     settings_sections = (CatalogSettings, SharingSettings)
     admin_sections = (SharingAdmin,)
@@ -105,7 +105,10 @@ def _disabled(section: str) -> Handler:
 
 
 def _lazy_route(start: str, name: str, load: Callable[[], Handler]) -> Route:
-    """The route of an API that needs an extra, and so is imported at its first request."""
+    """Return the route of the API under /`start`/v1/, whose handler `load` imports at the first request.
+
+    If the API's optional packages are missing, the route responds with NotInstalled.
+    """
     loaded: Handler | None = None
     loading = asyncio.Lock()
 

@@ -12,7 +12,7 @@ class CatalogSettings(ComponentSection, frozen=True):
     IS_FOR_CLIENTS: ClassVar[bool] = True
 
     enabled: bool = True
-    """Serve the catalog, and maintain its tables."""
+    """Serve the Iceberg REST catalog, and run the scheduled maintenance of its tables."""
 
 
 class SharingSettings(ComponentSection, frozen=True):
@@ -22,4 +22,4 @@ class SharingSettings(ComponentSection, frozen=True):
     IS_FOR_CLIENTS: ClassVar[bool] = True
 
     enabled: bool = True
-    """Serve shares to recipients."""
+    """Serve the Delta Sharing API, through which recipients read shared tables."""

@@ -1,4 +1,4 @@
-"""`amberio sharing`: the provider's side of Delta Sharing."""
+"""The `amberio sharing` commands, with which a data provider manages the shares and recipients of Delta Sharing."""
 
 from typing import Annotated, Final
 

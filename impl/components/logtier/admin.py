@@ -1,4 +1,4 @@
-"""The log-authoritative tier: its watermarks, its restore drill, and restores of a bucket to a sequence number."""
+"""The admin API of the log tier: its status, its restore drill, and restores of a bucket to a sequence number."""
 
 from contextlib import aclosing
 from typing import TYPE_CHECKING, Annotated
@@ -23,13 +23,16 @@ Seq = Annotated[int, msgspec.Meta(ge=0, lt=2**53)]
 
 
 class Release(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Entries up to `seq` may be shipped."""
+    """A request to raise the log's low-water mark, so that the entries up to `seq` may be shipped to the origin."""
 
     seq: Seq
 
 
 class KeyRange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The keys of a bucket that begin with `prefix`; `after` is the `next_after` of the page before."""
+    """A page of the keys in a bucket that begin with `prefix`.
+
+    `after` is the `next_after` of the previous page, or null for the first page.
+    """
 
     bucket: str
     prefix: str = ""
@@ -37,9 +40,10 @@ class KeyRange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Restore(KeyRange, frozen=True, kw_only=True):
-    """Give keys the versions that they had at the sequence number `at`.
+    """A request to give a page of keys the versions that they had at the log sequence number `at`.
 
-    With `is_outside_tables`, the caller states that no table has files below the prefix, outside its own location.
+    By setting `is_outside_tables`, the caller asserts that no Iceberg table located elsewhere has files below the
+    prefix. If `dry_run` is true, nothing is changed.
     """
 
     at: Seq
@@ -48,13 +52,13 @@ class Restore(KeyRange, frozen=True, kw_only=True):
 
 
 class FormerLog(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A log that is no longer configured, by its `log.name`."""
+    """The `log.name` of a log that has been removed from the configuration."""
 
     name: Annotated[str, msgspec.Meta(pattern="^[A-Za-z0-9-]{1,200}$")]
 
 
 class LogAdmin:
-    """The operations on the tier; `service` is None on a node without one."""
+    """The admin API's operations on the log tier. `service` is None on a node that has no log."""
 
     def __init__(
         self, buckets: Buckets, service: "LogService | None", tables_in: TablesIn, rotation: Rotation, flusher: Flusher
@@ -68,23 +72,23 @@ class LogAdmin:
 
     @endpoint("GET", "/log", "GetLogStatus")
     async def status(self) -> LogStatus:
-        """The watermarks of the log and its origin, and this node's position."""
+        """Show the watermarks of the log and of its origin, and how much of the log this node has applied."""
         return await self._log().status()
 
     @endpoint("POST", "/log/release", "ReleaseLog")
     async def release(self, params: Release) -> LogStatus:
-        """Raise the log's low-water mark, where `log.low_water_mark` is `manual`."""
+        """Raise the log's low-water mark, up to which entries are shipped, if `log.low_water_mark` is `manual`."""
         await self._log().tier.around.log.release(params.seq)
         return await self.status()
 
     @endpoint("POST", "/log/drill", "RunRestoreDrill")
     async def drill(self) -> DrillReport:
-        """Read all of the log's origin, and prove that it and the log together lack nothing."""
+        """Run a restore drill: read the log and all its data at the origin, and report anything missing or corrupt."""
         return await self._log().drill.run(is_full=True)
 
     @endpoint("POST", "/log/forget", "ForgetLog")
     async def forget(self, params: FormerLog) -> FormerLog:
-        """Give up a log that is no longer configured: keys, tenants and tables that only it needs may then go."""
+        """Forget a log that is no longer configured, so that keys, tenants and tables kept for it can be removed."""
         if params.name == self._node.log_name:
             raise InvalidArgument(f"the log {params.name} is in use; remove it from the configuration first")
         written = await self._node.delete(LOGS_START + params.name, condition=NO_CONDITION, write_id=None)
@@ -94,7 +98,10 @@ class LogAdmin:
 
     @endpoint("POST", "/buckets/{bucket}/restore", "RestoreBucket")
     async def restore(self, params: Restore) -> Restored:
-        """Restore a page of keys to a sequence number, by new writes. Continue from `next_after` until that is null."""
+        """Restore one page of a bucket's keys to their state at a sequence number, by making new writes.
+
+        Repeat the request with `after` set to the response's `next_after`, until that is null.
+        """
         prefix = await self._prefix(params)
         await self._check_owner(params.bucket, params.at)
         if params.after is None:
@@ -105,7 +112,10 @@ class LogAdmin:
 
     @endpoint("POST", "/buckets/{bucket}/rehydrate", "RehydrateBucket")
     async def rehydrate(self, params: KeyRange) -> Rehydrated:
-        """Take a page of objects back into this node's hot tier. Continue from `next_after` until that is null."""
+        """Copy one page of objects from the origin back into this node's hot tier (its local store).
+
+        Repeat the request with `after` set to the response's `next_after`, until that is null.
+        """
         return await self._log().objects.rehydrate(await self._prefix(params), params.after)
 
     def _log(self) -> "LogService":
@@ -114,7 +124,10 @@ class LogAdmin:
         return self._service
 
     async def _check_owner(self, name: str, at: int) -> None:
-        """Any account can take the name of a deleted bucket, and must not be given its objects."""
+        """Raise InvalidArgument if the bucket's name belonged to another owner's bucket at the sequence number `at`.
+
+        Any account can take the name of a deleted bucket, and must not be given that bucket's objects.
+        """
         await self._log().tier.at_least(at)
         head = await self._log().objects.head(path_of(name), at)
         if head is None or head.deleted:
@@ -127,7 +140,10 @@ class LogAdmin:
             )
 
     async def _check_no_blobs(self, name: str, at: int) -> None:
-        """What was stored under the name while it was not a bucket belonged to root keys."""
+        """Raise InvalidArgument if a restore would give a non-root account objects that were in no bucket at `at`.
+
+        Objects that were stored under the name while it was not a bucket belonged to the root keys.
+        """
         owner = (await self._buckets.require(name)).owner
         if self._buckets.is_root(owner):
             return
@@ -142,9 +158,11 @@ class LogAdmin:
                     )
 
     async def _check_tables(self, name: str, prefix: str, at: int, is_outside_tables: bool) -> None:
-        """The catalog has no history. A table whose metadata file existed then needs no later file.
+        """Raise InvalidArgument if restoring the prefix to `at` could remove files that an Iceberg table needs.
 
-        Any other may name files anywhere in the bucket, as with `write.data.path`, or after a change of its location.
+        The catalog has no history, so it is not restored. A table is safe if its current metadata file existed at `at`.
+        Any other table may have newer files anywhere in the bucket, for example because of `write.data.path` or a
+        change of location. If `is_outside_tables` is true, only tables that overlap the prefix are checked.
         """
         for table in await self._tables_in(await self._buckets.require(name)):
             directory, metadata = (each.removeprefix("s3://") for each in (table.location + "/", table.metadata))

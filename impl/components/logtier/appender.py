@@ -1,4 +1,4 @@
-"""Group commit: the proposals that arrive while one request to the log is in progress share the next."""
+"""Group commit: appends that arrive during one request to the log are sent together in the next request."""
 
 import asyncio
 from collections import deque
@@ -16,7 +16,7 @@ _Waiting = tuple[AppendRequest, "asyncio.Future[int]"]
 
 
 class Appender:
-    """Appends to a log that may hold `bytes_max`."""
+    """Combines concurrent appends to an ordered log into batches. `bytes_max` is the size at which the log is full."""
 
     def __init__(self, ordered: OrderedLog, bytes_max: int) -> None:
         self._log = ordered
@@ -26,7 +26,10 @@ class Appender:
         self._sending: asyncio.Task[None] | None = None
 
     async def append(self, proposal: AppendRequest) -> int:
-        """The result of `OrderedLog.append`. Raises as that does, and Overloaded."""
+        """Append one entry as part of the next batch, and return its sequence number, CONFLICT or FULL.
+
+        Raises Overloaded if too many bytes are waiting to be sent, and the errors of `OrderedLog.append`.
+        """
         if self._waiting_bytes >= WAITING_BYTES_MAX:
             raise Overloaded("too much is waiting for the log; slow down")
         response = asyncio.get_running_loop().create_future()

@@ -1,8 +1,8 @@
-"""Keeps a node's hot tier in step with the log.
+"""Keeps a node's hot tier, its local copy of recent log entries, in step with the log.
 
-The hot tier is a cache that happens to be durable. Whatever goes wrong with it, be it corruption, a full disk, or a log
-that was trimmed while the node was down, it is erased and begins again after what the origin has (spec: LoseDisk and
-Rehydrate).
+The hot tier is a cache, although it is on disk. After corruption, a full disk, or a log that was trimmed while the node
+was down, the hot tier is erased and rebuilt. If the log has been trimmed, the hot tier continues after the origin's
+last entry (`LoseDisk` and `Rehydrate` in LogTiering.tla).
 """
 
 import asyncio
@@ -31,7 +31,12 @@ from impl.tracing.tracer import SharedTrace
 
 @dataclass
 class LogMeter:
-    """`failing_since_s` is when shipping began to fail, on the monotonic clock; `drilled_s` is on the wall clock."""
+    """The counters and timings of one node's log tier, from which its metrics are reported.
+
+    Attributes:
+        failing_since_s: The monotonic time at which shipping began to fail, or infinity if it is not failing.
+        drilled_s: The Unix time of the last restore drill that found no problem.
+    """
 
     appends: Counter[str] = field(default_factory=Counter)
     hot_reads: int = 0
@@ -60,7 +65,7 @@ log = structlog.get_logger(__name__)
 
 
 class LogEntry(msgspec.Struct, frozen=True, array_like=True):
-    """The payload of a log entry: a key's new value, decided by a writer that had read up to `read_at`."""
+    """The payload of a log entry: a key's new value, and the sequence number at which its writer read the key."""
 
     key: str
     read_at: int
@@ -71,7 +76,10 @@ _decoder: Final = msgspec.msgpack.Decoder(LogEntry)
 
 
 class HotTier:
-    """The engine on its thread. `state` and `engine` are as of the last call; the latter is for metrics only."""
+    """The asynchronous interface to a node's `HotEngine` (its local store of log entries), run on its own thread.
+
+    The attributes `state` and `engine` are updated after each call. Use `engine` directly only for metrics.
+    """
 
     def __init__(self, files: LogFiles, layout: PageLayout, clock: Clock, meter: LogMeter, trace: SharedTrace) -> None:
         self.state = HotState(0, 0, 0, 0, 0)
@@ -85,11 +93,15 @@ class HotTier:
         self._must_erase = False
 
     async def run(self, call: Callable[[HotEngine], T]) -> T:
-        """Call a function of the engine, which is recovered first if necessary. Raises NotReady if the disk fails."""
+        """Run `call(engine)` on the engine's thread and return its result, first recovering the engine if needed.
+
+        Raises:
+            NotReady: The disk failed or its data is corrupt. The next call starts with an erased engine.
+        """
         return await asyncio.get_running_loop().run_in_executor(self._thread, self._on_thread, call)
 
     async def begin_at(self, seq: int, token: int) -> None:
-        """Erase the engine, and continue after this entry."""
+        """Erase the hot tier, and make it continue after the log entry with this sequence number and token."""
 
         def begin(engine: HotEngine) -> None:
             if engine.state.applied:
@@ -131,9 +143,14 @@ class HotTier:
 
 
 class Applier:
-    """Fetches entries and applies them. Its methods raise NotReady, of which LogUnavailable and LogGap are kinds.
+    """Fetches entries from the ordered log, and applies them to the node's hot tier.
 
-    `marks` are the log's when it last answered. At `fresh_s`, nothing above `caught_up` was acknowledged.
+    The methods raise NotReady or its subclasses LogUnavailable and LogGap.
+
+    Attributes:
+        marks: The watermarks in the log's latest response.
+        caught_up: The log's last sequence number in the latest completed round of fetching.
+        fresh_s: The monotonic time at which that round began. No entry above `caught_up` was acknowledged by then.
     """
 
     def __init__(
@@ -160,14 +177,14 @@ class Applier:
         self._begun = self._done = 0
 
     async def catch_up(self) -> None:
-        """Apply all that was acknowledged before this call. Concurrent calls share their requests to the log."""
+        """Apply every log entry that was acknowledged before this call. Concurrent calls share their fetches."""
         begun = self._begun
         async with self._turn:
             if self._done <= begun:
                 await self._round()
 
     async def reach(self, seq: int) -> None:
-        """Apply the log up to this entry, or to its end if that comes first."""
+        """Apply the log at least up to the sequence number `seq`, or to its end if that comes first."""
         if self._hot.state.applied < seq:
             async with self._turn:
                 if self._hot.state.applied < seq:

@@ -1,8 +1,9 @@
-"""Lets only one log begin for an origin.
+"""Ensures that only one log is ever started for an origin.
 
-Nodes do not compare their endpoints of etcd, so some may have another etcd. Once the origin has entries, they refuse
-that log for lacking them. Until then both logs would acknowledge writes, and those of one would never be shipped. So a
-node uses an empty log only if the origin has its id, which is written once.
+Nodes do not compare their etcd endpoints, so a misconfigured node may use a different etcd. Once the origin has
+entries, that node refuses its log for lacking them. Before that, both logs would acknowledge writes, and the writes of
+one would never be shipped. Therefore a node uses an empty log only if the origin records that log's id, which is
+written once.
 """
 
 from collections.abc import Awaitable, Callable
@@ -18,7 +19,10 @@ CLAIM_BYTES_MAX: Final = 4096
 
 
 class Claim:
-    """`identity` returns the id of the log, and `prefix` is the tier's place in the origin."""
+    """The write-once object at the origin that records which log the origin belongs to.
+
+    `identity` returns the id of this node's log. `prefix` is the key prefix of the log tier's objects at the origin.
+    """
 
     def __init__(self, identity: Callable[[], Awaitable[str]], origin_bucket: OriginBucket, prefix: str) -> None:
         self._identity = identity
@@ -27,7 +31,10 @@ class Claim:
         self._held = ""
 
     async def require(self) -> None:
-        """Raises LogGap if the origin belongs to another log, and what log and origin raise."""
+        """Check that the origin belongs to this node's log, and claim the origin if no log has done so yet.
+
+        Raises LogGap if the origin belongs to another log. Errors of the log and of the origin are passed on.
+        """
         if (own := await self._identity()) == self._held:
             return
         while (holder := await self._read()) is None:

@@ -1,4 +1,4 @@
-"""`amberio log`: the log-authoritative tier."""
+"""The commands `amberio log` and `amberio restore bucket`, which manage the log tier."""
 
 import asyncio
 from contextlib import AsyncExitStack, ExitStack
@@ -26,7 +26,7 @@ restore_bucket_app = group()
 
 @command(app, "log status")
 def status(session: Session) -> None:
-    """Show the positions of the log, the origin and the node."""
+    """Show which sequence numbers the log, the node's hot tier and the origin each hold."""
     found = session.admin("GET", "/log")
     rows = (
         ("log", found["trimmed"] + 1, found["last"], size(found["log_bytes"])),
@@ -47,7 +47,7 @@ def release(session: Session, seq: Annotated[int, typer.Argument(min=0, help="A 
 
 @command(app, "log drill")
 def drill(session: Session) -> None:
-    """Read all of the log's origin, and prove that it can be restored from. Exits with 1 if it cannot."""
+    """Check that the log's buckets can be restored, by reading all their data. Exits with 1 if they cannot."""
     with progress("reading the origin"):
         found = session.admin("POST", "/log/drill")
     verdict = "NOT RESTORABLE" if found["problems"] else "restorable from {floor} to {last}".format(**found)
@@ -63,7 +63,7 @@ def rehydrate(
         str, typer.Option(metavar="TEXT", help="Include only the keys that begin with this prefix.")
     ] = "",
 ) -> None:
-    """Take objects back from the origin into the hot tier of the node at the endpoint."""
+    """Copy objects from the origin back into the hot tier (the local store) of the node at the endpoint."""
     objects, size_bytes, after = 0, 0, None
     with progress(f"reading {bucket}"):
         while True:
@@ -84,7 +84,7 @@ def forget(
 
 @command(app, "log reseed --conf config.yaml")
 def reseed(context: typer.Context, config: Config, as_json: AsJson = False) -> None:
-    """Let an empty log continue from the origin, after a loss or a move. WHAT WAS NOT SHIPPED IS GIVEN UP."""
+    """Start an empty log where the origin ends, after a loss or a move. ENTRIES THAT WERE NOT SHIPPED ARE LOST."""
     settings = load_settings(context, config)
     if settings.of(LogSettings).backend == "none":
         raise CommandError(f"{config}: log.backend is none; give the configuration of the nodes that had a log")
@@ -116,10 +116,11 @@ def restore_bucket(
         bool, typer.Option("--outside-tables", help="State that no Iceberg table has files below --prefix.")
     ] = False,
 ) -> None:
-    """Put the objects of a logged bucket back as they were at a sequence number, by new writes.
+    """Restore the objects of a logged bucket to their state at a sequence number, by making new writes.
 
-    It can be repeated, and undone by another restore. Exits with 1 if an object lock is in the way, or no key has the
-    prefix. It is refused if an Iceberg table of the bucket has changed since, which could lose its files.
+    A restore can be repeated, and can be undone by another restore. The command exits with 1 if an object lock prevents
+    a change, or if no key has the prefix. It is refused if an Iceberg table in the bucket has changed since that
+    sequence number, because the table could lose its files.
     """
     before = session.admin("GET", "/log")["last"]
     wanted = {"at": at, "prefix": prefix, "dry_run": dry_run, "is_outside_tables": outside_tables}

@@ -22,12 +22,18 @@ if TYPE_CHECKING:
     from impl.components.logtier.tier import LogEnvironment
 
 OpenLogTier = Callable[[Settings, str, ExitStack, OriginBucket, str], Awaitable["LogEnvironment"]]
-"""Opens the log and the files of a node's log tier, and adds their locks to the stack. The last two arguments are the
-default origin and the prefix of its keys."""
+"""A function that opens the log and the local files of a node's log tier.
+
+Its arguments are the settings, the node id, the stack to which it adds its locks, the default origin, and the prefix of
+the keys at that origin.
+"""
 
 
 class LogTierComponent(Component):
-    """The log tier. The simulator replaces the real log and files by giving another `open_tier`."""
+    """The component that stores selected buckets in an ordered log.
+
+    The simulator replaces the real log and files by passing another `open_tier`.
+    """
 
     settings_sections = (LogSettings,)
     admin_sections = (LogAdmin,)
@@ -76,7 +82,7 @@ async def _open_log_tier(
 
 
 def _on_first_disk(context: NodeContext) -> Settings:
-    """The settings, in which this node has only the disk for what it has once."""
+    """Return a copy of the settings in which this node has only its first disk, where the hot tier is stored."""
     own = context.settings.node(context.topology.node_id)
     first = msgspec.structs.replace(own, disks=(DiskSettings(context.first_directory.path),))
     nodes = tuple(first if node is own else node for node in context.settings.nodes)

@@ -19,7 +19,7 @@ LOG: Final = Check("log")
 
 
 async def check_log(settings: Settings) -> list[Finding]:
-    """Read from a log that is a server."""
+    """Check for `amberio doctor` that the log in etcd or Redis responds, is not behind the origin, and is not full."""
     own = settings.of(LogSettings)
     hwm = await _last_shipped(settings)  # before the log, which must not end below it
     try:
@@ -40,7 +40,7 @@ async def check_log(settings: Settings) -> list[Finding]:
 
 
 async def _last_shipped(settings: Settings) -> int:
-    """The last entry of the log in the origin; 0 if that cannot be read, which has a finding of its own."""
+    """Return the last sequence number at the origin, or 0 if the origin fails, which another check reports."""
     own = settings.of(LogSettings)
     try:
         async with open_default_origin(settings) as (origin_bucket, prefix), asyncio.timeout(own.timeout_s):

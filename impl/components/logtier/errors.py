@@ -24,4 +24,4 @@ class HistoryExpired(InvalidArgument):
     """The sequence number is older than `log.retention_s`."""
 
     code = "HistoryExpired"
-    remedy = "Use one that is not below the floor, which `amberio log status` shows."
+    remedy = "Use a sequence number at or above the floor, which `amberio log status` shows."

@@ -1,4 +1,7 @@
-"""What the tier's keys and values mean: a path holds a head, and a key below PARTS_START the bytes of a part. Pure."""
+"""The meaning of the log tier's keys and values. No I/O.
+
+A key that is a path holds that path's head. A key that begins with PARTS_START holds the bytes of a part.
+"""
 
 from collections.abc import Container, Iterator
 from typing import Final
@@ -10,11 +13,12 @@ from impl.components.logtier.hot.engine import LogRow
 
 PARTS_START: Final = SYSTEM_START + "x/"
 RANGES: Final = (("", PARTS_START), (SYSTEM_START + "x0", None))
-"""All keys but those of parts: each range from its start (inclusive) to its end (exclusive)."""
+"""The key ranges [start, end) that together cover all keys except those of parts. None means no upper bound."""
 _decoder: Final = msgspec.msgpack.Decoder(Head)
 
 
 def key_of(part: PartRef) -> str:
+    """Return the log key under which the bytes of a part are stored."""
     return PARTS_START + part.digest
 
 
@@ -23,27 +27,33 @@ def encode(head: Head) -> bytes:
 
 
 def head_in(row: LogRow | None) -> Head | None:
-    """The head in the row of a path."""
+    """Decode the head (object metadata) that the row of a path holds, or return None if `row` is None."""
     return None if row is None else _decoder.decode(row.value)
 
 
 def parts_of(head: Head | None) -> Iterator[PartRef]:
-    """The parts of all versions."""
+    """Yield the body parts of all versions in a head, or nothing if `head` is None."""
     return (part for version in (head.versions if head else ()) for part in version.parts)
 
 
 def parts_named(row: LogRow) -> Iterator[str]:
-    """The keys of the parts that any row needs."""
+    """Yield the log keys of the body parts to which a row refers. A row that holds a part itself refers to none."""
     return map(key_of, parts_of(None if row.key.startswith(PARTS_START) else head_in(row)))
 
 
 def stays_hot(key: str) -> bool:
-    """Is it a bucket's own register? Every request reads that, also while the origin is down."""
+    """Return whether a key holds a bucket's own record, and so is never purged from the node's hot tier.
+
+    Every request reads that record, even while the origin is down.
+    """
     return key.startswith(BUCKETS_START)
 
 
 def is_live(row: LogRow, named: Container[str]) -> bool:
-    """Must the newest row of a key be kept forever? Not a tombstone, nor a part that is not among those `named`."""
+    """Return whether the newest row of a key must be kept when old history expires.
+
+    A tombstone is not kept. A body part is kept only if its key is in `named`, the parts that heads still refer to.
+    """
     if row.key.startswith(PARTS_START):
         return row.key in named
     head = _decoder.decode(row.value)
@@ -51,4 +61,7 @@ def is_live(row: LogRow, named: Container[str]) -> bool:
 
 
 ERA: Final = 10**12
-"""The new log begins at a multiple of this, far above any number that the lost one may have handed out."""
+"""The step by which sequence numbers jump after the loss of a log.
+
+The new log begins at a multiple of this number, far above any number that the lost log may have assigned.
+"""

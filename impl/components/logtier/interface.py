@@ -4,7 +4,12 @@ import msgspec
 
 
 class LogStatus(msgspec.Struct, frozen=True):
-    """The watermarks of log and origin, and one node's position. Reads are possible from `floor` to `last`."""
+    """The sequence numbers and sizes of the log, of its copy at the origin, and of one node's hot tier.
+
+    The log holds the entries above `trimmed` up to `last`. Entries up to `lwm` may be shipped to the origin, and those
+    up to `hwm` have been. The node holds the entries above `purged` up to `applied`. Reads are possible at any sequence
+    number from `floor` to `last`.
+    """
 
     node_id: str
     role: str
@@ -23,7 +28,10 @@ class LogStatus(msgspec.Struct, frozen=True):
 
 
 class DrillReport(msgspec.Struct, frozen=True):
-    """Without `problems`, the state at every sequence number from `floor` to `last` can be restored."""
+    """The result of a restore drill, which checks that the origin and the log together have every entry.
+
+    If `problems` is empty, the state at every sequence number from `floor` to `last` can be restored.
+    """
 
     floor: int
     hwm: int
@@ -34,7 +42,10 @@ class DrillReport(msgspec.Struct, frozen=True):
 
 
 class Restored(msgspec.Struct):
-    """What a page of a restore did, or would do. `locked` are the paths that were left because of an object lock."""
+    """The result of one page of a restore or of its dry run: the number of keys with each outcome.
+
+    `locked` lists the paths that were skipped because of an object lock. `next_after` is null on the last page.
+    """
 
     restored: int = 0
     deleted: int = 0
@@ -44,7 +55,10 @@ class Restored(msgspec.Struct):
 
 
 class Rehydrated(msgspec.Struct, frozen=True):
-    """A page of objects that is now in the hot tier; `size_bytes` had to be fetched."""
+    """The result of copying one page of objects from the origin into a node's hot tier.
+
+    `size_bytes` counts only the bytes that had to be fetched. `next_after` is null on the last page.
+    """
 
     objects: int
     size_bytes: int

@@ -1,6 +1,7 @@
-"""Objects in the tier. A change is decided by the same function as in a register, and its result is the log entry.
+"""Stores objects in the log tier.
 
-The parts of a body go through the log, too, before the head that names them: the log and the origin have everything.
+A change is decided by the same function as in a register, and the resulting head becomes the log entry. The parts of a
+body also go through the log, before the head that names them, so the log and the origin together hold all data.
 """
 
 import asyncio
@@ -49,17 +50,20 @@ from impl.protocol.write_ids import check_attempt
 
 RESTORE_PAGE: Final = 64
 SCAN_ROWS_MAX: Final = 1024
-"""Scans grow to this while their reader wants more: each costs a request to every run, however short it is."""
+"""The maximum page size of a scan. Pages grow up to it, because even a short page costs a request to every run."""
 _AFTER_PARTS: Final = heads.PARTS_START + "\U0010ffff"
 
 Renew = Callable[[str, tuple[Version, ...]], Awaitable[tuple[Version, ...]]]
-"""Adapts earlier versions of a path to the present."""
+"""A function that takes a path and its earlier versions, and adapts them to the present before they are restored.
+
+For example, `Rotation.renewed` seals their secrets with a current master key.
+"""
 Flush = Callable[[str, Head], Awaitable[None]]
-"""Moves versions from a path's new head to their registers."""
+"""A function that takes a path and its new head, and moves versions from the head to their own registers."""
 
 
 class BodySource(Protocol):
-    """A body as it arrives; `read` returns b"" at its end."""
+    """A request body that is read in pieces. `read` returns b"" at the end. `size_bytes` is None if not declared."""
 
     size_bytes: int | None
 
@@ -67,22 +71,31 @@ class BodySource(Protocol):
 
 
 class LogObjects:
-    """Methods raise what those of `LogTier` raise."""
+    """Reads, writes and restores objects in the log tier, where each head and each body part is one log entry.
+
+    The methods pass on the errors of `LogTier`.
+    """
 
     def __init__(self, tier: LogTier, object_bytes_max: int) -> None:
         self.tier = tier
         self._object_bytes_max = object_bytes_max
 
     async def head(self, path: str, at: int) -> Head | None:
-        """The head of a path at a sequence number."""
+        """Return the head (object metadata) that a path had at the sequence number `at`, or None if it had none."""
         return heads.head_in(await self.tier.read(path, at))
 
     async def change(
         self, path: str, change: Change, confirm: Callable[[], Awaitable[None]] | None = None
     ) -> tuple[int, Result]:
-        """Apply a change to a path; also returns the sequence number at which it took effect. Raises VersionNotLoaded.
+        """Apply a change to a path's head, and return the sequence number at which it took effect, with its result.
 
-        With `confirm`, which may raise, it takes effect only if no tombstone has expired that came after that call.
+        Args:
+            confirm: A check that runs first, and may raise to cancel the change. The change then takes effect only if
+                no tombstone that was written after the check can have expired.
+
+        Raises:
+            VersionNotLoaded: The change needs a version that is not in the head.
+            RequestTimeout: The change took longer than the log's retention.
         """
         confirmed_at = None
         if confirm is not None:
@@ -106,9 +119,14 @@ class LogObjects:
         return await self.tier.update(path, decide)
 
     async def store(self, body: BodySource, inline_bytes_max: int) -> Stored:
-        """Append a body to the log in parts, unless it fits into a head. Raises TooLarge, BodyCutShort.
+        """Read a request's body to its end, and return the reference to it that a head needs.
 
-        Raises RequestTimeout if that took so long that its first parts, which no head names yet, may have expired.
+        A body of up to `inline_bytes_max` is returned inline. A larger body is appended to the log in parts.
+
+        Raises:
+            TooLarge: The body exceeds the maximum object size.
+            BodyCutShort: The body does not have its declared size.
+            RequestTimeout: Reading took so long that the first parts, which no head names yet, may have expired.
         """
         part_bytes, parts, size_bytes = self.tier.around.sizes.part_bytes, list[PartRef](), 0
         waiting, clock, retention_s = bytearray(), self.tier.around.clock, self.tier.settings.retention_s
@@ -133,7 +151,10 @@ class LogObjects:
         return Stored(None, tuple(parts), size_bytes, f"{whole}-{len(parts)}")
 
     async def body(self, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]:
-        """The bytes [start, end) of a body in parts, each verified. Raises ChecksumMismatch."""
+        """Yield the bytes [start, end) of a body that is stored in parts, not inline.
+
+        Raises ChecksumMismatch if a part is missing or corrupt.
+        """
         offset = 0
         for part in head.parts:
             first, last = max(start - offset, 0), min(end - offset, part.size_bytes)
@@ -142,14 +163,17 @@ class LogObjects:
             offset += part.size_bytes
 
     async def part(self, part: PartRef) -> bytes:
-        """The bytes of a part that a head names. Raises ChecksumMismatch."""
+        """Return the bytes of a body part. Raises ChecksumMismatch if the part is missing or fails its SHA-256."""
         row = await self.tier.read(heads.key_of(part), await self.tier.at_least(self.tier.cold.manifest.floor))
         if row is None or await asyncio.to_thread(_sha256, row.value) != part.digest:
             raise ChecksumMismatch(f"part {part.digest} is missing from the log and its origin, or is not intact")
         return row.value
 
     async def heads(self, prefix: str, after: str | None, at: int, page: int) -> AsyncGenerator[tuple[str, Head], None]:
-        """The paths that begin with `prefix` and follow `after`, with their heads; system paths only if asked for."""
+        """Yield each path with `prefix` that follows `after`, with its head at the sequence number `at`, in order.
+
+        System paths are included only if `prefix` is a system path. `page` is the number of rows in the first scan.
+        """
         after = after or ""
         while True:
             scanned = await self.tier.scan(prefix, after, at, page)
@@ -163,7 +187,10 @@ class LogObjects:
             after, page = max(after, scanned.rows[-1].key), min(4 * page, SCAN_ROWS_MAX)
 
     async def rehydrate(self, prefix: str, after: str | None) -> Rehydrated:
-        """Take the next objects with this prefix back into the hot tier, with the parts of their current versions."""
+        """Copy one page of objects from the origin into the hot tier, including the bodies of their current versions.
+
+        The page consists of the paths with `prefix` that follow `after`.
+        """
         before_bytes = self.tier.meter.rehydrated_bytes
         page = await self.tier.rehydrate(prefix, after or "", RESTORE_PAGE)
         live = [head for row in page.rows if (head := heads.head_in(row)) and not head.deleted]
@@ -181,11 +208,20 @@ class LogObjects:
         renew: Renew | None = None,
         flush: Flush | None = None,
     ) -> Restored:
-        """Give the next paths with this prefix the versions that they had at `at`, by new entries.
+        """Give one page of paths the versions that they had at the sequence number `at`, by appending new entries.
 
         History is never rewritten, so a restore can itself be undone, and no sequence number, generation or version id
-        is used twice. Raises HistoryExpired, and InvalidArgument if the log has not reached it. Raises Overloaded if
-        a path with an index of versions is written meanwhile.
+        is used twice.
+
+        Args:
+            after: The `next_after` of the previous page, or None for the first paths with `prefix`.
+            renew: Brings the old versions of a path up to date before they are written.
+            flush: Moves restored versions from a path's head to their own registers.
+
+        Raises:
+            HistoryExpired: `at` is older than the log's retention.
+            InvalidArgument: The log has not reached `at`.
+            Overloaded: A path with an index of versions was written while it was being restored.
         """
         await self.tier.at_least(at)
         last = await self.tier.now()
@@ -265,7 +301,7 @@ class LogObjects:
                 await flush(path, head)
 
     def _following(self, found: Head | None, head: Head) -> Head:
-        """The head as the next generation, made by a write of its own."""
+        """Return `head` as the generation after `found`, recorded as the result of a write with a new write id."""
         write_id, now_ms = self.tier.around.random.token(), self.tier.around.clock.now_ms()
         generation = 1 + (found.generation if found else 0)
         applied = Applied(write_id, generation, head.etag, head.size_bytes, head.deleted, head.version, head.marker)
@@ -274,10 +310,10 @@ class LogObjects:
         return replace(head, generation=generation, recent=recent, write_ids=found.write_ids if found else None)
 
     def _raised(self, found: Head | None) -> Head | None:
-        """The head to build on, such that no generation, and so no version id, is used twice.
+        """Return the head on which to base a write, with a generation high enough that no version id is used twice.
 
-        No generation is above the number of its entry. So a tombstone that has expired had none above the floor, and
-        an entry that was lost with an earlier log had none in the present era.
+        A generation never exceeds the sequence number of its entry. Therefore an expired tombstone had no generation
+        above the floor, and an entry that was lost with an earlier log had none in the present era (see ERA).
         """
         least = self.tier.applier.marks.trimmed // ERA * ERA
         if found is None:

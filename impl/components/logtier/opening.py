@@ -22,7 +22,11 @@ if TYPE_CHECKING:
 
 
 def open_log(settings: Settings, locks: ExitStack, clock: Clock) -> OrderedLog:
-    """The log, which need not be reachable yet. Raises ConfigError."""
+    """Return the ordered log that `log.backend` selects. A remote log need not be reachable yet.
+
+    A log in files stays locked until `locks` is closed. Raises ConfigError if the settings or the directory cannot be
+    used.
+    """
     own = settings.of(LogSettings)
     if own.backend == "redis":
         from impl.components.logtier.log.redis import RedisLog  # lazy import: its client takes a while to import
@@ -36,7 +40,7 @@ def open_log(settings: Settings, locks: ExitStack, clock: Clock) -> OrderedLog:
 
 
 def _open_files(directory: Path, locks: ExitStack, clock: Clock) -> FileLog:
-    """The log in a directory, which stays locked until `locks` is closed. Raises ConfigError."""
+    """Open the log in a directory, and lock it until `locks` is closed. Raises ConfigError if that fails."""
     files = RealFiles(directory)
     try:
         locks.enter_context(files.locked())
@@ -50,7 +54,10 @@ def _open_files(directory: Path, locks: ExitStack, clock: Clock) -> FileLog:
 async def open_tier(
     settings: Settings, node_id: str, locks: ExitStack, origin_bucket: OriginBucket, key_prefix: str
 ) -> LogEnvironment:
-    """What the tier of a node runs on. Raises ConfigError."""
+    """Open the real log, local files and trace of a node's log tier, and return them with its other dependencies.
+
+    `key_prefix` is the prefix of the cluster's keys in `origin_bucket`. Raises ConfigError as `open_log` does.
+    """
     own, clock, random = settings.of(LogSettings), RealClock(), RealRandom()
     trace = open_shared_trace("log", own.trace_file, node_id, locks)
     files = RealFiles(settings.node(node_id).disks[0].path / HOT, is_data_only=own.wal.sync != "fsync")

@@ -26,17 +26,22 @@ FETCH_BYTES: Final = 4 * 1024 * 1024
 
 
 class RestoreDrill:
-    """Runs never change, so the background drill reads each once, and then only checks that it is still there."""
+    """A repeatable check that the origin and the log together hold everything that a restore needs.
+
+    Runs at the origin never change, so a background drill reads each run once, and later checks only its presence and
+    size.
+    """
 
     def __init__(self, tier: LogTier) -> None:
         self._tier = tier
         self._proved: dict[SortedRun, tuple[set[str], set[str]]] = {}
-        """The parts that each run has, and those that it needs from earlier ones."""
+        """The keys of the parts that each verified run contains, and of those that it needs from earlier runs."""
 
     async def run(self, is_full: bool = False) -> DrillReport:
-        """One drill; if it `is_full`, every byte of the origin and the log is read.
+        """Check the origin and the log for missing or corrupt data, and return a report that lists the problems.
 
-        Raises what log and origin raise if they are down.
+        If `is_full` is true, all runs and all unshipped entries are read, including runs that were verified before. If
+        the log or the origin is down, its error is raised.
         """
         try:
             return await self._run(is_full)
@@ -80,7 +85,10 @@ class RestoreDrill:
         raise NotReady("the origin is compacted faster than the drill can read it; try again")
 
     async def _problems_of_log(self, after: int, last: int) -> list[str]:
-        """Read the entries that only the log has. Those that are trimmed meanwhile have been shipped."""
+        """Read the log's entries above `after` up to `last`, and return messages about missing files or entries.
+
+        Entries that are trimmed meanwhile are no problem, because they have been shipped.
+        """
         ordered = self._tier.around.log
         problems = [f"the log's file {name} has been deleted" for name in await ordered.missing_files()]
         while after < last:
@@ -110,7 +118,11 @@ class RestoreDrill:
 
 
 async def _read(cold: ColdTier, run: SortedRun, is_whole: bool) -> tuple[set[str], set[str]]:
-    """The parts that a run has and needs. Raises OriginCorrupted unless it has each entry once, if it `is_whole`."""
+    """Verify a run, and return the keys of the parts that it contains and of those that it needs from other runs.
+
+    Raises OriginCorrupted if an entry is misplaced, repeated or missing. If `is_whole` is true, the run must have every
+    entry of its range.
+    """
     has, needs, seen, before = set[str](), set[str](), set[int](), ("", 0)
     index = await cold.index(run)
     async for row in cold.rows(run):
@@ -130,10 +142,16 @@ async def _read(cold: ColdTier, run: SortedRun, is_whole: bool) -> tuple[set[str
 
 
 async def reseed(ordered: OrderedLog, cold: ColdTier, owner: str, now_ms: int) -> tuple[int, int]:
-    """Returns the last entry that the origin had, and the number after which the log continues.
+    """Make an empty log continue from the origin, after the previous log was lost. Unshipped entries stay lost.
 
-    It may be repeated if it fails. Raises LogGap unless the log is empty and the origin has a manifest. One
-    without entries has a term, too, below which no node could ship.
+    The new log skips ahead, so that no sequence number of the lost log is used again. A manifest without entries also
+    needs this step, because no node could ship in a term below the manifest's. The call may be repeated if it fails.
+
+    Returns:
+        The last sequence number that the origin had, and the number after which the new log continues.
+
+    Raises:
+        LogGap: The log is not empty, or the origin has no manifest.
     """
 
     async def no_rows() -> AsyncIterator[list[LogRow]]:

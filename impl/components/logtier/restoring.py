@@ -1,7 +1,7 @@
-"""What a restore makes of a path's head. Pure.
+"""Computes the heads that restore a path to an earlier state. No I/O.
 
-A head without an index is replaced. Otherwise the versions that differ go through the head in batches, pending like
-those of any write (impl/protocol/versions.py).
+A head without a version index is simply replaced. Otherwise the versions that differ pass through the head in batches,
+and are pending there like those of any write (impl/protocol/versions.py).
 """
 
 from collections.abc import Iterator, Sequence
@@ -14,7 +14,7 @@ from impl.protocol.retention import NO_CLEARANCE, lock_of, may_remove
 from impl.protocol.versions import position_of, with_index, without_body
 
 BATCH_VERSIONS: Final = 32
-"""How many versions one entry of the log restores or removes."""
+"""The maximum number of versions that one log entry restores or removes."""
 
 Outcome = Literal["restored", "deleted", "unchanged", "locked"]
 
@@ -30,7 +30,7 @@ class AllVersions(NamedTuple):
 
 
 class Batch(NamedTuple):
-    """The versions to put back, the ids to remove, and the current version afterwards."""
+    """A step of one path's restore: the versions to put back, the ids to remove, and the current version afterwards."""
 
     restored: Sequence[Version]
     removed: Sequence[int]
@@ -38,12 +38,16 @@ class Batch(NamedTuple):
 
 
 def in_head(head: Head | None) -> AllVersions:
-    """The versions that a head itself has."""
+    """Return the versions that are stored in a head itself, without those that have moved to version registers."""
     return AllVersions(head.versions, position_of(head, NULL_VERSION)) if head else AllVersions()
 
 
 def outcome_of(wanted: AllVersions, there: AllVersions) -> Outcome:
-    """What it means to replace the versions that are `there`."""
+    """Classify a restore that would replace a path's current versions, `there`, by the versions `wanted`.
+
+    The result is "unchanged" if both are equal, and "locked" if an object lock protects a version that would be
+    removed. Otherwise it is "restored", or "deleted" if no version is wanted.
+    """
     old, new = (list(map(without_body, each.versions)) for each in (wanted, there))
     if old == new:
         return "unchanged"
@@ -53,7 +57,11 @@ def outcome_of(wanted: AllVersions, there: AllVersions) -> Outcome:
 
 
 def batches(wanted: AllVersions, there: AllVersions) -> Iterator[Batch]:
-    """First the null version, as it may move. Then what comes back, newest first; then what goes, oldest first."""
+    """Yield the batches of changes that turn a path's current versions, `there`, into the versions `wanted`.
+
+    The null version comes first, because its position may change. The versions to restore follow, newest first, and
+    then the versions to remove, oldest first.
+    """
     same = {(there.position(each), without_body(each)) for each in there.versions}
     kept = {each.id for each in wanted.versions}
     changes = [each for each in reversed(wanted.versions) if (wanted.position(each), without_body(each)) not in same]
@@ -69,7 +77,10 @@ def batches(wanted: AllVersions, there: AllVersions) -> Iterator[Batch]:
 
 
 def after_batch(batch: Batch, wanted: AllVersions, found: Head, now_ms: int) -> Head:
-    """The next head, without its recent writes. The restored versions must have their bodies."""
+    """Return the head that results from applying one batch of a restore to the head `found`.
+
+    The versions in `batch.restored` must include their bodies. The result has no record of recent writes.
+    """
     stamp = found.generation + 1
     held = {batch.current.id: without_body(batch.current)} if batch.current else {}
     held |= {each.id: each for each in (*found.versions, *batch.restored) if each.id not in batch.removed}

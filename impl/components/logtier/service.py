@@ -1,4 +1,4 @@
-"""The tier of a running node: its background tasks, its status and its metrics."""
+"""The log tier of a running node: its background tasks, its status and its metrics."""
 
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
@@ -23,7 +23,7 @@ from impl.services.external_log import BeforeWrite, ExternalLog
 
 POLL_S: Final = 0.25
 FOLLOW_INTERVAL_S: Final = 0.005
-"""So that under load, entries are fetched in batches."""
+"""The pause between two fetches from the log, which lets entries accumulate into batches under load."""
 RETRY_INTERVAL_S: Final = 1.0
 SHIPPED_TIMEOUT_S: Final = 30.0
 SAMPLES_MAX: Final = 4096
@@ -32,7 +32,10 @@ log = structlog.get_logger(__name__)
 
 
 class LogService(ExternalLog):
-    """The log tier of one node. Closing it closes the log, too."""
+    """The log tier of one node, with the background tasks that follow, ship, compact and check the log.
+
+    Closing the service also closes the log.
+    """
 
     def __init__(
         self,
@@ -87,7 +90,7 @@ class LogService(ExternalLog):
         await tier.now()
 
     def trouble(self) -> str:
-        """What an operator should know, for a health check; "" if all is well."""
+        """Return a short description of the log tier's problem for a health check, or "" if there is none."""
         tier = self.tier
         if tier.around.clock.monotonic_s() - tier.applier.fresh_s > 2 * (WAIT_S + tier.settings.timeout_s):
             return "the log cannot be followed"
@@ -97,11 +100,11 @@ class LogService(ExternalLog):
 
     @property
     def lag_s(self) -> float:
-        """For how long this node has had an entry that the origin lacks."""
+        """The seconds since this node applied the oldest entry that is not yet at the origin, or 0 if there is none."""
         return self.tier.around.clock.monotonic_s() - self._applied_at[0][1] if self._applied_at else 0.0
 
     async def status(self) -> LogStatus:
-        """Asks the log and the origin."""
+        """Query the log and the origin, and return their watermarks together with this node's role and position."""
         tier = self.tier
         manifest, _ = await tier.cold.refresh()
         marks, state = (await tier.around.log.fetch(0, 0)).marks, tier.hot.state
@@ -137,7 +140,7 @@ class LogService(ExternalLog):
         await self.tier.around.log.close()
 
     def collect(self) -> Iterator[Metric]:
-        """The metrics of the tier."""
+        """Yield the metric families of the log tier."""
         tier, meter, state = self.tier, self.tier.meter, self.tier.hot.state
         yield metrics.LOG_LWM.of(tier.applier.marks.lwm)
         yield metrics.LOG_HWM.of(tier.cold.manifest.hwm)

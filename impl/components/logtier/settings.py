@@ -41,11 +41,14 @@ class WalSettings(Section, frozen=True):
     """The write-ahead log of a node's hot tier."""
 
     sync: Literal["none", "fdatasync", "fsync"] = "none"
-    """For the log tier: whether a node syncs each batch to its write-ahead log. The ordered log has it in any case."""
+    """Whether and how a node syncs each batch to its hot tier's write-ahead log.
+
+    The ordered log has the batch anyway.
+    """
     segment_bytes: Annotated[int, Range(KIB, GIB)] = 16 * MIB
-    """The size of the files of that write-ahead log."""
+    """The size of each file of the hot tier's write-ahead log."""
     compression: bool = True
-    """Compress its records with zstd."""
+    """Compress the records of the hot tier's write-ahead log with zstd."""
 
 
 def _without_credentials(url: str) -> str:
@@ -53,10 +56,13 @@ def _without_credentials(url: str) -> str:
 
 
 class LogEtcdSettings(EtcdSettings, frozen=True):
-    """The log in etcd 3.4 or later."""
+    """The connection to the etcd cluster (version 3.4 or later) that stores the log."""
 
     maintain: bool = False
-    """Let nodes compact the history of all of etcd's keys, and defragment it at its quota. Not for a shared etcd."""
+    """Let nodes compact the history of all keys in etcd, and defragment etcd when it reaches its quota.
+
+    Do not enable this if other applications use the same etcd.
+    """
 
 
 class LogSettings(ComponentSection, frozen=True):
@@ -68,51 +74,51 @@ class LogSettings(ComponentSection, frozen=True):
     KEY: ClassVar[str] = "log"
 
     backend: Annotated[Literal["none", "file", "etcd", "redis"], Key(alias="/log_backend"), Agreed()] = "none"
-    """The ordered log. `file` is in the node itself, for a cluster of one; `etcd` is replicated."""
+    """The kind of ordered log. `file` is stored in the node itself, for a cluster of one; `etcd` is replicated."""
     buckets: Annotated[tuple[str, ...], Key(alias="/log_buckets"), Agreed(lambda names: sorted(set(names)))] = ()
-    """The buckets that use the log, or `*` for all. Name a bucket before you create it."""
+    """The buckets that use the log, or `*` for all. List a bucket here before you create it."""
     directory: Annotated[Path | None, Key(alias="/log_directory")] = None
-    """For `file`: where the log is stored."""
+    """The directory in which the `file` backend stores the log."""
     url: Annotated[str, Key(alias="/log_url"), Confidential(), Agreed(_without_credentials)] = ""
-    """For `redis`: `redis://` or `rediss://`, with host and port."""
+    """The URL of the `redis` backend: `redis://` or `rediss://`, with host and port."""
     password: str = ""
-    """For `redis`: the password, ideally as `${NAME}`."""
+    """The password of the `redis` backend, ideally given as `${NAME}`."""
     name: Annotated[str, Match("-*[A-Za-z0-9][A-Za-z0-9-]*", "use letters, digits and '-'"), Agreed()] = "amberio-log"
-    """The log's keys begin with `/NAME/log/` in etcd and `{NAME}:` in Redis; its origin's, with `_NAME/`."""
+    """The log's name. Its keys begin with `/NAME/log/` in etcd, `{NAME}:` in Redis, and `_NAME/` at the origin."""
     timeout_s: Seconds = 5.0
     """The timeout of a request to the log."""
     bytes_max: _Size = GIB
-    """Once the log holds this much, because the origin lags, writes get 503 SlowDown."""
+    """The maximum size of the log. If the log fills up because the origin lags, writes get 503 SlowDown."""
     followers: tuple[str, ...] = ()
-    """Nodes that never ship, and that serve S3 reads without consulting the log."""
+    """The ids of the nodes that never ship the log to the origin, and that serve S3 reads without consulting it."""
     follower_lag_s: Seconds = 5.0
-    """How stale such a read may be."""
+    """The maximum staleness of a read that a node in `log.followers` serves."""
     low_water_mark: Annotated[Literal["automatic", "manual"], Agreed()] = "automatic"
-    """With `manual`, entries are shipped only after `amberio log release`."""
+    """Whether entries are shipped to the origin automatically, or (`manual`) only after `amberio log release`."""
     lease_s: Seconds = 10.0
-    """How soon another node takes over from a failed shipper."""
+    """The duration of the shipping node's lease. If that node fails, another takes over after this time."""
     ship_every_s: Seconds = 5.0
-    """How long entries wait for their segment to fill."""
+    """The interval at which entries are shipped to the origin even if they do not fill a segment."""
     segment_bytes: Annotated[int, Range(KIB, 256 * MIB)] = 6 * MIB  # with its last entry and its index, one PUT
-    """The size at which a segment is sealed."""
+    """The size of the segments in which the log is shipped to the origin."""
     ship_concurrency: Annotated[int, Range(1, 16)] = 4
-    """How many segments are uploaded concurrently."""
+    """The maximum number of segments that are uploaded concurrently."""
     trim_after_s: Seconds = 60.0
-    """How long shipped entries stay in the log. A node that is down for longer loses its hot tier."""
+    """The time for which shipped entries stay in the log. A node that is down for longer loses its hot tier."""
     fanout: Annotated[int, Range(2, 64)] = 8
-    """How many runs of one level are merged into one of the next."""
+    """The number of sorted runs of one level that compaction merges into one run of the next level."""
     retention_s: Annotated[Seconds, Agreed(float)] = 7 * 86400.0
-    """How far back reads and restores can go, at least. A request whose body takes longer is refused."""
+    """The minimum time for which history can be read and restored. A request whose body takes longer is refused."""
     drill_every_s: Seconds = 3600.0
-    """The interval between restore drills."""
+    """The interval between restore drills, which check that the origin and the log together have every entry."""
     hot_bytes: _Size = 256 * MIB
-    """How much shipped data a node also keeps on its disk."""
+    """The amount of already shipped data that a node also keeps on its disk, in its hot tier."""
     pool_bytes: _Size = 64 * MIB
-    """How much of that it keeps in memory."""
+    """The amount of a node's hot tier that is cached in memory."""
     etcd: LogEtcdSettings = LogEtcdSettings()
     wal: Annotated[WalSettings, Key("/storage.wal")] = WalSettings()
     trace_file: Path | None = None
-    """For tests on one machine: all nodes append the events of `LogTiering.tla` to this file."""
+    """A file to which all nodes append the events of `LogTiering.tla`. This is meant for tests on one machine."""
 
     def validated(self, source: Source) -> Self:
         if self.backend == "none":
@@ -156,27 +162,30 @@ class LogSettings(ComponentSection, frozen=True):
 
     @property
     def directories(self) -> Mapping[str, Path]:
-        """The directory of a log in files, by the key of its setting."""
+        """The log's local directory under the key "log.directory", or an empty mapping unless the backend is `file`."""
         return {"log.directory": self.directory} if self.backend == "file" and self.directory else {}
 
     @property
     def releases(self) -> bool:
-        """Does the shipper advance the low watermark by itself?"""
+        """Whether the shipping node raises the low-water mark itself, without waiting for `amberio log release`."""
         return self.low_water_mark == "automatic"
 
     @property
     def prefix(self) -> str:
-        """Where the tier is in the origin, after `archive.key_prefix`. No bucket has such a name."""
+        """The prefix of the log's objects at the origin, after `archive.key_prefix`. No bucket can have this name."""
         return f"_{self.name}/"
 
     def why_not_shared(self, members: int) -> str | None:
-        """Why a cluster of this many nodes cannot use this log; None if it can."""
+        """Return the reason why a cluster of `members` nodes cannot use this log, or None if it can."""
         if self.backend != "file" or members <= 1:
             return None
         return f"log.backend is file, which {members} nodes cannot share; use etcd (docs/operate/log-tier.md)"
 
     def decides(self, path: str) -> bool:
-        """Does the log decide this path? It has a bucket's objects and versions, its own register, and uploads."""
+        """Return whether a path is stored in the log, and not in a replicated register.
+
+        The log stores the objects, versions, multipart uploads and bucket record of each bucket in `log.buckets`.
+        """
         path = object_of(path)
         if path.startswith(UPLOAD_PARTS_START):
             return path.removeprefix(UPLOAD_PARTS_START).partition("/")[0].endswith(UPLOAD_ID_END)
@@ -190,7 +199,10 @@ class LogSettings(ComponentSection, frozen=True):
 
 
 def names_a_bucket(prefix: str) -> bool:
-    """Do all paths with this prefix belong to one bucket or upload, or to none? Then they are decided in one place."""
+    """Return whether all paths with this prefix belong to a single bucket or upload, or all to none.
+
+    If so, they are either all in the log or all in registers, and a listing needs only one of the two stores.
+    """
     if not prefix.startswith(SYSTEM_START):
         return "/" in prefix
     starts = (BUCKETS_START, UPLOADS_START, UPLOAD_PARTS_START, VERSIONS_START)

@@ -1,4 +1,4 @@
-"""The work of the node that holds the term: it ships the log to the origin, trims it, and compacts the origin."""
+"""The work of the elected node: shipping the log to the origin, trimming the log, and compacting the origin."""
 
 import asyncio
 from collections import deque
@@ -23,10 +23,13 @@ TRIMS_WAITING_MAX: Final = 4096
 
 
 class LogShipper:
-    """`elect`, `ship` and `compact` are the passes of three background tasks; the last two idle without a term."""
+    """Copies the log to the origin and compacts it there, while this node holds the lease to do so.
+
+    Three background tasks repeatedly call `elect`, `ship` and `compact`. The last two do nothing without the lease.
+    """
 
     def __init__(self, tier: LogTier, node_id: str, time: Callable[[], QuorumTime]) -> None:
-        """`time` is that of the cluster: a single wrong clock must not expire the history."""
+        """Create a shipper. `time` gives the cluster's quorum time, so that one wrong clock cannot expire history."""
         self.writer: ColdWriter | None = None
         self._time = time
         self._tier = tier
@@ -38,7 +41,10 @@ class LogShipper:
         self._collected: tuple[int, int] | None = None
 
     async def elect(self) -> None:
-        """Take or renew the lease (spec: Elect). A node that cannot apply the log, or cannot ship, lets it lapse."""
+        """Try to take or renew the lease to ship the log (`Elect` in LogTiering.tla).
+
+        A node that cannot apply the log, or keeps failing to ship it, lets the lease lapse.
+        """
         around, meter = self._around, self._tier.meter
         if self.writer is not None and around.clock.monotonic_s() - meter.failing_since_s > self._settings.lease_s:
             meter.failing_since_s = float("inf")
@@ -52,7 +58,10 @@ class LogShipper:
             self.writer = ColdWriter(self._tier.cold, term, self._owner, around.sizes.block_bytes, around.trace)
 
     async def ship(self) -> None:
-        """Ship what is released, if it fills a segment or has waited long enough; and trim the log behind it."""
+        """Upload the entries up to the low-water mark to the origin, and trim the log behind them.
+
+        Entries are uploaded once they fill a segment or have waited long enough. Without the lease, nothing is done.
+        """
         if (writer := self.writer) is None:
             return
         meter = self._tier.meter
@@ -67,7 +76,7 @@ class LogShipper:
         meter.failing_since_s = float("inf")
 
     async def compact(self) -> None:
-        """Do one compaction after the other while any is due, and delete what they have replaced."""
+        """Merge and expire runs at the origin until no compaction is due, and delete the runs that were replaced."""
         while (writer := self.writer) is not None:
             manifest = await writer.fenced()
             before_ms = self._time().earliest_ms - int(1000 * self._settings.retention_s)
@@ -84,7 +93,7 @@ class LogShipper:
                 return
 
     async def _check_manifest(self) -> None:
-        """Raises LogGap if the manifest was lost or rolled back: the runs that it does not name are not garbage."""
+        """Raise LogGap if the manifest was lost or rolled back, since the runs that it omits are then still needed."""
         tier, manifest = self._tier, self._tier.cold.manifest
         if manifest.hwm < (shipped := max(tier.applier.marks.trimmed, tier.hot.state.purged)):
             raise LogGap(f"the manifest ends at {manifest.hwm}, before {shipped}; no run is deleted meanwhile")
@@ -112,7 +121,10 @@ class LogShipper:
         return bool(segments)
 
     def _seal(self, engine: HotEngine, hwm: int, last: int) -> list[list[LogRow]]:
-        """The next segments. They end at `last`, so that none straddles the low-water mark."""
+        """Split the entries above `hwm` into the segments to upload next.
+
+        The segments end no later than `last`, so that none crosses the low-water mark.
+        """
         segments: list[list[LogRow]] = []
         free_bytes = 0
         for row in engine.entries(hwm, last) if engine.state.purged <= hwm else ():  # else there is a newer term
@@ -126,7 +138,7 @@ class LogShipper:
         return segments
 
     async def _upload(self, writer: ColdWriter, segments: Sequence[list[LogRow]]) -> None:
-        """Upload concurrently, and commit those before the first failure: the HWM is a contiguous prefix."""
+        """Upload segments concurrently, and commit those before the first failure, so that the origin has no gap."""
 
         async def in_order(rows: list[LogRow]) -> AsyncIterator[list[LogRow]]:
             yield sorted(rows, key=lambda row: row.key)
@@ -147,7 +159,10 @@ class LogShipper:
             raise failure
 
     async def _trim(self) -> None:
-        """Trim up to the HWM of a while ago, so that a restarting node keeps its hot tier; sooner if space is short."""
+        """Delete the log entries that were shipped at least `trim_after_s` ago, or sooner if the log is half full.
+
+        The delay lets a restarting node catch up without losing its hot tier.
+        """
         hwm, marks, now_s = self._tier.cold.manifest.hwm, self._tier.applier.marks, self._around.clock.monotonic_s()
         if hwm > (self._to_trim[-1][1] if self._to_trim else marks.trimmed):
             self._to_trim.append((now_s + self._settings.trim_after_s, hwm))
@@ -161,7 +176,7 @@ class LogShipper:
             self._to_trim.popleft()
 
     async def _expire(self, writer: ColdWriter, runs: Sequence[SortedRun]) -> None:
-        """Make a new base, without tombstones and the parts that no head from the new floor on names."""
+        """Merge the oldest runs into a new base run, dropping tombstones and the parts that no readable head names."""
         tier, floor = self._tier, runs[-1].last
         at = await tier.now()
         manifest = await writer.fenced()

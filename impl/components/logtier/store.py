@@ -1,4 +1,4 @@
-"""The stores of a node on which an ordered log decides some paths. All other paths are registers, as on any node."""
+"""The object stores of a node that keeps some paths in an ordered log, and all other paths in registers."""
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing
@@ -80,7 +80,12 @@ class LogStore:
         return (await self._log.objects.change(path, change, confirm))[1]
 
     async def restore(self, path: str) -> int:
-        """Read and verify each part of a path's body, and return its size. Raises NeverWritten, ChecksumMismatch."""
+        """Read and verify each part of a path's body, and return the body's size in bytes.
+
+        Raises:
+            NeverWritten: The path does not exist or is deleted.
+            ChecksumMismatch: A part is missing or corrupt.
+        """
         head = await self.head(path)
         if head is None or head.deleted:
             raise NeverWritten(f"{path!r} was never written, or is deleted")
@@ -93,7 +98,7 @@ class LogStore:
         return RoutingStore(registers, self, self._log.tier.settings.decides)
 
     async def _point(self) -> int:
-        """The sequence number at which the current request reads."""
+        """Return the sequence number at which the current request reads, after applying the log up to that number."""
         tier, view = self._log.tier, VIEWPOINT.get() or Viewpoint()
         if view.at is not None:
             await tier.at_least(view.at)

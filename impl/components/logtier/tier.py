@@ -1,4 +1,4 @@
-"""Keys and values, as the log decides them: linearizable updates, and exact reads at any sequence number."""
+"""A key-value store on the ordered log, with linearizable updates and exact reads at any sequence number."""
 
 import asyncio
 import sys
@@ -33,13 +33,13 @@ ATTEMPTS_MAX: Final = 32
 BACKOFF_S: Final = 0.002
 FULL_RETRY_S: Final = 0.1
 WAIT_S: Final = 1.0
-"""How long a subscription waits for an entry before it asks the log again."""
+"""The longest time that a node waits for a new entry before it fetches from the log again."""
 T = TypeVar("T")
 
 
 @dataclass(frozen=True)
 class LogSizes:
-    """Sizes that no setting changes; the simulator makes them small."""
+    """The internal sizes of the log tier, which have no settings. The simulator uses smaller values."""
 
     page_bytes: int = PageLayout().page_bytes
     file_pages: int = PageLayout().file_pages
@@ -52,7 +52,10 @@ class LogSizes:
 
 @dataclass(frozen=True)
 class LogEnvironment:
-    """What a tier is made of. `files` are those of the hot tier, and `prefix` is its place in the origin."""
+    """The external dependencies of one node's log tier: the log, the origin, local files, time and randomness.
+
+    `files` holds the node's hot tier. `prefix` is the key prefix of the tier's objects in `origin_bucket`.
+    """
 
     log: OrderedLog
     origin_bucket: OriginBucket
@@ -63,18 +66,22 @@ class LogEnvironment:
     trace: SharedTrace = field(default_factory=SharedTrace)
     sizes: LogSizes = LogSizes()
     claim: Claim | None = None
-    """For a log whose address the nodes need not agree on."""
+    """The check that the origin belongs to this log, or None. It is needed if nodes do not compare log addresses."""
 
 
 class Scanned(msgspec.Struct, frozen=True):
-    """Rows in the order of their keys. With `has_more`, the range may continue after the last."""
+    """A page of rows in key order. If `has_more` is true, more keys may follow the last row."""
 
     rows: list[LogRow]
     has_more: bool
 
 
 class LogTier:
-    """One node's part of the tier. Methods raise NotReady, and what the origin raises where that must be read."""
+    """A node's key-value interface to the ordered log, with atomic updates and reads at any sequence number.
+
+    Reads use the node's hot tier (its local copy of recent entries), and then the origin. The methods raise NotReady if
+    the log or the hot tier cannot be used, and pass on the errors of the origin.
+    """
 
     def __init__(self, settings: LogSettings, around: LogEnvironment) -> None:
         sizes, wal = around.sizes, settings.wal
@@ -97,7 +104,7 @@ class LogTier:
         self._appended = 0
 
     async def now(self) -> int:
-        """A sequence number that covers every write which was acknowledged before this call. Asks the log."""
+        """Catch up with the log, and return a sequence number that covers every write acknowledged before this call."""
         trace = self.around.trace
         request = self.around.random.token() if trace.is_on else ""
         trace.emit("Begin", request=request)
@@ -114,9 +121,10 @@ class LogTier:
         return seq
 
     async def at_least(self, seq: int, lag_s: float | None = None) -> int:
-        """A sequence number not below this one. The log is asked if it must be, or has not been within `lag_s`.
+        """Return the sequence number that this node has applied, first catching up with the log if it is below `seq`.
 
-        Raises InvalidArgument if the log has not reached it.
+        If `lag_s` is given, also catch up if the node has not done so within that many seconds. Raises InvalidArgument
+        if the log itself has not reached `seq`.
         """
         applied = self.hot.state.applied
         is_fresh = lag_s is None or self.around.clock.monotonic_s() - self.applier.fresh_s <= lag_s
@@ -127,7 +135,11 @@ class LogTier:
         return applied
 
     async def read(self, key: str, at: int) -> LogRow | None:
-        """The newest version of a key up to `at`, which this node has reached (spec: Read). Raises HistoryExpired."""
+        """Return a key's newest version up to the sequence number `at`, or None if there is none.
+
+        This node must have applied `at` already; see `now` and `at_least`. The read is traced as the event `Read`.
+        Raises HistoryExpired if the origin is needed and no longer has the history at `at`.
+        """
         row, purged = await self._from_hot(at, lambda engine: engine.read(key, at))
         if row is None and purged:
             row = await self.cold.consult(purged, at, lambda runs: self.cold.find(runs, key, at))
@@ -140,20 +152,31 @@ class LogTier:
         return row
 
     async def scan(self, prefix: str, after: str, at: int, limit: int) -> Scanned:
-        """What `read` finds for the next keys after `after` that begin with `prefix`; a bounded number of bytes."""
+        """Return a page of the keys with `prefix` that follow `after`, each as of the sequence number `at`.
+
+        The page has at most `limit` rows, and ends earlier if the rows are large.
+        """
         return (await self._scan(prefix, after, at, limit))[0]
 
     async def rehydrate(self, prefix: str, after: str, limit: int) -> Scanned:
-        """As `scan` of the present, and keep what came from the origin in the hot tier."""
+        """Return a page of current rows as `scan` does, and cache those from the origin in the node's hot tier."""
         page, purged = await self._scan(prefix, after, await self.now(), limit)
         await self._keep(page.rows, purged)
         return page
 
     async def update(self, key: str, decide: Callable[[LogRow | None], tuple[bytes | None, T]]) -> tuple[int, T]:
-        """Replace a key's value atomically. `decide` returns the new value, or None to leave it, and a result.
+        """Read, modify and write a key atomically, retrying after conflicts.
 
-        It may be called several times. Returns its last result, and the sequence number at which that took effect.
-        Raises Overloaded if the log is full; and OutcomeUnknown, the only error after which the value may change.
+        Args:
+            decide: Takes the key's current row, or None if it has none. Returns the new value (None to write nothing)
+                and a result for the caller. It may be called several times.
+
+        Returns:
+            The sequence number at which the last decision took effect, and the result of that decision.
+
+        Raises:
+            Overloaded: The log is full, or the key changes too often.
+            OutcomeUnknown: The write may have taken effect, or may still do so. No other error leaves that doubt.
         """
         turn = self._key_locks.setdefault(key, asyncio.Lock())
         async with self._in_time():
@@ -175,18 +198,21 @@ class LogTier:
         raise Overloaded(f"{key!r} is changing too often; slow down")
 
     async def put(self, key: str, value: bytes) -> int:
-        """Write a key that `update` is never used on, whatever it holds. Raises as `update` does."""
+        """Write a key unconditionally, and return the sequence number of the write. Raises the errors of `update`.
+
+        Never use both `put` and `update` on one key, because `update` does not detect a conflict with `put`.
+        """
         return await self._append(key, BLIND, value)
 
     async def follow(self) -> None:
-        """Wait for entries and apply them: one pass of a background task."""
+        """Apply all new log entries, and then wait briefly for another. A background task calls this repeatedly."""
         await self.applier.catch_up()
         await self.around.log.wait(self.hot.state.applied, min(WAIT_S, self.settings.follower_lag_s / 2))
 
     async def purge(self) -> None:
-        """Shrink the hot tier to its budget, as far as the origin has its entries.
+        """Shrink the node's hot tier towards `log.hot_bytes`, dropping only entries that the origin has.
 
-        The indexes of the runs are read first, so that new keys can be written while the origin is down.
+        The indexes of the origin's runs are read first, so that new keys can be written while the origin is down.
         """
 
         def shrink(engine: HotEngine) -> None:
@@ -209,7 +235,7 @@ class LogTier:
         await self.hot.close()
 
     async def _guess(self) -> int:
-        """A recent sequence number, without asking the log if this node follows it, and has its own writes."""
+        """Return a recent sequence number that covers this node's own writes, if possible without asking the log."""
         if self.around.clock.monotonic_s() - self.applier.fresh_s > 2 * WAIT_S:
             return await self.now()
         async with self._in_time():
@@ -256,7 +282,7 @@ class LogTier:
         return Scanned(rows[:limit], bool(ends) or len(rows) > limit), purged
 
     async def _from_hot(self, at: int, query: Callable[[HotEngine], T]) -> tuple[T, int]:
-        """What `query` finds, and up to where the hot tier was purged at that instant."""
+        """Run `query` on the hot tier, and return its result with the last purged sequence number at that instant."""
         found, state = await self.hot.run(lambda engine: (query(engine), engine.state))
         if state.applied < at:
             raise NotReady("the hot tier is being rebuilt")
@@ -281,7 +307,7 @@ class LogTier:
 
 
 def _above(prefix: str) -> str | None:
-    """The first text after all that begin with `prefix`; None if there is none."""
+    """Return the smallest string that sorts after all strings with this prefix, or None if there is none."""
     prefix = prefix.rstrip("\U0010ffff")
     return prefix[:-1] + chr(ord(prefix[-1]) + 1) if prefix else None
 

@@ -1,4 +1,4 @@
-"""SQL on one object. A node imports only `query` and `job`; the rest runs in a worker.
+"""S3 Select, which runs an SQL query on one object (docs/use/select.md).
 
-See docs/use/select.md.
+The node imports only `component`, `operation`, `query` and `job`. The other modules run in a worker process.
 """

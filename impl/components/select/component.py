@@ -11,7 +11,7 @@ from impl.job_processes.pool import Workers
 
 
 class SelectComponent(Component):
-    """S3 Select, which is one operation of the S3 API."""
+    """The component that adds S3 Select, the operation SelectObjectContent, to the S3 API."""
 
     def s3_operations(self, workers: Workers) -> Mapping[str, Handle]:
         return {"SelectObjectContent": partial(select, workers)}

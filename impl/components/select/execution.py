@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 _OF_INPUT: Final = (
     ValueError, TypeError, ArithmeticError, RecursionError, EOFError, OSError, csv.Error, re.error, zlib.error,
 )  # fmt: skip
-"""What values of the wrong type, and objects of the wrong format, raise."""
+"""The exceptions that a value of the wrong type, or an object of the wrong format, can cause during a query."""
 
 
 class _Counting(io.RawIOBase):
@@ -51,7 +51,10 @@ class _Object(io.RawIOBase):
 
 
 def run(job: SelectJob, source: io.BufferedIOBase) -> tuple[Ending, bytes]:
-    """How the query ended, and its result."""
+    """Run an S3 Select query on the object in `source`, and return its outcome and its formatted result rows.
+
+    An invalid query, unsuitable data or an oversized result is reported in `Ending.error`, with empty result bytes.
+    """
     processed = scanned = _Counting(source)
     if (compression := job.request.input_serialization.compression_type) != "NONE":
         processed = _Counting(gzip.open(scanned) if compression == "GZIP" else bz2.open(scanned))  # noqa: SIM115
@@ -70,5 +73,5 @@ def run(job: SelectJob, source: io.BufferedIOBase) -> tuple[Ending, bytes]:
 
 
 def run_on_object(job: SelectJob, content: "Content") -> tuple[Ending, bytes]:
-    """`run` in a worker, on an object of the node."""
+    """Run a query as `run` does, in a worker process, reading the object from the node through `content`."""
     return run(job, io.BufferedReader(_Object(content, job.size_bytes), PART_BYTES))

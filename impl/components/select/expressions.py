@@ -23,7 +23,10 @@ Evaluate = Callable[[object], Any]
 
 
 def _compare(holds: Callable[[Any, Any], bool], left: Any, right: Any) -> bool | None:
-    """Texts are converted to the type of the other side, as CSV has no others; unknown if that fails."""
+    """Apply a comparison to two values. Return None (unknown) if either is NULL or they cannot be compared.
+
+    A string is converted to the type of the other operand, because CSV has only strings.
+    """
     if is_null(left) or is_null(right):
         return None
     try:
@@ -77,7 +80,7 @@ _FUNCTIONS: Final[dict[type, Callable[..., object]]] = {
     exp.Substring: _substring,
     **{kind: partial(_compare, holds) for kind, holds in _COMPARISONS.items()},
 }
-"""Operators and functions whose result is NULL if an operand is."""
+"""The operators and functions whose result is NULL if any operand is NULL, keyed by sqlglot's node type."""
 _CASTS: Final[dict[str, Callable[[Any], object]]] = {
     **dict.fromkeys(("INT", "BIGINT"), lambda value: int(number(value))),
     **dict.fromkeys(("FLOAT", "DOUBLE", "DECIMAL"), float),
@@ -90,18 +93,21 @@ _OF_TIMES: Final = ("year", "month", "day", "hour", "minute", "second")
 
 
 def unsupported(node: Node) -> QueryError:
-    """The error for a part of a statement that cannot run."""
+    """Return, without raising it, the QueryError that reports a part of a statement as not supported."""
     return QueryError(f"This is not supported in a query: {str(node)[:100]}")
 
 
 class Compiler:
-    """Compiles the expressions of a statement, in which the record goes by the name `alias`."""
+    """A compiler from sqlglot expressions to Python functions of one record. `alias` is the alias of S3Object."""
 
     def __init__(self, alias: str) -> None:
         self._aliases = {alias.lower(), "s3object"}
 
     def compile(self, node: Node) -> Evaluate:
-        """Raises QueryFault. The result raises ValueError, TypeError or ArithmeticError for unsuitable values."""
+        """Return a function that evaluates an SQL expression on a record. Raises QueryError if it is not supported.
+
+        The returned function raises ValueError, TypeError or ArithmeticError for unsuitable values.
+        """
         if type(node) in _FUNCTIONS:
             operands = (node.args.get(name) for name in ("this", "expression", "start", "length"))
             return self._strict(_FUNCTIONS[type(node)], *operands)
@@ -179,7 +185,7 @@ class Compiler:
         return evaluate
 
     def _logic(self, decisive: bool, *operands: Node) -> Evaluate:
-        """OR if True is decisive, otherwise AND. Later operands are not evaluated once one has decided."""
+        """Compile a three-valued, short-circuiting OR of the operands if `decisive` is true, and otherwise an AND."""
         compiled = [self.compile(operand) for operand in operands]
 
         def evaluate(record: object) -> bool | None:

@@ -13,13 +13,16 @@ from impl.components.select.query import Csv, CsvInput, JsonOutput, Output, Quer
 from impl.components.select.values import MISSING, Fields, ResultRow, text
 
 RECORD_BYTES_MAX: Final = 1024 * 1024
-"""As in S3."""
+"""The maximum size of one input record, which is the same as in Amazon S3."""
 READ_BYTES: Final = 64 * 1024
 _NOT_SPACE: Final = re.compile(r"\S")
 
 
 def records(job: SelectJob, source: io.RawIOBase) -> Iterator[object]:
-    """The records of an object. Parquet and JSON of the type DOCUMENT are read into memory."""
+    """Parse a decompressed object into records, according to the request's input format and scan range.
+
+    Parquet, and JSON of the type DOCUMENT, are read into memory as a whole. The other formats are streamed.
+    """
     given, scanned = job.request.input_serialization, _scanned(job)
     if given.csv is not None:
         return _csv(given.csv, source, scanned)
@@ -33,7 +36,7 @@ def records(job: SelectJob, source: io.RawIOBase) -> Iterator[object]:
 
 
 def writer(output: Output) -> Callable[[ResultRow], bytes]:
-    """The function that formats a row."""
+    """Return a function that encodes one result row as CSV or JSON, including the record delimiter."""
     if output.csv is None:
         end = ((output.json or JsonOutput()).record_delimiter or "\n").encode()
         return lambda row: msgspec.json.encode({name: value for name, value in row if value is not MISSING}) + end
@@ -47,14 +50,14 @@ def writer(output: Output) -> Callable[[ResultRow], bytes]:
 
 
 class _Encoding:
-    """`writerow` returns what its file's `write` does."""
+    """A stand-in for a file whose `write` returns the encoded line, so that `writerow` returns that line too."""
 
     def write(self, line: str) -> bytes:
         return line.encode()
 
 
 def _scanned(job: SelectJob) -> range:
-    """The offsets at which the records that count begin."""
+    """Return the byte offsets at which a record must begin to be included, according to the request's ScanRange."""
     given, wanted = job.request.input_serialization, job.request.scan_range
     if wanted is None:
         return range(2**63)
@@ -66,7 +69,7 @@ def _scanned(job: SelectJob) -> range:
 
 
 def _lines(source: io.RawIOBase, delimiter: str, stop: int) -> Iterator[tuple[int, str]]:
-    """The lines with their offsets, at least those that begin before `stop`."""
+    """Yield the byte offset and the text of each line. Lines that begin at or after `stop` may be omitted."""
     start, rest, end = 0, b"", delimiter.encode()
     while piece := source.read(READ_BYTES):
         *lines, rest = (rest + piece).split(end)

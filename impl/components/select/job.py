@@ -1,4 +1,4 @@
-"""What the node sends to a worker process. Both import this module, so it imports little."""
+"""The S3 Select job that the node sends to a worker process. Both import this module, so it imports little."""
 
 from typing import TYPE_CHECKING
 
@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 
 
 async def run_in_worker(job: SelectJob, content: "Content") -> tuple[Ending, bytes]:
-    """How a query ended, and its result."""
+    """Run an S3 Select query on an object, in a worker process. Return its outcome and its formatted result rows."""
     from impl.components.select.execution import run_on_object  # lazy import: the node does without the SQL parser
 
     return run_on_object(job, content)

@@ -24,7 +24,7 @@ from impl.services.encryption.streams import Content
 
 EVENT_BYTES: Final = 256 * 1024
 _STRING: Final = 7
-"""The type of a header's value in an event."""
+"""The type code of a string header value in the AWS event stream format."""
 
 
 async def select(workers: Workers, call: S3Call) -> Response:
@@ -38,7 +38,7 @@ async def select(workers: Workers, call: S3Call) -> Response:
 
 
 async def _read_request(call: S3Call) -> SelectObjectContentRequest:
-    """The request's body. Raises MalformedXML, NotImplementedByS3."""
+    """Parse the request's XML body. Raises MalformedXML, or NotImplementedByS3 if a required package is missing."""
     request = await call.read(SelectObjectContentRequest)
     for module in ("sqlglot",) if request.input_serialization.parquet is None else ("sqlglot", "pyarrow"):
         if find_spec(module) is None:
@@ -47,7 +47,10 @@ async def _read_request(call: S3Call) -> SelectObjectContentRequest:
 
 
 async def _query(workers: Workers, request: SelectObjectContentRequest, content: Content) -> Response:
-    """The response begins when the query has ended, so every error has its own status."""
+    """Run a query in a worker, and return the response with its event stream.
+
+    The response begins only after the query has ended, so that every error can have its own HTTP status.
+    """
     try:
         ending, records = await workers.run(
             partial(run_in_worker, SelectJob(request, content.head.size_bytes)), content
@@ -74,7 +77,7 @@ def _events(request: SelectObjectContentRequest, ending: Ending, records: bytes)
 
 
 def _event(kind: str, payload: bytes, content_type: str) -> bytes:
-    """One message ("Appendix: SelectObjectContent Response", S3 API Reference)."""
+    """Encode one message of the event stream ("Appendix: SelectObjectContent Response", S3 API Reference)."""
     named = {b":message-type": "event", b":event-type": kind, b":content-type": content_type}
     headers = b"".join(
         bytes([len(name)]) + name + struct.pack(">BH", _STRING, len(value)) + value.encode()

@@ -1,4 +1,4 @@
-"""The document of a SelectObjectContent request, and how a query ends. The node and its workers share these."""
+"""The types of a SelectObjectContent request and of its outcome, which the node and its workers share."""
 
 from typing import Annotated, Final, Literal
 
@@ -13,7 +13,7 @@ Offset = Annotated[int, Meta(ge=0)]
 
 
 class Csv(msgspec.Struct, rename="pascal"):
-    """The dialect of a CSV input or output. An empty text means the default."""
+    """The delimiters and quoting of S3 Select's CSV input or output. An empty string selects the default."""
 
     record_delimiter: Delimiter = ""
     field_delimiter: Character = ""
@@ -22,7 +22,7 @@ class Csv(msgspec.Struct, rename="pascal"):
 
 
 class CsvInput(Csv):
-    """Whether the first record has names, and what a comment begins with."""
+    """The format of a CSV object that S3 Select reads: its dialect, its header line, and its comment character."""
 
     file_header_info: Annotated[str, Meta(pattern="(?i)^(USE|IGNORE|NONE)$")] = "NONE"
     comments: Character = "#"
@@ -30,25 +30,25 @@ class CsvInput(Csv):
 
 
 class CsvOutput(Csv):
-    """Which fields are quoted."""
+    """The format of S3 Select's CSV results: their dialect, and whether fields are quoted always or as needed."""
 
     quote_fields: Annotated[str, Meta(pattern="(?i)^(ALWAYS|ASNEEDED)$")] = "ASNEEDED"
 
 
 class JsonInput(msgspec.Struct, rename="pascal"):
-    """One value a line, or values of any number of lines."""
+    """The format of a JSON object that S3 Select reads: one value per line (LINES), or free-form (DOCUMENT)."""
 
     type: Annotated[str, Meta(pattern="(?i)^(DOCUMENT|LINES)$")] = "DOCUMENT"
 
 
 class JsonOutput(msgspec.Struct, rename="pascal"):
-    """What follows each record."""
+    """The format of S3 Select's JSON results. `record_delimiter` follows each record, and defaults to a newline."""
 
     record_delimiter: Delimiter = ""
 
 
 class Input(msgspec.Struct, rename="pascal"):
-    """The format of the object."""
+    """The InputSerialization of a query: the object's compression, and exactly one of CSV, JSON and Parquet."""
 
     compression_type: Literal["NONE", "GZIP", "BZIP2"] = "NONE"
     csv: CsvInput | None = msgspec.field(name="CSV", default=None)
@@ -61,14 +61,14 @@ class Input(msgspec.Struct, rename="pascal"):
 
     @property
     def has_lines(self) -> bool:
-        """Does every delimiter end a record?"""
+        """Whether every record delimiter ends a record, as in JSON LINES and in CSV without quoted delimiters."""
         if self.csv is not None:
             return not self.csv.allow_quoted_record_delimiter
         return self.json is not None and self.json.type.upper() == "LINES"
 
 
 class Output(msgspec.Struct, rename="upper"):
-    """The format of the result."""
+    """The OutputSerialization of a query, which selects exactly one of CSV and JSON for the result."""
 
     csv: CsvOutput | None = None
     json: JsonOutput | None = None
@@ -79,20 +79,23 @@ class Output(msgspec.Struct, rename="upper"):
 
 
 class Progress(msgspec.Struct, rename="pascal"):
-    """Whether the client wants a Progress event."""
+    """The RequestProgress element of a query, which says whether the response includes a Progress event."""
 
     enabled: bool = False
 
 
 class ScanRange(msgspec.Struct, rename="pascal"):
-    """Only records that begin in these bytes count. `end` is inclusive; alone, it is the length of a suffix."""
+    """A byte range that limits a query to the records which begin within it.
+
+    `end` is inclusive. If only `end` is given, the range is the last `end` bytes of the object.
+    """
 
     start: Offset | None = None
     end: Offset | None = None
 
 
 class SelectObjectContentRequest(msgspec.Struct, rename="pascal"):
-    """A query."""
+    """The XML body of an S3 Select request: an SQL expression, with the formats of its input and output."""
 
     expression: str
     expression_type: Literal["SQL"]
@@ -103,14 +106,14 @@ class SelectObjectContentRequest(msgspec.Struct, rename="pascal"):
 
 
 class SelectJob(msgspec.Struct):
-    """A query, and the size of its object."""
+    """The input of a worker process for S3 Select: the request, and the size of the object to query."""
 
     request: SelectObjectContentRequest
     size_bytes: int
 
 
 class Ending(msgspec.Struct):
-    """How a query ended. If there is an `error`, there is no result."""
+    """The outcome of a query: an error message ("" on success), and the bytes read before and after decompression."""
 
     error: str = ""
     scanned_bytes: int = 0

@@ -20,7 +20,10 @@ _AGGREGATES: Final[dict[type, Callable[[Any], float]]] = {exp.Sum: sum, exp.Avg:
 
 
 class Statement:
-    """A parsed statement, for one run. Raises QueryFault."""
+    """A parsed and compiled S3 Select statement, which may be run only once because it keeps its aggregates.
+
+    The constructor raises QueryError if the SQL is malformed or not supported.
+    """
 
     def __init__(self, sql: str) -> None:
         tree, self._path = _parsed(sql)
@@ -41,7 +44,7 @@ class Statement:
         self._columns = [compiler.compile(exp.column("s3object") if each == exp.Star() else each) for each in columns]
 
     def rows(self, records: Iterable[object]) -> Iterator[ResultRow]:
-        """The result. It reads no more records than it needs."""
+        """Run the statement on the records and yield its result rows, reading no more records than it needs."""
         for step in self._path:
             records = _below(records, step)
         rows = ([column(record) for column in self._columns] for record in records if self._where(record) is True)
@@ -59,7 +62,7 @@ class Statement:
 
 
 class _Total:
-    """One aggregate. NULL does not count."""
+    """The running value of one aggregate function, such as SUM. NULL values are ignored."""
 
     def __init__(self, kind: type) -> None:
         self._kind = kind
@@ -83,7 +86,10 @@ class _Total:
 
 
 def _parsed(sql: str) -> tuple[Node, list[re.Match[str]]]:
-    """The tree, and the steps of the path after S3Object, which is not SQL. Its first `[*]` is the object itself."""
+    """Parse a statement, and return its syntax tree and the steps of the path that follows S3Object.
+
+    The path is not SQL, so it is parsed separately. A leading `[*]` stands for the object itself, and is dropped.
+    """
     try:
         pairs = pairwise(sqlglot.tokenize(sql))
         ends = (name.end + 1 for word, name in pairs if (word.text.upper(), name.text.upper()) == ("FROM", "S3OBJECT"))

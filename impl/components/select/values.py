@@ -24,19 +24,19 @@ class Fields(NamedTuple):
 
 
 class Name(NamedTuple):
-    """The name of a field. Its case counts only if it is quoted."""
+    """The name of a field in a query. The name is case-sensitive only if it is quoted."""
 
     text: str
     is_quoted: bool
 
 
 def is_null(value: object) -> bool:
-    """Is it NULL or MISSING?"""
+    """Return whether a value is SQL NULL (None) or MISSING (an absent field)."""
     return value is None or value is MISSING
 
 
 def row_of(record: object) -> ResultRow:
-    """All fields of a record."""
+    """Return all fields of a record as pairs of name and value. An unnamed field is named by position, as in `_1`."""
     if isinstance(record, Fields):
         unnamed = (f"_{position}" for position in count(len(record.names) + 1))
         return list(zip(chain(record.names, unnamed), record.values, strict=False))
@@ -44,7 +44,10 @@ def row_of(record: object) -> ResultRow:
 
 
 def member(value: object, step: Name | int) -> object:
-    """A field of a record, or an element of an array. Raises QueryFault for a column that a CSV header lacks."""
+    """Return a record's field by name, or an array's element by index, or MISSING if there is none.
+
+    For a CSV record, raises QueryError if the name is neither in the header nor a position such as `_1`.
+    """
     if isinstance(step, int):
         return value[step] if isinstance(value, list) and 0 <= step < len(value) else MISSING
     if isinstance(value, Fields):
@@ -60,21 +63,24 @@ def member(value: object, step: Name | int) -> object:
 
 
 def number(value: Any) -> int | float:
-    """A number, or a text as a number. Raises ValueError, TypeError."""
+    """Convert a number or a numeric string to an int or a float. Raises ValueError or TypeError otherwise."""
     if isinstance(value, int) or (isinstance(value, str) and value.strip().lstrip("+-").isdecimal()):
         return int(value)
     return float(value)
 
 
 def text(value: object) -> str:
-    """A value as CSV shows it."""
+    """Format a value for CSV output: a string as it is, NULL as "", and anything else as in JSON."""
     if isinstance(value, str):
         return value
     return "" if is_null(value) else msgspec.json.encode(value).decode().strip('"')
 
 
 def timestamp(value: object) -> datetime:
-    """A time, or one in ISO 8601; UTC is the default zone. Raises ValueError."""
+    """Convert a datetime or an ISO 8601 string to an aware datetime, assuming UTC if it has no zone.
+
+    Raises ValueError if the value cannot be parsed.
+    """
     moment = value if isinstance(value, datetime) else datetime.fromisoformat(text(value).removesuffix("T"))
     return moment if moment.tzinfo else moment.replace(tzinfo=UTC)
 

@@ -21,37 +21,40 @@ Host = Annotated[str, msgspec.Meta(pattern="^(anonymous$|(tls|chap|nvme):.)", ma
 
 
 class OfVolume(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A volume, by its name."""
+    """The name of the block volume to which an operation applies."""
 
     volume: str
 
 
 class VolumeAtNode(OfVolume, frozen=True):
-    """A volume and a node."""
+    """The name of a volume, and the id of the node at which the operation runs."""
 
     node: str
 
 
 class OfSnapshot(OfVolume, frozen=True):
-    """A snapshot, by its name."""
+    """The names of a volume and of the snapshot to which an operation applies."""
 
     snapshot: str
 
 
 class NewVolume(OfVolume, frozen=True):
-    """The size is a multiple of 512 bytes."""
+    """A request to create a volume. The size must be a multiple of 512 bytes."""
 
     size_bytes: int
 
 
 class NewClone(OfSnapshot, frozen=True):
-    """`name` is that of the new volume."""
+    """A request to create the new volume `name` from a snapshot of `volume`."""
 
     name: str
 
 
 class VolumeChange(OfVolume, frozen=True):
-    """What is left out stays as it is. Hosts are `tls:COMMON_NAME`, `chap:USER`, `nvme:HOST_NQN` or `anonymous`."""
+    """A request to change a volume's size, limits, allowed hosts or options. Omitted fields keep their values.
+
+    Each host is `tls:COMMON_NAME`, `chap:USER`, `nvme:HOST_NQN` or `anonymous`. An empty list allows all clients.
+    """
 
     size_bytes: int | None = None
     qos: Qos | None = None
@@ -61,20 +64,28 @@ class VolumeChange(OfVolume, frozen=True):
 
 
 class WantedDelta(OfSnapshot, frozen=True):
-    """The changes from the snapshot `since`, or else from zeros, beginning at the byte `start`."""
+    """A request for a page of a snapshot's content, beginning at the byte offset `start`.
+
+    If `since` names another snapshot, only the differences from that snapshot are returned.
+    """
 
     since: str | None = None
     start: Annotated[int, msgspec.Meta(ge=0, le=2**62)] = 0
 
 
 class NewPieces(OfVolume, frozen=True):
-    """What to write."""
+    """A request to write byte ranges to a volume. A piece without content is set to zeros."""
 
     pieces: list[DeltaPiece]
 
 
 class VolumeView(msgspec.Struct, frozen=True):
-    """`used_bytes` are mapped as of the last checkpoint, shared ones included. `node` is where it is attached."""
+    """A block volume, as the admin API reports it.
+
+    `used_bytes` is the allocated space at the volume's last checkpoint, including space that it shares with snapshots
+    and clones. `node` is the node to which the volume is attached, and `origin` is the snapshot of which it is a clone.
+    Either may be null.
+    """
 
     name: str
     id: str
@@ -91,7 +102,7 @@ class VolumeView(msgspec.Struct, frozen=True):
 
 
 class SnapshotView(msgspec.Struct, frozen=True):
-    """`used_bytes` includes those that it shares."""
+    """A snapshot, as the admin API reports it. `used_bytes` includes space shared with other snapshots and volumes."""
 
     name: str
     size_bytes: int
@@ -100,7 +111,11 @@ class SnapshotView(msgspec.Struct, frozen=True):
 
 
 class VolumeTraffic(msgspec.Struct, frozen=True):
-    """The requests of one kind: how many succeeded, with their bytes and seconds together; and how many failed."""
+    """The statistics of one kind of request to a volume, such as reads.
+
+    `requests`, `size_bytes` and `total_s` are the number, total size and total duration of the successful requests.
+    `errors` is the number of failed requests.
+    """
 
     requests: int
     size_bytes: int
@@ -109,20 +124,23 @@ class VolumeTraffic(msgspec.Struct, frozen=True):
 
 
 class VolumeStatistics(msgspec.Struct, frozen=True):
-    """What one node has served of a volume since it started."""
+    """The requests that one node has served for a volume since it started, by kind, and the time spent throttled."""
 
     operations: dict[str, VolumeTraffic]
     throttled_s: float
 
 
 class Moved(msgspec.Struct, frozen=True):
-    """How much was copied to new extents."""
+    """The result of compacting or flattening a volume: the number of bytes that were copied to new extents."""
 
     moved_bytes: int
 
 
 class VolumesAdmin:
-    """Operations that write to a volume must be sent to the node that it is attached to, if there is one."""
+    """The admin API's operations on block volumes and their snapshots.
+
+    An operation that writes to an attached volume must be sent to the node to which the volume is attached.
+    """
 
     def __init__(self, service: VolumeService, relay: Relay) -> None:
         self._gateway = service.gateway
@@ -133,18 +151,18 @@ class VolumesAdmin:
 
     @endpoint("GET", "/volumes", "ListVolumes")
     async def list_volumes(self) -> list[VolumeView]:
-        """All volumes."""
+        """List all block volumes, sorted by name."""
         volumes = await self._catalog.read()
         return await each(self._view, [volumes[name] for name in sorted(volumes)])
 
     @endpoint("GET", "/volumes/{volume}", "GetVolume")
     async def get(self, params: OfVolume) -> VolumeView:
-        """One volume."""
+        """Show a volume's size, usage and options, and the node to which it is attached."""
         return await self._view(await self._volume(params))
 
     @endpoint("PUT", "/volumes/{volume}", "CreateVolume")
     async def create(self, params: NewVolume) -> VolumeView:
-        """Create a volume of zeros."""
+        """Create an empty volume, which reads as zeros and takes space only as it is written."""
         return await self._view(await self._operations.create(params.volume, params.size_bytes))
 
     @endpoint("POST", "/volumes/{volume}", "UpdateVolume")
@@ -161,19 +179,19 @@ class VolumesAdmin:
 
     @endpoint("POST", "/nodes/{node}/volumes/{volume}/attach", "AttachVolume")
     async def attach(self, params: VolumeAtNode) -> VolumeView:
-        """Move a volume to a node, by force."""
+        """Attach a volume to a node, even if it is in use at another, whose clients lose their unflushed writes."""
         await self._gateway.attach(params.volume)
         return await self.get(params)
 
     @endpoint("POST", "/volumes/{volume}/detach", "DetachVolume")
     async def detach(self, params: OfVolume) -> VolumeView:
-        """Detach a volume from its node, by force."""
+        """Detach a volume from its node, even if it is in use. Its clients lose their unflushed writes."""
         await self._gateway.detach(params.volume)
         return await self.get(params)
 
     @endpoint("POST", "/volumes/{volume}/flatten", "FlattenVolume")
     async def flatten(self, params: OfVolume) -> Moved:
-        """Copy some of what a clone shares with its origin; repeat until nothing is moved."""
+        """Copy the next part of the data that a clone shares with its source. Repeat until `moved_bytes` is 0."""
         async with self._gateway.open(await self._gateway.find(params.volume, None)) as disk:
             moved_bytes = await cleaning.flatten(disk.writer)
         if not moved_bytes:
@@ -182,13 +200,13 @@ class VolumesAdmin:
 
     @endpoint("POST", "/volumes/{volume}/compact", "CompactVolume")
     async def compact(self, params: OfVolume) -> Moved:
-        """Empty the extents that are mostly overwritten or discarded."""
+        """Move a volume's live data out of mostly overwritten or discarded extents, so that they can be deleted."""
         async with self._gateway.open(await self._gateway.find(params.volume, None)) as disk:
             return Moved(await self._gateway.compact(disk.volume, disk.writer))
 
     @endpoint("POST", "/volumes/{volume}/delta", "WriteVolume")
     async def write(self, params: NewPieces) -> OfVolume:
-        """Write to a volume, durably."""
+        """Write byte ranges to a volume, and respond once they are durable."""
         export = await self._gateway.find(params.volume, None)
         check_delta(export.volume, params.pieces)
         async with self._gateway.open(export) as disk:
@@ -197,13 +215,13 @@ class VolumesAdmin:
 
     @endpoint("GET", "/volumes/{volume}/statistics", "GetVolumeStatistics")
     async def statistics(self, params: OfVolume) -> dict[str, VolumeStatistics]:
-        """The requests to a volume, by each node that answers."""
+        """Show the statistics of the requests to a volume, for each node that responds."""
         await self._volume(params)
         return (await self._relay.call_all(self.statistics_at, lambda node: VolumeAtNode(params.volume, node)))[0]
 
     @endpoint("GET", "/nodes/{node}/volumes/{volume}/statistics", "GetNodeVolumeStatistics")
     async def statistics_at(self, params: VolumeAtNode) -> VolumeStatistics:
-        """The requests to a volume at one node."""
+        """Show the statistics of the requests that one node has served for a volume since it started."""
         meter = self._gateway.meter_of(await self._volume(params))
         times = {kind: meter.times[kind] for kind in sorted({*meter.times, *meter.errors})}
         operations = {
@@ -214,17 +232,17 @@ class VolumesAdmin:
 
     @endpoint("DELETE", "/volume-garbage", "CollectVolumeGarbage")
     async def collect(self) -> Collected:
-        """Delete the extents, maps and journals that nothing needs."""
+        """Delete the stored extents, maps and journals that no volume or snapshot needs any more."""
         return await self._collector.collect()
 
     @endpoint("GET", "/volumes/{volume}/snapshots", "ListSnapshots")
     async def list_snapshots(self, params: OfVolume) -> list[SnapshotView]:
-        """The snapshots of a volume, oldest first."""
+        """List the snapshots of a volume, oldest first."""
         return list(map(_shown, (await self._catalog.snapshots(await self._volume(params))).values()))
 
     @endpoint("GET", _SNAPSHOT, "GetSnapshot")
     async def get_snapshot(self, params: OfSnapshot) -> SnapshotView:
-        """One snapshot."""
+        """Show a snapshot's size, usage and creation time."""
         return _shown(await self._catalog.snapshot(await self._volume(params), params.snapshot))
 
     @endpoint("PUT", _SNAPSHOT, "CreateSnapshot")
@@ -240,17 +258,17 @@ class VolumesAdmin:
 
     @endpoint("POST", _SNAPSHOT + "/clone", "CloneSnapshot")
     async def clone(self, params: NewClone) -> VolumeView:
-        """Create a volume that starts as a snapshot."""
+        """Create a writable volume whose initial content is that of a snapshot."""
         return await self._view(await self._operations.clone(params.volume, params.snapshot, params.name))
 
     @endpoint("POST", _SNAPSHOT + "/rollback", "RollBackVolume")
     async def roll_back(self, params: OfSnapshot) -> VolumeView:
-        """Give a volume that is not in use the content of a snapshot."""
+        """Replace a volume's content with that of one of its snapshots. The volume must not be in use."""
         return await self._view(await self._operations.roll_back(params.volume, params.snapshot))
 
     @endpoint("GET", _SNAPSHOT + "/delta", "ReadSnapshot")  # not Get…, which read-only administrators may all call
     async def read(self, params: WantedDelta) -> Delta:
-        """A snapshot's content, or its difference from another one, a page at a time."""
+        """Read one page of a snapshot's content, or of its differences from another snapshot."""
         volume = await self._volume(params)
         snapshot = await self._catalog.snapshot(volume, params.snapshot)
         since = EMPTY if params.since is None else (await self._catalog.snapshot(volume, params.since)).root

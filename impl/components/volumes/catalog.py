@@ -1,7 +1,7 @@
-"""The catalog: one register that lists all volumes. Spec: `catalog` of Sharing.tla, and `epoch` of Volume.tla.
+"""The volume catalog, one register that lists all volumes. Spec: `catalog` of Sharing.tla, `epoch` of Volume.tla.
 
-It is a control register, so reading it costs no message, and every request to a volume does. That is how a former
-writer stops serving reads, and how sizes, limits and permissions change under running clients.
+Every request to a volume reads the catalog, which costs no message because it is a control register. That read stops a
+former writer from serving reads, and lets sizes, limits and permissions change while clients are running.
 """
 
 import asyncio
@@ -23,7 +23,10 @@ Rate = Annotated[int, msgspec.Meta(ge=0, le=2**50)]
 
 
 class Qos(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Limits on a volume's requests at each node; 0 means none. An idle volume saves up `burst_s` seconds of each."""
+    """The rate limits of a volume at each node, in requests and bytes per second. A limit of 0 means unlimited.
+
+    An idle volume accumulates credit for up to `burst_s` seconds at each rate.
+    """
 
     iops: Rate = 0
     bytes_per_s: Rate = 0
@@ -31,14 +34,20 @@ class Qos(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class VolumeHolder(msgspec.Struct, frozen=True):
-    """The process that a volume is attached to."""
+    """The node to which a volume is attached, and the incarnation (the run) of that node's process."""
 
     node: str
     incarnation: int
 
 
 class Reservations(msgspec.Struct, frozen=True, omit_defaults=True):
-    """SCSI's persistent reservations: the key of each registered initiator port, and who holds which type (0: none)."""
+    """The state of a volume's SCSI persistent reservations.
+
+    Attributes:
+        keys: The reservation key of each registered initiator port, by port name.
+        holder: The port that holds the reservation, or "" if there is none or all registered ports hold it.
+        type: The SCSI reservation type, or 0 if the volume is not reserved.
+    """
 
     generation: int = 0
     keys: dict[str, int] = {}
@@ -47,7 +56,7 @@ class Reservations(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Snapshot(msgspec.Struct, frozen=True, array_like=True):
-    """The image of a volume after record `seq` of `journal`."""
+    """An immutable image of a volume, as of the record `seq` of the journal `journal`. `root` is its extent map."""
 
     name: str
     root: Ref
@@ -58,11 +67,17 @@ class Snapshot(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Volume(msgspec.Struct, frozen=True, omit_defaults=True):
-    """An entry of the catalog. `id` never changes; `epoch` rises whenever `holder` does, and fences the former one.
+    """The catalog's entry for one block volume.
 
-    `snapshots` names the object that lists them. `origin` is the snapshot that a clone shares bytes with. `hosts` are
-    the clients that may open it; without any, all may. With `write_through`, NBD answers a write only once it is
-    durable; if it is `resizable`, an NBD client may grow it.
+    Attributes:
+        id: A random id that never changes.
+        epoch: A counter that increases whenever `holder` changes, and so fences the former holder.
+        holder: The node process to which the volume is attached, or None.
+        snapshots: The name of the object that lists the snapshots, or "" if there are none.
+        origin: The VOLUME@SNAPSHOT with which a clone shares data, or "".
+        hosts: The clients that may open the volume. If there are none, all clients may.
+        write_through: Whether NBD acknowledges a write only once it is durable.
+        resizable: Whether an NBD client may grow the volume.
     """
 
     name: str
@@ -82,23 +97,26 @@ class Volume(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Volumes(dict[str, Volume]):
-    """All volumes, by name. Looking up another name raises NeverWritten."""
+    """The entries of all volumes, by name. Looking up a missing name raises NeverWritten instead of KeyError."""
 
     def __missing__(self, name: str) -> Volume:
         raise NeverWritten(f"there is no volume {name[:80]!r}; `amberio volumes list` shows all")
 
     def edit(self, name: str, **fields: object) -> Volume:
-        """Change fields of a volume, and return it."""
+        """Replace fields of a volume's entry in this dictionary, and return the new entry."""
         self[name] = msgspec.structs.replace(self[name], **fields)
         return self[name]
 
     def hand_over(self, name: str, holder: VolumeHolder | None) -> Volume:
-        """Begin a volume's next epoch (spec: Claim)."""
+        """Assign a volume to `holder`, or to no node if that is None, and return the new entry.
+
+        The volume's epoch is incremented, which fences the former holder (`Claim` in Volume.tla).
+        """
         return self.edit(name, holder=holder, epoch=self[name].epoch + 1)
 
 
 class VolumeCatalog:
-    """One node's access to the catalog."""
+    """Reads and atomically changes the cluster's list of volumes, and the lists of their snapshots."""
 
     def __init__(self, backing: Backing, clock: Clock) -> None:
         self.backing = backing
@@ -107,18 +125,22 @@ class VolumeCatalog:
         self._turn = asyncio.Lock()
 
     async def read(self) -> Volumes:
-        """The volumes as they are now, linearizably. The result must not be changed."""
+        """Return the current entries of all volumes, read linearizably. The caller must not modify the result."""
         return (await self._read())[1]
 
     async def read_with_revision(self) -> tuple[int, Volumes]:
-        """The same after the number of changes so far."""
+        """Return the catalog's revision (its number of changes so far) and its volumes, which must not be modified."""
         return await self._read()
 
     async def change(self, edit: Callable[[Volumes], Awaitable[Result]]) -> Result:
-        """Let `edit` change the volumes atomically, and return its result. Raises Overloaded, and what it raises.
+        """Let `edit` modify a copy of the volumes in place, store the copy atomically, and return `edit`'s result.
 
-        It is called again if anything else changed the catalog meanwhile. The collector does so before it deletes, so
-        whatever `edit` has read or stored is still there when its change takes effect.
+        `edit` is called again if the catalog has changed meanwhile. The garbage collector changes the catalog before it
+        deletes anything, so the objects that `edit` has read or stored still exist when its change takes effect. Errors
+        of `edit` are passed on.
+
+        Raises:
+            Overloaded: Every attempt conflicted with another change.
         """
         async with self._turn:
             for attempt in range(TRIES_MAX):
@@ -137,14 +159,14 @@ class VolumeCatalog:
         raise Overloaded("the catalog of volumes keeps changing; try again")
 
     async def snapshots(self, volume: Volume) -> dict[str, Snapshot]:
-        """The snapshots of a volume by name, oldest first."""
+        """Return the snapshots of a volume, keyed by name, oldest first."""
         if not volume.snapshots:
             return {}
         body = await VolumeObjects(self.backing, volume.home).extent(volume.snapshots)
         return {each.name: each for each in msgspec.msgpack.decode(body, type=list[Snapshot])}
 
     async def snapshot(self, volume: Volume, name: str) -> Snapshot:
-        """One snapshot. Raises NeverWritten."""
+        """Return the volume's snapshot with this name. Raises NeverWritten if there is none."""
         found = (await self.snapshots(volume)).get(name)
         if found is None:
             raise NeverWritten(
@@ -153,7 +175,7 @@ class VolumeCatalog:
         return found
 
     async def store_snapshots(self, volume: Volume, snapshots: dict[str, Snapshot]) -> str:
-        """Store a list of snapshots, and return the value for `Volume.snapshots`."""
+        """Store a list of snapshots as a new object, and return its name for `Volume.snapshots` ("" if it is empty)."""
         body = msgspec.msgpack.encode(list(snapshots.values()))
         return await VolumeObjects(self.backing, volume.home).put(0, body) if snapshots else ""
 

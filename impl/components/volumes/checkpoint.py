@@ -25,12 +25,15 @@ from impl.services.recovery.record import CheckpointRecord
 from impl.services.recovery.store import SectionWriter
 
 RESUMED_MIN: Final = 64
-"""From this many new objects of volumes, one list of what an interrupted upload has left is worth its cost."""
+"""The number of new volume objects from which it pays to list what an interrupted checkpoint has already uploaded."""
 
 
 @dataclass(frozen=True)
 class VolumesCut:
-    """Each volume as of one record of its journal, with its snapshots, and attached to no node."""
+    """Saves all block volumes in the checkpoint, from which a lost site is recovered.
+
+    Each volume is saved as of one record of its journal, with its snapshots, and as attached to no node.
+    """
 
     catalog: VolumeCatalog
 

@@ -20,18 +20,24 @@ from impl.components.volumes.log.journal import Journal
 from impl.components.volumes.log.objects import origin_of
 
 CANDIDATES_MAX: Final = 200_000
-"""Paths that are checked at a time; the maps of a family that has more are read several times."""
+"""The maximum number of paths that are checked in one batch.
+
+If a volume and its clones have more objects than this, their maps are read once per batch.
+"""
 
 
 class Collected(msgspec.Struct):
-    """How many registers were deleted, and the size of the objects among them."""
+    """The result of a garbage collection of volumes: the number of deleted registers, and the size of their data.
+
+    `size_bytes` does not include journal records.
+    """
 
     registers: int = 0
     size_bytes: int = 0
 
 
 class VolumeCollector:
-    """Any number of them may run concurrently, on any nodes."""
+    """The garbage collector of the data that no volume or snapshot needs. Several may run at once, on any nodes."""
 
     def __init__(self, catalog: VolumeCatalog) -> None:
         self._catalog = VolumeCatalog(
@@ -41,7 +47,10 @@ class VolumeCollector:
         self.collected_bytes = 0
 
     async def collect(self) -> Collected:
-        """Check everything once. Raises ChecksumMismatch if a map cannot be read: what lies below it is unknown."""
+        """Delete all objects and journals that no volume or snapshot needs, and return how much was deleted.
+
+        Raises ChecksumMismatch if an extent map cannot be read, because the objects that it needs are then unknown.
+        """
         collected = Collected()
         async for paths in self._candidates():
             garbage = await self._garbage(paths)
@@ -69,7 +78,7 @@ class VolumeCollector:
         seen: set[str] = set()
 
         async def mark(volumes: Volumes) -> None:
-            """Marks stay from one attempt to the next, so a repetition reads only what is new."""
+            """Mark what the volumes need. Marks are kept between attempts, so a retry reads only new pages."""
             nonlocal seen
             visited = set(seen)  # a walk that fails has seen pages, but not all below them
             for volume in volumes.values():

@@ -36,7 +36,7 @@ snapshots_app = subgroup(app, "snapshots", "Snapshots of volumes: take, clone, r
 
 
 def show_volumes(session: Session, result: Any) -> None:
-    """Print a volume, or a list of them."""
+    """Print the admin API's description of one volume, or of a list of volumes, as a table or as JSON."""
     rows = [
         (of["name"], size(of["size_bytes"]), size(of["used_bytes"]), of["snapshots"], of["node"], _notes(of) or None)
         for of in (result if isinstance(result, list) else [result])
@@ -71,7 +71,7 @@ def show(session: Session, volume: Name) -> None:
 
 @command(app, "volumes create data 10G")
 def create(session: Session, volume: Name, size_bytes: Size) -> None:
-    """Create a volume of zeros; it takes space as it is written."""
+    """Create an empty volume, which reads as zeros and takes space only as it is written."""
     show_volumes(session, session.admin("PUT", f"/volumes/{volume}", size_bytes=size_bytes))
 
 
@@ -115,7 +115,7 @@ def qos(
         typer.Option(min=0, metavar="SECONDS", help="Let an idle volume save up this much credit for a burst."),
     ] = None,
 ) -> None:
-    """Limit a volume, immediately. What you leave out stays as it is."""
+    """Set a volume's limits on requests and bandwidth, with immediate effect. Omitted limits keep their values."""
     given = {"iops": iops, "bytes_per_s": bandwidth, "burst_s": burst}
     limits = session.admin("GET", f"/volumes/{volume}")["qos"]
     limits |= {name: value for name, value in given.items() if value is not None}
@@ -151,7 +151,7 @@ def set_options(
 
 @command(app, "volumes attach data n2")
 def attach(session: Session, volume: Name, node: Annotated[str, typer.Argument(help="The node's id.")]) -> None:
-    """Move a volume to a node, which waits a minute for a client. NBD clients of the former one get errors."""
+    """Move a volume to a node, which then waits a minute for a client. NBD clients of the former node get errors."""
     show_volumes(session, session.admin("POST", f"/nodes/{node}/volumes/{volume}/attach"))
 
 
@@ -163,7 +163,7 @@ def detach(session: Session, volume: Name) -> None:
 
 @command(app, "volumes stats data")
 def stats(session: Session, volume: Name) -> None:
-    """Show the requests to a volume since each node started."""
+    """Show the statistics of the requests to a volume, for each node since it started."""
     found = session.admin("GET", f"/volumes/{volume}/statistics")
     rows = [
         (node, kind, of["requests"], size(of["size_bytes"]), _mean(of), of["errors"])
@@ -180,7 +180,7 @@ def _mean(traffic: Any) -> str | None:
 
 @command(app, "volumes flatten web1")
 def flatten(session: Session, volume: Name) -> None:
-    """Give a clone its own copy of all that it shares with its origin."""
+    """Give a clone its own copy of all data that it shares with the snapshot from which it was made."""
     moved_bytes = 0
     with progress("copying") as shown:
         while more := session.admin("POST", f"/volumes/{volume}/flatten")["moved_bytes"]:
@@ -191,7 +191,7 @@ def flatten(session: Session, volume: Name) -> None:
 
 @command(app, "volumes compact data")
 def compact(session: Session, volume: Name) -> None:
-    """Empty the extents that are mostly overwritten or discarded, as a busy volume does by itself."""
+    """Move live data out of mostly unused extents, so that they can be deleted. A busy volume does this by itself."""
     with progress("compacting"):
         result = session.admin("POST", f"/volumes/{volume}/compact")
     session.show(result, f"moved {size(result['moved_bytes'])}")
@@ -206,7 +206,7 @@ def collect(session: Session) -> None:
 
 
 def _path(snapshot: str, other: str | None = None) -> str:
-    """The path of a snapshot in the admin API, or that of another one of the same volume."""
+    """Return the admin API path of VOLUME@SNAPSHOT, or that of the same volume's snapshot `other` if it is given."""
     volume, _, name = snapshot.partition("@")
     if not volume or not name:
         raise CommandError(f"the snapshot is {snapshot!r}; use VOLUME@SNAPSHOT, such as data@monday")
@@ -223,7 +223,7 @@ def list_snapshots(session: Session, volume: Name) -> None:
 
 @command(snapshots_app, "volumes snapshots create data@monday")
 def create_snapshot(session: Session, snapshot: Snapshot) -> None:
-    """Take a crash-consistent snapshot of a volume. Its clients do not wait for this."""
+    """Take a crash-consistent snapshot of a volume, without pausing its clients."""
     session.show(session.admin("PUT", _path(snapshot)), f"created {snapshot}")
 
 
@@ -273,7 +273,7 @@ def backup_snapshot(
     ] = None,
     store_profile: Store = None,
 ) -> None:
-    """Copy a snapshot into a bucket: all of it, or only its difference from another one."""
+    """Back up a snapshot to a bucket, either in full or as its differences from an earlier backup."""
     found, base = session.admin("GET", _path(snapshot)), since and session.admin("GET", _path(snapshot, since))
     stored_bytes = Backups(session, url, store_profile).store(found, base, download(session, _path(snapshot), since))
     place = f"{url.rstrip('/')}/{found['name']}"
@@ -287,6 +287,6 @@ def restore_snapshot(
     name: NewName,
     store_profile: Store = None,
 ) -> None:
-    """Create a volume from a backup, and those that it builds on."""
+    """Create a volume from a backup. An incremental backup also needs the backups on which it builds."""
     prefix, _, snapshot = url.rstrip("/").rpartition("/")
     show_volumes(session, upload(session, name, *Backups(session, prefix, store_profile).load(snapshot)))

@@ -25,7 +25,7 @@ from impl.tracing.tracer import SharedTrace
 
 
 class VolumesComponent(Component):
-    """Block volumes, served over NBD, iSCSI and NVMe/TCP."""
+    """The component that provides block volumes over NBD, iSCSI and NVMe/TCP."""
 
     settings_sections = (VolumeSettings,)
     admin_sections = (VolumesAdmin,)
@@ -43,7 +43,10 @@ class VolumesComponent(Component):
 
 
 class RunningVolumes(RunningComponent):
-    """The volumes of one node. Raises ConfigError."""
+    """The volume service of one node, with the listeners of its block protocols.
+
+    The constructor raises ConfigError if `volumes.trace_file` cannot be opened.
+    """
 
     def __init__(self, host: Host) -> None:
         self._settings = host.settings

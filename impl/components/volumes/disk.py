@@ -24,12 +24,15 @@ from impl.components.volumes.log.runs import BlockRun, Range, joined
 from impl.components.volumes.log.writer import VolumeWriter
 
 RECHECK_S: Final = 0.25
-"""How soon a request that waits notices a change of the limits."""
+"""The interval at which a throttled request checks whether the volume's limits have changed."""
 EPSILON_S: Final = 1e-6
 
 
 class VolumeMeter:
-    """Statistics by operation, and two token buckets: one of requests, and one of bytes."""
+    """The request statistics and the rate limiter of one volume at one node.
+
+    The limiter has two token buckets, one for requests and one for bytes.
+    """
 
     def __init__(self, clock: Clock, volume_id: str) -> None:
         self.volume_id = volume_id
@@ -43,7 +46,11 @@ class VolumeMeter:
         self._refilled_s = clock.monotonic_s()
 
     async def throttle(self, size_bytes: int, limits: Callable[[], Awaitable[Qos]]) -> None:
-        """Wait until the limits allow a request, in order of arrival. One that is larger than a burst waits longer."""
+        """Wait until the volume's rate limits allow a request of `size_bytes`. Requests pass in order of arrival.
+
+        `limits` returns the current limits, and is called again during the wait. A request that is larger than a burst
+        is not refused, but waits longer.
+        """
         async with self._queue:
             self._refill(qos := await limits())
             self._taken = [self._taken[0] + 1, self._taken[1] + size_bytes]
@@ -66,14 +73,17 @@ class VolumeMeter:
 
 READ_AHEAD_BYTES: Final = 4 * MIB
 STATUS_BYTES_MAX: Final = 128 * MIB
-"""The longest range to pass to `allocated` or `changed`."""
+"""The longest range that callers should pass to `VolumeDevice.allocated` or `VolumeDevice.changed`."""
 
 Result = TypeVar("Result")
 
 
 @dataclass(frozen=True)
 class Export:
-    """What a name such as `data` or `data@monday` stands for. `client` is who asks; None for an administrator."""
+    """A volume or snapshot that a client has asked for by a name such as `data` or `data@monday`.
+
+    `client` is the client's identity, such as "chap:web1", or None for an administrator.
+    """
 
     volume: Volume
     client: str | None
@@ -86,7 +96,10 @@ class Export:
 
     @property
     def uid(self) -> bytes:
-        """16 bytes by which hosts recognise the device on any node: the volume's id, unless it is read-only."""
+        """The 16-byte id by which hosts recognise the device at any node.
+
+        A writable export has the volume's id. A read-only export has a different id, derived from volume and snapshot.
+        """
         if not self.is_read_only:
             return bytes.fromhex(self.volume.id)
         view = self.snapshot and (self.snapshot.name, self.snapshot.created_ms)
@@ -94,12 +107,15 @@ class Export:
 
 
 def admits(volume: Volume, client: str | None) -> bool:
-    """May this client use the volume?"""
+    """Return whether a client may use a volume. An empty host list admits all, and None is an administrator."""
     return client is None or not volume.hosts or client in volume.hosts
 
 
 def check_range(span: Range, name: str, size_bytes: int) -> None:
-    """Raises InvalidArgument or RangeNotSatisfiable unless these are whole sectors of a volume."""
+    """Check that the byte range `span` consists of whole sectors within the volume `name` of size `size_bytes`.
+
+    Raises InvalidArgument if the range is not aligned, and RangeNotSatisfiable if it is outside the volume.
+    """
     if span[0] % SECTOR_BYTES or span[1] % SECTOR_BYTES:
         raise InvalidArgument(f"the range is {span}; use multiples of {SECTOR_BYTES} bytes")
     if not 0 <= span[0] <= span[1] <= size_bytes:
@@ -107,10 +123,16 @@ def check_range(span: Range, name: str, size_bytes: int) -> None:
 
 
 class VolumeDevice:
-    """One client's access; read-only unless `source` is a writer. Ranges are in bytes, and consist of whole sectors.
+    """A volume or snapshot that one client has opened, with the operations that the block protocols need.
 
-    Requests raise InvalidArgument or RangeNotSatisfiable for a bad range, VolumeDenied, VolumeLost if the volume must
-    be opened again, and the errors of the cluster.
+    The device is read-only unless `source` is a `VolumeWriter`. Ranges are [start, end) in bytes, and must consist of
+    whole 512-byte sectors. Besides the errors of the cluster, any request may raise the following.
+
+    Raises:
+        InvalidArgument: The range is not aligned to sectors.
+        RangeNotSatisfiable: The range is outside the volume.
+        VolumeDenied: The client is no longer allowed, or writes to a read-only device.
+        VolumeLost: The volume must be opened again, for example because it was detached.
     """
 
     def __init__(
@@ -131,7 +153,7 @@ class VolumeDevice:
 
     @property
     def size_bytes(self) -> int:
-        """The size as of the last request."""
+        """The size of the volume or snapshot, as of the device's last request or `refresh`."""
         return (self._export.snapshot or self.volume).size_bytes
 
     @property
@@ -142,7 +164,12 @@ class VolumeDevice:
         return self._writer
 
     async def refresh(self) -> Volume:
-        """Check that the volume is still this client's to use, here, and return its current entry."""
+        """Read and return the volume's current catalog entry, and check that this device may still be used.
+
+        Raises:
+            VolumeLost: The volume was deleted, rolled back or detached from this node, or its writer has failed.
+            VolumeDenied: The client is no longer among the volume's hosts.
+        """
         volume = (await self.catalog.read()).get(self.volume.name)
         if volume is None or volume.id != self.volume.id:
             raise VolumeLost(f"{self.volume.name} was deleted")
@@ -158,7 +185,10 @@ class VolumeDevice:
         return volume
 
     async def read(self, start: int, end: int) -> bytes:
-        """The bytes of a range, all as of one instant."""
+        """Return the bytes [start, end) as of one instant. Unwritten ranges read as zeros.
+
+        A writable device first flushes pending writes to the range, so whatever was read survives a crash.
+        """
         request = self._trace_begin(start, end)
         async with self._request("read", (start, end), end - start):
             self._read_ahead(start, end)
@@ -167,15 +197,25 @@ class VolumeDevice:
         return content
 
     async def write(self, start: int, content: bytes, is_durable: bool = False) -> None:
-        """Write atomically; with `is_durable` (FUA), return only once it is flushed."""
+        """Write `content` atomically at the byte offset `start`.
+
+        If `is_durable` is true (FUA), or the volume is write-through, return only once the write is durable. Otherwise
+        a crash may lose the write until `flush` is called.
+        """
         await self._change("write", BlockRun(start, start + len(content), content), is_durable)
 
     async def discard(self, start: int, end: int, is_durable: bool = False) -> None:
-        """Free a range, which then reads as zeros."""
+        """Free the bytes [start, end), which then read as zeros.
+
+        If `is_durable` is true, wait until that is durable.
+        """
         await self._change("discard", BlockRun(start, end), is_durable)
 
     async def modify(self, start: int, end: int, edit: Callable[[bytes], bytes]) -> None:
-        """Replace a range, durably, with what `edit` makes of it, unless that raises. No write comes in between."""
+        """Replace the bytes [start, end) by `edit(old bytes)`, atomically and durably.
+
+        No other write can come between the read and the write. If `edit` raises an exception, nothing is written.
+        """
         async with self._request("write", (start, end), end - start):
             async with self.writer.turn:
                 _, content = await self._query(self._tree.read, start, end)
@@ -183,7 +223,10 @@ class VolumeDevice:
             await self.writer.flush(start, end)
 
     async def flush(self) -> None:
-        """Make all writes durable that were answered before, on any connection."""
+        """Wait until every write that was acknowledged before this call, on any connection, is durable.
+
+        On a read-only device, this method does nothing.
+        """
         if self._writer is not None:
             request = self._trace_begin(0, self.size_bytes)
             async with self._request("flush", (0, 0)):
@@ -191,13 +234,16 @@ class VolumeDevice:
             self._trace_response(request, self._journal.seq)
 
     async def allocated(self, start: int, end: int) -> list[Range]:
-        """The parts of a range that take space; the rest is zeros."""
+        """Return the byte ranges within [start, end) that take space, in ascending order. The rest reads as zeros."""
         async with self._request("status", (start, end)):
             _, runs = await self._query(self._tree.runs, start, end)
         return joined((run.start, run.end) for run in runs)
 
     async def changed(self, other: Snapshot, start: int, end: int) -> list[Range]:
-        """The parts of a range that were written or discarded between another snapshot and the one that this is."""
+        """Return the byte ranges within [start, end) that were written or discarded between two snapshots.
+
+        The device must be a snapshot, which is compared with `other`.
+        """
         assert self._export.snapshot is not None
         async with self._request("status", (start, end)):
             return joined([found async for found in self._tree.differences(other.root, self._journal.root, start, end)])
@@ -209,7 +255,7 @@ class VolumeDevice:
 
     @contextlib.asynccontextmanager
     async def _request(self, operation: str, span: Range, size_bytes: int = 0) -> AsyncIterator[None]:
-        """Admit a request that transfers this many bytes, and count it."""
+        """Check a request's access and range, apply the rate limits, and record the request in the statistics."""
         meter, began_s = self._meter, self.catalog.clock.monotonic_s()
         try:
             qos = await self._limits()
@@ -237,7 +283,7 @@ class VolumeDevice:
     async def _query(
         self, at: Callable[[Ref, int, int, list[BlockRun]], Awaitable[Result]], start: int, end: int
     ) -> tuple[int, Result]:
-        """Apply a method of the tree to the current image; returns the number of its record, too."""
+        """Call the `ExtentMap` method `at` on the current image. Return the image's record number and the result."""
         journal = self._journal
         await self._sync_range(start, end)
         while True:

@@ -22,26 +22,29 @@ from impl.components.volumes.log.objects import MIB
 from impl.components.volumes.log.writer import VolumeWriter
 
 LIVE: Final = "live"
-"""`NAME@live` is a read-only export that follows the volume's journal, from any node."""
+"""The reserved snapshot name in `NAME@live`, a read-only export of a volume's current content from any node."""
 MAINTAIN_EVERY_S: Final = 0.5
 LINGER_S: Final = 1.0
-"""How long a volume stays attached without a client."""
+"""The time for which a volume stays attached after its last client has left."""
 RESERVED_S: Final = 60.0
-"""The same after an operator has attached it."""
+"""The time for which a volume that an operator has attached stays attached without a client."""
 WAIT_S: Final = 5.0
-"""How long a client waits for another node to give a volume up, or to be found dead."""
+"""The longest time that a client waits for another node to release a volume, or to be found dead."""
 POLL_S: Final = 0.1
 QUIET_S: Final = 5.0
-"""A volume that is not written to for this long gets a checkpoint."""
+"""The time without writes after which a volume gets a checkpoint."""
 COMPACT_BYTES_MIN: Final = 64 * MIB
-"""A volume is compacted whenever a quarter of its content has changed, and at least this much."""
+"""The minimum amount of changed data that triggers a compaction. A quarter of the used space must also have changed."""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass
 class _Attachment:
-    """This node's hold on a volume. `is_claimed`: the catalog may name this node, even if there is no writer."""
+    """The state of a volume that is attached, or being attached, to this node.
+
+    If `is_claimed` is true, the catalog may name this node as the holder, even if there is no writer.
+    """
 
     name: str
     turn: asyncio.Lock = field(default_factory=asyncio.Lock)
@@ -51,12 +54,15 @@ class _Attachment:
     kept_until_s: float = 0.0
     maintenance: asyncio.Task[None] | None = None
     changed: tuple[int, float] = (0, 0.0)
-    """The writer's `changed_bytes`, and since when they have stayed the same."""
+    """The writer's `changed_bytes`, and the monotonic time at which that value was first seen."""
     compacted_bytes: int = 0
 
 
 class Gateway:
-    """Opens volumes for the clients of the node `me`. `is_alive` guesses whether another holder still runs."""
+    """Opens volumes for the clients of the node `me`, and keeps each writable volume attached while it is in use.
+
+    `is_alive` estimates whether the process to which a volume is attached is still running.
+    """
 
     def __init__(self, catalog: VolumeCatalog, me: VolumeHolder, is_alive: Callable[[VolumeHolder], bool]) -> None:
         self.catalog = catalog
@@ -68,20 +74,30 @@ class Gateway:
 
     @property
     def attached(self) -> int:
-        """The number of volumes that this node writes to."""
+        """The number of volumes that are attached to this node and have a working writer."""
         return sum(each.writer is not None and not each.writer.failure for each in self._attachments.values())
 
     def meter_of(self, volume: Volume) -> VolumeMeter:
-        """A volume's meter; a new one if this node has not served it, even if it served another of that name."""
+        """Return a volume's statistics and rate limiter, or a new empty one if this node has not served the volume.
+
+        The meter of an earlier volume with the same name is not reused.
+        """
         meter = self.meters.get(volume.name)
         return meter if meter and meter.volume_id == volume.id else VolumeMeter(self._clock, volume.id)
 
     async def visible(self, client: str | None) -> list[Volume]:
-        """The volumes that a client may open."""
+        """Return the volumes that a client may open. None stands for an administrator, who may open all."""
         return [volume for volume in (await self.catalog.read()).values() if admits(volume, client)]
 
     async def find(self, name: str, client: str | None) -> Export:
-        """Resolve `VOLUME`, `VOLUME@SNAPSHOT` or `VOLUME@live`. Raises NeverWritten, VolumeDenied."""
+        """Resolve `VOLUME`, `VOLUME@SNAPSHOT` or `VOLUME@live` for a client, or for an administrator if it is None.
+
+        Only the first form is writable.
+
+        Raises:
+            NeverWritten: The volume or snapshot does not exist.
+            VolumeDenied: The client is not among the volume's hosts.
+        """
         name, at, snapshot = name.partition("@")
         volumes = await self.catalog.read()
         for deleted in self.meters.keys() - volumes.keys():
@@ -93,7 +109,10 @@ class Gateway:
 
     @contextlib.asynccontextmanager
     async def open(self, export: Export, wait_s: float = WAIT_S) -> AsyncIterator[VolumeDevice]:
-        """Use an export. Raises VolumeConflict if it is writable, and still attached to another node after `wait_s`."""
+        """Open a volume or snapshot, and yield its device. A writable volume is first attached to this node.
+
+        Raises VolumeConflict if a writable volume is still attached to another live node after `wait_s` seconds.
+        """
         volume, backing = export.volume, self.catalog.backing
         meter = self.meters[volume.name] = self.meter_of(volume)
         if export.snapshot is not None:
@@ -108,7 +127,10 @@ class Gateway:
                 yield VolumeDevice(self.catalog, export, writer, meter)
 
     async def attach(self, name: str) -> None:
-        """Take a volume over from any node, whose clients lose their unflushed writes, and keep it for RESERVED_S."""
+        """Attach a volume to this node by force, and keep it for RESERVED_S seconds even without a client.
+
+        Clients at the volume's former node lose their unflushed writes.
+        """
         async with self._held(name, RESERVED_S, is_forced=True):
             return
 
@@ -121,32 +143,41 @@ class Gateway:
         await self.catalog.change(edit)
 
     def is_elsewhere(self, volume: Volume) -> bool:
-        """Is the volume attached to another node that seems alive?"""
+        """Return whether the volume is attached to another node that appears to be alive."""
         return volume.holder is not None and volume.holder.node != self.me.node and self._is_alive(volume.holder)
 
     def is_used(self, volume: Volume) -> bool:
-        """Is the volume attached to any node that seems alive?"""
+        """Return whether the volume is attached to this node, or to another node that appears to be alive."""
         return volume.holder == self.me or self.is_elsewhere(volume)
 
     async def await_unused(self, name: str) -> None:
-        """Give a volume whose last client has just left the time to be detached."""
+        """Wait until a volume is not attached to any live node, detaching it from this node if it has no clients.
+
+        Raises VolumeConflict if the volume is still attached after WAIT_S seconds.
+        """
         if name in self._attachments:
             await self._release(self._attachments[name])
         await self._wait(name, self.is_used, WAIT_S)
 
     def require_unused(self, volume: Volume) -> None:
-        """Raises VolumeConflict if the volume is attached."""
+        """Raise VolumeConflict if the volume is attached to a node that appears to be alive."""
         if self.is_used(volume):
             raise _in_use(volume)
 
     async def compact(self, volume: Volume, writer: VolumeWriter) -> int:
-        """Empty a volume's sparse extents, unless snapshots may share them. Returns the number of bytes moved."""
+        """Move a volume's live data out of its mostly unused extents, and return the number of bytes moved.
+
+        Extents that a snapshot may share are left alone.
+        """
         snapshots = (await self.catalog.snapshots(volume)).values()
         shared = [snapshot.seq for snapshot in snapshots if snapshot.journal == volume.home.journal]
         return await cleaning.compact(writer, max(shared, default=0))
 
     async def maintain(self) -> None:
-        """Call this periodically. It only starts work, so that one volume cannot hold up the others."""
+        """Start the due flush, checkpoint, compaction or detachment of each attached volume. Call this periodically.
+
+        The work runs in the background, so that one volume cannot delay the others.
+        """
         for attachment in list(self._attachments.values()):
             if attachment.writer is not None:
                 attachment.writer.begin_flush()
@@ -158,7 +189,7 @@ class Gateway:
                 del self._attachments[attachment.name]
 
     async def close(self) -> None:
-        """Flush and detach all volumes, once their clients are gone."""
+        """Flush and detach all volumes of this node. Call this after their clients have been disconnected."""
         attachments = list(self._attachments.values())
         for attachment in attachments:
             attachment.kept_until_s = 0.0
@@ -186,7 +217,7 @@ class Gateway:
             attachment.kept_until_s = self._clock.monotonic_s() + linger_s
 
     async def _writer(self, attachment: _Attachment, is_forced: bool) -> VolumeWriter:
-        """The volume's writer on this node; a new one, unless the current one is still valid."""
+        """Return the volume's writer at this node, claiming the volume for a new writer if there is no valid one."""
         name = attachment.name
 
         async def claim(volumes: Volumes) -> Volume:

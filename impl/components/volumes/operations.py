@@ -1,8 +1,7 @@
 """Operations on volumes and snapshots. Each is one atomic change of the catalog, and works from any node.
 
-Spec: Sharing.tla. All raise NeverWritten for a name that does not exist, and the errors of `Catalog.change`.
-
-Export, import and backup consist of *deltas*: the difference between two images of a volume, in pieces.
+The specification is Sharing.tla. Export, import and backup transfer *deltas*: the differences between two images of a
+volume, in pieces.
 """
 
 import re
@@ -21,14 +20,18 @@ from impl.components.volumes.log.runs import alternating
 from impl.components.volumes.log.tree import ExtentMap
 
 NAME: Final = re.compile(r"[a-z0-9][a-z0-9.-]{0,62}")
-"""What iSCSI allows in the name of a target."""
+"""The pattern of volume and snapshot names, which is limited to what iSCSI allows in a target name."""
 VOLUMES_MAX: Final = 1000
 SNAPSHOTS_MAX: Final = 10_000
-"""Of each volume."""
+"""The maximum number of snapshots of one volume."""
 
 
 class Operations:
-    """The operations, as one node runs them."""
+    """Creates, changes and deletes volumes and snapshots, each by one atomic change of the volume catalog.
+
+    The methods work from any node. They raise NeverWritten if a volume or snapshot does not exist, and pass on the
+    errors of `VolumeCatalog.change`.
+    """
 
     def __init__(self, gateway: Gateway) -> None:
         self._gateway = gateway
@@ -36,13 +39,21 @@ class Operations:
         self._backing = gateway.catalog.backing
 
     async def create(self, name: str, size_bytes: int, layout: VolumeLayout | None = None) -> Volume:
-        """Create a volume of zeros, which takes no space."""
+        """Create an empty volume, which reads as zeros and takes no space, and return its entry.
+
+        Raises:
+            InvalidArgument: The name or the size is not valid. The size must be a multiple of 512 bytes.
+            VolumeConflict: The name is taken, or there are VOLUMES_MAX volumes already.
+        """
         home = Home(self._backing.new_id(), "", layout or VolumeLayout())
         _check_size(size_bytes, SECTOR_BYTES, home.layout)
         return await self._catalog.change(lambda volumes: self._add(volumes, name, size_bytes, home, EMPTY))
 
     async def clone(self, source: str, snapshot: str, name: str) -> Volume:
-        """Create a volume that starts as a snapshot, and admits the same hosts. It outlives the snapshot."""
+        """Create the volume `name` from a snapshot of the volume `source`, and return its entry.
+
+        The clone admits the same hosts as `source`, and is not affected if the snapshot is later deleted.
+        """
 
         async def edit(volumes: Volumes) -> Volume:
             parent = volumes[source]
@@ -53,7 +64,10 @@ class Operations:
         return await self._catalog.change(edit)
 
     async def configure(self, name: str, **fields: object) -> Volume:
-        """Change settings of a volume. They apply to every request that begins afterwards; the size can only grow."""
+        """Replace fields of a volume's entry, and return the new entry, which applies to all later requests.
+
+        Raises InvalidArgument if the new size is not valid, or is smaller than the current size.
+        """
 
         async def edit(volumes: Volumes) -> Volume:
             old, new = volumes[name], volumes.edit(name, **fields)
@@ -74,7 +88,11 @@ class Operations:
         await self._catalog.change(edit)
 
     async def snapshot(self, volume: str, name: str) -> Snapshot:
-        """Take a point-in-time snapshot, with at least all writes that were flushed before this call."""
+        """Take and return a point-in-time snapshot, which includes at least all writes flushed before this call.
+
+        Raises InvalidArgument for an invalid name, and VolumeConflict if the name is taken or the volume has
+        SNAPSHOTS_MAX snapshots.
+        """
         _check_name(name)
         if name == LIVE:
             raise InvalidArgument(f"{volume}@{LIVE} stands for the volume itself; choose another name")
@@ -103,7 +121,10 @@ class Operations:
         await self._catalog.change(edit)
 
     async def roll_back(self, name: str, snapshot: str) -> Volume:
-        """Give a volume the content of a snapshot; its size and all snapshots stay. Raises VolumeConflict if in use."""
+        """Replace a volume's content with that of a snapshot, keeping its size and all its snapshots.
+
+        Raises VolumeConflict if the volume is in use.
+        """
 
         async def edit(volumes: Volumes) -> Volume:
             self._gateway.require_unused(volumes[name])
@@ -125,14 +146,17 @@ class Operations:
         return volumes[name]
 
     async def _new_journal(self, beside: Home, root: Ref) -> Home:
-        """Start a journal in the same family, with this image (spec: Create)."""
+        """Start a journal with the image `root` in the family of `beside`, and return the new home.
+
+        This is `Create` in Volume.tla.
+        """
         journal = Journal(self._backing, msgspec.structs.replace(beside, journal=self._backing.new_id()))
         journal.trace.emit("Create", slots=beside.layout.slots, values=await _sampled(journal, root))
         await journal.append(JournalRecord(1, 0, 0, root))
         return journal.home
 
     async def _capture(self, volume: Volume, name: str) -> Snapshot:
-        """Make a checkpoint without involving the writer (spec: BeginRead, Respond)."""
+        """Store a volume's current image as a snapshot, without its writer (`BeginRead`, `Respond` in Volume.tla)."""
         journal, request = Journal(self._backing, volume.home), self._backing.new_id()
         journal.trace.emit("BeginRead", request=request)
         await journal.load()
@@ -142,7 +166,7 @@ class Operations:
 
 
 async def _sampled(journal: Journal, root: Ref) -> list[int]:
-    """For the trace: what a stored map really holds."""
+    """Read the sampled sectors of a stored image, and return their checksums for the trace."""
     if not journal.trace.is_on:
         return []
     return sampled(journal.trace, 0, SAMPLED_BYTES, await journal.tree.read(root, 0, SAMPLED_BYTES))
@@ -163,12 +187,12 @@ def _check_size(size_bytes: int, least_bytes: int, layout: VolumeLayout) -> None
 
 
 CONTENT_BYTES_MAX: Final = 512 * 1024
-"""With this much content, a delta fits into a request of the admin API."""
+"""The maximum amount of data in one delta, chosen so that a delta fits into a request of the admin API."""
 PIECES_MAX: Final = 1024
 
 
 class DeltaPiece(msgspec.Struct, frozen=True):
-    """The bytes [start, end) of a volume; without content, they are zeros."""
+    """The content of the bytes [start, end) of a volume. If `content` is empty, the range is zeros."""
 
     start: int
     end: int
@@ -176,14 +200,20 @@ class DeltaPiece(msgspec.Struct, frozen=True):
 
 
 class Delta(msgspec.Struct, frozen=True):
-    """Pieces in ascending order. `next_start` is where the following delta begins; None after the last."""
+    """A page of the differences between two images of a volume, as pieces in ascending order.
+
+    `next_start` is the byte offset at which the next page begins, or null on the last page.
+    """
 
     pieces: list[DeltaPiece]
     next_start: int | None = None
 
 
 async def delta_of(tree: ExtentMap, since: Ref, snapshot: Snapshot, start: int) -> Delta:
-    """The first changes, from `start` on, that turn the image `since` into the snapshot."""
+    """Return one page of the changes that turn the image `since` into a snapshot, from the byte offset `start`.
+
+    If `since` is EMPTY, the pages make up the snapshot's whole content.
+    """
     pieces: list[DeltaPiece] = []
     left_bytes = CONTENT_BYTES_MAX
     async for changed in tree.differences(since, snapshot.root, start, snapshot.size_bytes):
@@ -198,7 +228,10 @@ async def delta_of(tree: ExtentMap, since: Ref, snapshot: Snapshot, start: int) 
 
 
 def check_delta(volume: Volume, pieces: list[DeltaPiece]) -> None:
-    """Raises InvalidArgument or RangeNotSatisfiable if any piece does not fit the volume, or its content."""
+    """Check that each piece consists of whole sectors within the volume, and that any content has the right length.
+
+    Raises RangeNotSatisfiable for a piece outside the volume, and InvalidArgument for the other mistakes.
+    """
     for piece in pieces:
         if len(piece.content) not in (0, piece.end - piece.start):
             raise InvalidArgument(f"the piece from {piece.start} to {piece.end} has {len(piece.content)} bytes")
@@ -206,7 +239,7 @@ def check_delta(volume: Volume, pieces: list[DeltaPiece]) -> None:
 
 
 async def apply_delta(disk: VolumeDevice, pieces: list[DeltaPiece]) -> None:
-    """Write pieces that `check_delta` has accepted, and flush."""
+    """Write pieces to a volume and flush them, discarding the ranges without content. Call `check_delta` first."""
     for piece in pieces:
         await (disk.write(piece.start, piece.content) if piece.content else disk.discard(piece.start, piece.end))
     await disk.flush()

@@ -1,4 +1,4 @@
-"""Puts volumes on a node: their store is its registers, and its view of the cluster says which holders are alive."""
+"""Connects volumes to a node, whose registers store their data and whose membership shows which holders are alive."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from functools import partial
@@ -29,13 +29,16 @@ Result = TypeVar("Result")
 
 
 class VolumeNode(ObjectNode, Protocol):
-    """What volumes need of their node."""
+    """The interface that volumes need from their node: that of `ObjectNode`, and `prepare` (see `VolumeStore`)."""
 
     async def prepare(self, path: str) -> None: ...
 
 
 class VolumeService(Job):
-    """The volumes of one node, with their metrics."""
+    """The block volume service of one node: its gateway, operations, background tasks and metrics.
+
+    `fetch_missing` restores, by its path, an object that a site recovery has not brought back yet.
+    """
 
     def __init__(
         self,
@@ -59,7 +62,7 @@ class VolumeService(Job):
         )
 
     def collect(self) -> Iterator[Metric]:
-        """The metrics of volumes, for Prometheus."""
+        """Yield the Prometheus metric families of volumes."""
         meters = self.gateway.meters.items()
         yield metrics.VOLUME_REQUEST_SECONDS.by(
             {(name, kind): times for name, meter in meters for kind, times in meter.times.items()}
@@ -89,7 +92,10 @@ class VolumeService(Job):
 
 
 class NodeStore:
-    """A `Store` whose tags are ETags. Hosts do not retry a disk's errors, so it does, for `timeout_s`."""
+    """A `VolumeStore` on the node's replicated registers, which stores each tag as an ETag.
+
+    Transient errors are retried for up to `timeout_s` seconds, because hosts do not retry the errors of a disk.
+    """
 
     def __init__(
         self,
@@ -104,7 +110,7 @@ class NodeStore:
         self._random = random
         self._timeout_s = timeout_s
         self._fetch_missing = fetch_missing
-        """Restores an object that a recovery has not brought back yet."""
+        """A function that restores, by its path, an object that a site recovery has not brought back yet."""
 
     async def get(self, path: str, known: TaggedValue | None = None) -> TaggedValue | None:
         return await self._patiently(partial(self._get, path, known))

@@ -13,18 +13,18 @@ from impl.config.tls import PeerTlsSettings
 BlockProtocol = Literal["nbd", "iscsi", "nvme"]
 PROTOCOLS: Final[tuple[BlockProtocol, ...]] = get_args(BlockProtocol)
 _CHAP_SECRET: Final = Match(".{12,}", "it is too short; use 12 random characters or more")
-"""RFC 7143, section 9.2.1, requires 96 bits."""
+"""The rule for the length of a CHAP secret. RFC 7143, section 9.2.1, requires 96 bits."""
 
 
 class ChapAccount(Section, frozen=True):
-    """An iSCSI user."""
+    """The CHAP credentials of an iSCSI user."""
 
     user: str
     """The name of an iSCSI user."""
     secret: Annotated[str, _CHAP_SECRET]
-    """Its secret, 12 characters or more."""
+    """The CHAP secret with which the user authenticates, at least 12 characters long."""
     target_secret: Annotated[str, _CHAP_SECRET] = ""
-    """For mutual CHAP: with this, the node authenticates to the user, as `amberio`."""
+    """The secret with which the node authenticates to the user in mutual CHAP, under the name `amberio`."""
 
     def validated(self, source: Source) -> Self:
         if self.secret and self.secret == self.target_secret:
@@ -38,17 +38,17 @@ class VolumeSettings(ComponentSection, frozen=True):
     KEY: ClassVar[str] = "volumes"
 
     anonymous: tuple[BlockProtocol, ...] = ()
-    """The protocols that need no authentication. For trusted networks."""
+    """The block protocols that clients may use without authentication. Use this only on trusted networks."""
     tls: PeerTlsSettings | None = None
     chap: tuple[ChapAccount, ...] = ()
     cache_bytes: Annotated[int, Range(0, 2**50)] = 128 * MIB
-    """The read cache of all volumes at a node."""
+    """The size of the read cache that all volumes at a node share."""
     timeout_s: Seconds = 30.0
-    """How long a request waits for a quorum before it fails."""
+    """The time for which a request to a volume waits for a quorum before it fails."""
     collect_every_s: Seconds = 3600.0
     """The interval between scans for unreferenced extents."""
     trace_file: Path | None = None
-    """For tests on one machine: all nodes append the events of `Volume.tla` to this file."""
+    """A file to which all nodes append the events of `Volume.tla`. This is meant for tests on one machine."""
 
     def check_cluster(self, source: Source, settings: Settings) -> None:
         """Check that clients can authenticate for each protocol that some node serves."""

@@ -25,14 +25,17 @@ Pieces = list[DeltaPiece]
 
 
 class Format(StrEnum):
-    """The format of an image. It is never guessed: a guest can make its raw disk look like any other."""
+    """The format of a disk image file. It is never guessed, since a guest can make a raw disk look like any format."""
 
     RAW = "raw"
     QCOW2 = "qcow2"
 
 
 def download(session: Session, path: str, since: str | None = None) -> Iterator[Pieces]:
-    """The content of the snapshot with this path in the admin API, or its difference from another one."""
+    """Yield a snapshot's content in pages of pieces, read through the admin API at the snapshot's URL `path`.
+
+    If `since` names another snapshot, only the differences from that snapshot are yielded.
+    """
     start: int | None = 0
     with progress("reading") as shown:
         while start is not None:
@@ -44,7 +47,10 @@ def download(session: Session, path: str, since: str | None = None) -> Iterator[
 
 
 def upload(session: Session, volume: str, size_bytes: int, deltas: Iterable[Pieces]) -> Any:
-    """Create a volume with this content, and return its description."""
+    """Create a volume through the admin API, write the deltas to it, and return the API's description of it.
+
+    The size is rounded up to whole sectors. If a write fails, CommandError is raised and the incomplete volume remains.
+    """
     session.admin("PUT", f"/volumes/{volume}", size_bytes=size_bytes + -size_bytes % SECTOR_BYTES)
     try:
         with progress("writing") as shown:
@@ -58,7 +64,7 @@ def upload(session: Session, volume: str, size_bytes: int, deltas: Iterable[Piec
 
 
 def pieces_of(image: BinaryIO) -> Iterator[Pieces]:
-    """The blocks of a raw image that are not zeros."""
+    """Read a raw disk image, and yield its non-zero blocks in lists of pieces that each fit into one request."""
     start = image.seek(0)
     while content := image.read(CONTENT_BYTES_MAX):
         content += bytes(-len(content) % SECTOR_BYTES)
@@ -73,7 +79,7 @@ def pieces_of(image: BinaryIO) -> Iterator[Pieces]:
 
 @contextmanager
 def read_image(file: Path, kind: Format) -> Iterator[BinaryIO]:
-    """Open an image as a raw one."""
+    """Open a disk image for reading as raw bytes. A qcow2 image is first converted to a temporary file by qemu-img."""
     with tempfile.TemporaryDirectory() as scratch:
         raw = file if kind is Format.RAW else _convert(file, kind, Path(scratch), Format.RAW)
         with raw.open("rb") as image:
@@ -81,7 +87,10 @@ def read_image(file: Path, kind: Format) -> Iterator[BinaryIO]:
 
 
 def write_image(file: Path, kind: Format, size_bytes: int, deltas: Iterable[Pieces]) -> None:
-    """Write a sparse image, which gets its name once it is complete."""
+    """Write a volume's pieces to a new sparse image file, which appears under its name only when it is complete.
+
+    Raises CommandError if the file exists already, or the conversion to qcow2 fails.
+    """
     if file.exists():
         raise CommandError(f"{file} exists; name a new file")
     with tempfile.TemporaryDirectory(dir=file.parent) as scratch:
@@ -107,7 +116,10 @@ def _convert(source: Path, kind: Format, directory: Path, wanted: Format) -> Pat
 
 
 class Manifest(msgspec.Struct, frozen=True):
-    """A backup: the SHA-256 of each delta that leads to the snapshot from that called `since`, or else from zeros."""
+    """The description of one snapshot's backup. `deltas` lists the SHA-256 of each stored delta, in order.
+
+    The deltas apply to the backup named `since`, or to an empty volume if that is None.
+    """
 
     created_ms: int
     size_bytes: int
@@ -116,7 +128,11 @@ class Manifest(msgspec.Struct, frozen=True):
 
 
 class Backups:
-    """The backups of one volume at `s3://BUCKET/PREFIX`: for each snapshot, its deltas and then its manifest."""
+    """The full and incremental backups of one volume's snapshots, stored at the URL `s3://BUCKET/PREFIX`.
+
+    Each backup consists of deltas and a manifest, which is written last. `profile` is the AWS profile of another S3
+    store, or None to use the session's endpoint.
+    """
 
     def __init__(self, session: Session, url: str, profile: str | None) -> None:
         self._bucket, _, self._prefix = url.removeprefix("s3://").rstrip("/").partition("/")
@@ -127,7 +143,15 @@ class Backups:
         self._s3 = session.client("s3")
 
     def store(self, snapshot: Any, since: Any | None, deltas: Iterable[Pieces]) -> int:
-        """Back a snapshot up, as the admin API describes it. Returns the number of bytes stored."""
+        """Upload a snapshot's deltas and then its manifest, and return the total size of the deltas in bytes.
+
+        Args:
+            snapshot: The admin API's description of the snapshot.
+            since: The description of the snapshot on which the deltas build, or None for a full backup.
+
+        Raises:
+            CommandError: The backup of `since` is missing, incomplete, or of another snapshot with the same name.
+        """
         if since is not None and self._manifest(since["name"]).created_ms != since["created_ms"]:
             raise CommandError(f"the backup {since['name']} is of another snapshot with that name; omit --since")
         if since is not None:
@@ -143,13 +167,16 @@ class Backups:
         return stored_bytes
 
     def load(self, name: str) -> tuple[int, Iterator[Pieces]]:
-        """The size that restoring a snapshot needs, and all deltas that lead to it."""
+        """Return the volume size in bytes that restoring the backup `name` needs, and the deltas to apply in order.
+
+        The deltas include those of the backups on which it builds. Raises CommandError if data is missing or damaged.
+        """
         chain = self._chain(name)
         deltas = (self._delta(each, digest) for each in reversed(chain) for digest in chain[each].deltas)
         return max(each.size_bytes for each in chain.values()), deltas
 
     def _require_complete(self, name: str) -> None:
-        """Raises CommandError unless all deltas that a backup needs are there. Their bytes are not read."""
+        """Raise CommandError unless all deltas that a backup needs exist. Their content is not read."""
         for each, manifest in self._chain(name).items():
             for place in (self._place(each, digest) for digest in manifest.deltas):
                 try:
@@ -158,7 +185,7 @@ class Backups:
                     raise CommandError(f"the backup {name} needs {place['Key']}: {error}; omit --since") from None
 
     def _chain(self, name: str) -> dict[str, Manifest]:
-        """The manifests of a backup and of those that it builds on, newest first."""
+        """Return the manifests of a backup and of the backups on which it builds, by name, newest first."""
         chain = {name: (manifest := self._manifest(name))}
         while (since := manifest.since) is not None:
             if since in chain:

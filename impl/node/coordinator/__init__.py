@@ -1,1 +1,1 @@
-"""One client request from start to end: its coordinator, its quorum reads, and its lists."""
+"""The components that execute client requests across replicas: writes, quorum reads and lists."""

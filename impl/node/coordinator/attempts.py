@@ -1,10 +1,10 @@
-"""The bookkeeping of attempts: whose turn it is, the promises held for the next one, and the wait for a quorum.
+"""A coordinator's bookkeeping: per-path queues, promises kept for the next write, and the wait for a quorum.
 
 Each path has a queue, so that a node makes one attempt at a time and does not compete with itself over ballots.
 
-Once a quorum has responded but disagrees, only the remaining replicas can decide. One of them may hang, so they have
-`last_s`, less the time for which they have been silent already. A node that hangs therefore delays the requests of a
-path once, and not at each attempt.
+Once a quorum has responded but disagrees, only the remaining replicas can decide. One of them may hang, so the
+coordinator waits only for `Timing.last_s`, minus the time for which the replica has been silent already. A node that
+hangs therefore delays the requests of a path once, and not at each attempt.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ from impl.protocol.proposer import Lease
 
 
 class AttemptQueues:
-    """The queues, one for each path: first come, first served, and bounded."""
+    """A lock for each path, with a bounded first-in, first-out queue of waiting requests."""
 
     def __init__(self, advanced: AdvancedSettings) -> None:
         self._advanced = advanced
@@ -30,7 +30,10 @@ class AttemptQueues:
         self.waits = 0
 
     async def take(self, path: str) -> None:
-        """Wait in the path's queue; raises Overloaded if it is full. Pair with `give_back`."""
+        """Wait for the lock of a path and acquire it. The caller must release it with `give_back`.
+
+        Raises Overloaded if `advanced.path_queue_max` requests are already waiting.
+        """
         queue = self._waiting.get(path)
         if queue is None:
             self._waiting[path] = deque()
@@ -48,7 +51,7 @@ class AttemptQueues:
             raise
 
     def give_back(self, path: str) -> None:
-        """Let the next request in the queue proceed."""
+        """Release the lock of a path, so that the next request in its queue can proceed."""
         queue = self._waiting[path]
         while queue:
             turn = queue.popleft()
@@ -59,7 +62,11 @@ class AttemptQueues:
 
 
 class AttemptMetrics(Collector):
-    """Counts a coordinator's `rounds`, by the class of their message, and the attempts that it `lost`."""
+    """The Prometheus counters of a coordinator.
+
+    `rounds` counts the rounds of requests to replicas, by message class. `lost` counts the attempts that did not get a
+    quorum.
+    """
 
     def __init__(self, queues: AttemptQueues) -> None:
         self.rounds = Counter[type]()
@@ -67,16 +74,17 @@ class AttemptMetrics(Collector):
         self._queues = queues
 
     def collect(self) -> Iterator[Metric]:
-        """The metric families, for Prometheus."""
+        """Yield the counts of quorum rounds, lost attempts, and waits in the queue of a path."""
         yield metrics.QUORUM_ROUNDS.by({(kind.__name__.lower(),): count for kind, count in self.rounds.items()})
         yield metrics.QUORUM_LOST.of(self.lost)
         yield metrics.PATH_WAITS.of(self._queues.waits)
 
 
 class Leases:
-    """This node's fast paths, bounded in number and bytes; the least recently used are dropped.
+    """A cache of the promises that let this node skip the prepare phase of its next write to a path.
 
-    Losing one costs a round trip, nothing else.
+    The cache is bounded in entries and in bytes, and drops the least recently used lease first. Losing a lease costs
+    only one round trip. These leases are unrelated to read leases.
     """
 
     def __init__(self, advanced: AdvancedSettings) -> None:
@@ -85,12 +93,14 @@ class Leases:
         self._size_bytes = 0
 
     def take(self, path: str) -> Lease | None:
+        """Remove and return the lease of a path, or return None if there is none."""
         lease = self._leases.pop(path, None)
         if lease is not None:
             self._size_bytes -= _size_bytes(lease)
         return lease
 
     def keep(self, path: str, lease: Lease | None) -> None:
+        """Store a lease in place of the path's earlier one. Do nothing if `lease` is None."""
         if lease is None:
             return
         self.take(path)
@@ -107,10 +117,20 @@ def _size_bytes(lease: Lease) -> int:
 
 
 class QuorumWait:
-    """The responses of `nodes` to one request; `decided` waits for the decision: did a quorum agree?"""
+    """A time-limited wait for the responses of replicas to decide whether a quorum agrees.
+
+    Pass each response to `count`, and await `decided` for the result.
+    """
 
     def __init__(self, peers: Peers, nodes: Iterable[str], quorum: int, last_s: float, responded: int = 0) -> None:
-        """`responded` is the number of replicas that have answered beforehand."""
+        """Begin to wait for the responses to one request.
+
+        Args:
+            nodes: The replicas to which the request is sent.
+            quorum: The number of responses after which `last_s` applies.
+            last_s: The longest wait for the remaining replicas, once a quorum has responded without a decision.
+            responded: The number of replicas that have already responded.
+        """
         self._peers = peers
         self._waiting = set(nodes)
         self._quorum = quorum
@@ -121,7 +141,12 @@ class QuorumWait:
         self._decision: asyncio.Future[bool] = self._loop.create_future()
 
     def count(self, node: str, *, has_responded: bool, agreed: bool | None) -> None:
-        """Count a node's response or failure; `agreed` is the decision if this decides it, else None."""
+        """Record the response or the failure of one node.
+
+        Args:
+            has_responded: False if the request to the node failed.
+            agreed: Whether a quorum agrees, or None if the responses so far do not decide that.
+        """
         self._waiting.discard(node)
         self._responded += has_responded  # a node that is down has not disagreed
         if self._decision.done():
@@ -132,7 +157,10 @@ class QuorumWait:
             self._give_up_after(self._left_s())
 
     async def decided(self, seconds: float) -> bool:
-        """Wait for the decision, for up to `seconds`: requests to others time out, but not those to our own disk."""
+        """Wait for up to `seconds`, and return whether a quorum agreed. Return False on a timeout.
+
+        The limit is needed because requests to this node's own disk have no timeout, unlike those to other nodes.
+        """
         if not self._decision.done():
             self._give_up_after(seconds)
         try:
@@ -142,7 +170,7 @@ class QuorumWait:
                 timer.cancel()
 
     def _left_s(self) -> float:
-        """How long the replicas that could still decide it have left."""
+        """Return how many more seconds to wait for the replicas that have not responded."""
         return max((self._last_s - self._peers.silent_s(node) for node in self._waiting), default=0.0)
 
     def _give_up_after(self, seconds: float) -> None:

@@ -1,7 +1,7 @@
-"""One operation on one path, from the request to a quorum's response. Spec: Prepare, Propose, Claim, Acknowledge.
+"""Executes one operation on one path at a quorum of replicas. Spec: Prepare, Propose, Claim, Acknowledge.
 
 The decisions are in `impl/protocol/proposer.py`; this module sends, waits and retries. Any node may coordinate any
-path. If two do so concurrently, the higher ballot wins, and the other backs off.
+path. If two nodes do so concurrently, the higher ballot wins, and the other node backs off.
 """
 
 import copy
@@ -58,11 +58,17 @@ Came = TypeVar("Came")
 
 
 class Chosen(msgspec.Struct, frozen=True):
-    """The result of an operation that a write quorum accepted. `found` is the head before it.
+    """The result of an operation that a write quorum has accepted.
 
-    `outcome` is what the client gets. It is the result's, with one exception: if an attempt of this operation lost
-    its quorum but another coordinator completed it, the next attempt is a replay, yet this operation made the change.
-    `ballot` is the one at which it was chosen, `event` the trace event that says so, "" without tracing.
+    Attributes:
+        result: The chosen head, and the outcome of the last attempt.
+        outcome: The outcome to report to the client. It equals `result.outcome`, except that "replayed" becomes
+            "applied" if an earlier attempt of this same operation may have made the change. That happens when an
+            attempt loses its quorum, and another coordinator completes it.
+        found: The head to which the change was applied, or None if there was none.
+        committed_replicas: The number of replicas that are known to have accepted the head.
+        ballot: The ballot at which the head was chosen.
+        event: The id of the Acknowledge event, or "" if the path is not traced.
     """
 
     result: Result
@@ -81,7 +87,7 @@ class _Lost(Exception):
 
 
 class _Operation:
-    """The state of one operation across its attempts: its change, its deadline, and what it may have left behind."""
+    """The state of one operation across its attempts, including whether a replica may have accepted one."""
 
     def __init__(self, path: str, slot: int, group: ReplicaSet, change: Change, deadline_s: float) -> None:
         self.path = path
@@ -100,7 +106,7 @@ class _Operation:
 
 
 class Coordinator:
-    """Runs operations on registers."""
+    """The Paxos proposer of a node, which applies changes to the replicated register of any path."""
 
     def __init__(
         self,
@@ -111,7 +117,12 @@ class Coordinator:
         check_unfinished: Callable[[], Awaitable[None]],
         on_deleted: Callable[[str, Ballot], None],
     ) -> None:
-        """`check_unfinished` raises NotReady if a move may have finished. `on_deleted` gets each chosen deletion."""
+        """Create the coordinator of a node.
+
+        Args:
+            check_unfinished: A check that raises NotReady if the current move of slots may have finished.
+            on_deleted: A callback that gets the path and the ballot of each chosen deletion.
+        """
         self._advanced = context.settings.advanced
         self._context = context
         self._id_base = context.settings.site.id_base
@@ -137,7 +148,10 @@ class Coordinator:
 
     @property
     def _leases(self) -> Leases:
-        """The promises held for the fast path. They are replies, too, so a fence voids them."""
+        """The promises that let this node skip a prepare.
+
+        Like all replies, they are dropped when the fence advances.
+        """
         if self._leases_of[0] != self._fence.epoch:
             self._leases_of = (self._fence.epoch, Leases(self._advanced))
         return self._leases_of[1]
@@ -149,15 +163,26 @@ class Coordinator:
         absent_until_s: float = math.inf,
         confirm: Callable[[], Awaitable[None]] | None = None,
     ) -> Chosen:
-        """Retry until a quorum has chosen, or the deadline has passed.
+        """Apply a change to the register of a path, and return the result once a write quorum has accepted it.
 
-        Raises NoQuorum if certainly nothing was written, OutcomeUnknown if it may have been, DiskFull if replicas
-        refused for lack of space, Overloaded if too many requests wait for this path, NotReady while this node must not
-        coordinate. Raises LookupExpired if it finds the path without a head after `absent_until_s` (Lookup.tla),
-        and VersionNotLoaded.
+        Attempts are repeated with backoff for up to `limits.request_s`. A condition that does not hold is reported in
+        the outcome, and raises no error.
 
-        If the register may have been forgotten, `confirm` is awaited between the promises and the proposal, and may
-        raise. So the change takes effect only if nothing was written here since `confirm` began.
+        Args:
+            change: The change. READ has the current head chosen again.
+            absent_until_s: The monotonic time until which the caller's lookup of the path at its origin is valid.
+            confirm: A check that is awaited between the promises and the proposal if the register may have been
+                forgotten, and that raises an exception to cancel the change. The change then takes effect only if
+                nothing was written to the path since the check began.
+
+        Raises:
+            NoQuorum: Too few replicas agreed in time, and certainly nothing was written.
+            OutcomeUnknown: The write may or may not have taken effect.
+            DiskFull: Replicas refused the change for lack of space.
+            Overloaded: Too many requests are waiting for this path, or the object was evicted during the write.
+            NotReady: This node must not coordinate now.
+            LookupExpired: The path has no head, and `absent_until_s` has passed (Lookup.tla).
+            VersionNotLoaded: The change needs a version that has left the head. Load that version, and try again.
         """
         slot, group = self._locate(path)
         reason = self._context.not_ready(slot)
@@ -181,15 +206,24 @@ class Coordinator:
             self._queues.give_back(path)
 
     async def rejoin(self, path: str) -> bool:
-        """Recover a register that this replica lost, with its disk or alone; False if it is here (spec: Rejoin).
+        """Recover from other replicas a register that this node lost with a disk or by corruption (spec: Rejoin).
 
-        Raises NoQuorum, NotReady if a part cannot be fetched that may still exist, ChecksumMismatch if no other has a
-        replica.
+        Returns:
+            True if the register was recovered, and False if this node already has it.
+
+        Raises:
+            NoQuorum: Too few other replicas responded in time.
+            NotReady: A part that may still exist cannot be fetched, or the slot has moved away.
+            ChecksumMismatch: This node is the only replica, so the register cannot be recovered.
         """
         return await self._in_turn(path, self._rejoin)
 
     async def receive(self, path: str) -> Head | None:
-        """Have a path's head chosen again, and accepted here, as its slot moves to this node. Raises AmberioError."""
+        """Copy the head of a path whose slot is moving to this node, by having that head chosen again.
+
+        Return the head, or None if there is none, once this node's replica has accepted it. Raises AmberioError if
+        there is no quorum, or if the head cannot be stored here in time.
+        """
         return await self._in_turn(path, self._receive)
 
     async def _in_turn(self, path: str, attempt: Callable[[_Operation], Awaitable[Came]]) -> Came:
@@ -294,9 +328,13 @@ class Coordinator:
         return await self._propose(operation, ballot, await self._prepare(operation, ballot))
 
     async def _own(self, operation: _Operation) -> Register:
-        """This node's register. If its disk has failed, the node coordinates as one that is no replica.
+        """Return this node's own register of the operation's path.
 
-        Raises RegisterLost; DiskFailed if the other replicas are no quorum.
+        If the register's disk has failed, the node coordinates as if it were not a replica.
+
+        Raises:
+            RegisterLost: The register is corrupt.
+            DiskFailed: The disk has failed, and the other replicas are too few for a quorum.
         """
         try:
             return await self._registers.read(operation.path)
@@ -306,9 +344,10 @@ class Coordinator:
         return await self._registers.read_or_bypass(operation.path)
 
     async def _may_use(self, operation: _Operation, lease: Lease, own: Register) -> bool:
-        """May the lease still be valid? Without a replica of its own, this node asks those that promised it.
+        """Return whether the promises of a lease may still be valid, so that the prepare can be skipped.
 
-        That takes a round trip, as a prepare does, but no commit.
+        If this node is not a replica, it asks the replicas that made the promises. That takes a round trip, as a
+        prepare does, but no commit.
         """
         if self._context.is_replica(operation.slot):
             return still_holds(lease, own.promised)
@@ -328,7 +367,11 @@ class Coordinator:
         return await deciding.decided(max(0.0, operation.deadline_s - self._clock.monotonic_s()))
 
     async def _prepare(self, operation: _Operation, ballot: Ballot, is_lost: bool = False) -> dict[str, State]:
-        """The states of a read quorum that has promised this ballot; of enough others if our own register is lost."""
+        """Get the promises of a read quorum for a ballot, and return the states of those replicas by node.
+
+        If `is_lost` is true, this node has lost its own register, and enough other replicas must promise instead.
+        Raises _Lost if too few do.
+        """
         group, nodes = operation.group, operation.group.nodes
         if is_lost and is_sole_receiver(group, self._node_id):
             group, nodes = group.source, group.source.nodes
@@ -379,14 +422,18 @@ class Coordinator:
         return await self._accept(operation, proposal, tally, event, operation.group.nodes)
 
     async def _supersede(self, operation: _Operation, ballot: Ballot, states: dict[str, State]) -> None:
-        """Have a head without this operation chosen, so that its earlier attempts have certainly failed."""
+        """Have the current head chosen again unchanged, so that no earlier attempt can still take effect."""
         reading = copy.copy(operation)
         reading.change, reading.sent_at_generation, reading.confirm = READ, None, None
         await self._propose(reading, ballot, states)
         operation.sent_at_generation = None
 
     async def _claim(self, operation: _Operation) -> Chosen | None:
-        """Propose at the register's lowest ballot; None if our own replica has promised, or lacks parts or space."""
+        """Make the first proposal of a register, at its lowest ballot and without a prepare (spec: Claim).
+
+        Return None if the caller must prepare instead, for example because this node's replica has already made a
+        promise, or lacks parts or disk space.
+        """
         if not operation.group.is_claimable:
             return None
         ballot = Ballot(0, self._node_id)
@@ -476,12 +523,15 @@ class Coordinator:
             raise _Lost(NO_BALLOT)
 
     def _check_epoch(self, operation: _Operation) -> None:
-        """An attempt belongs to one epoch of the membership: it sends nothing in a later one."""
+        """Raise _Lost if the membership has changed, because an attempt must send nothing in a later epoch."""
         if operation.epoch != self._topology.epoch:
             raise _Lost(NO_BALLOT)
 
     async def _ask(self, operation: _Operation, request: Request, tally: Tally, nodes: tuple[str, ...]) -> bool:
-        """Send to each of `nodes`, which may include this one, and count responses; True if enough took the step."""
+        """Send a prepare or an accept to `nodes`, and return whether enough of them promised or accepted.
+
+        The responses are added to `tally`. The nodes may include this one.
+        """
         self._check_epoch(operation)
         self.metrics.rounds[type(request)] += 1
         # our own replica may have taken the step already, and may suffice
@@ -524,7 +574,10 @@ def _failed(operation: _Operation) -> AmberioError:
 
 
 def _lost(operation: _Operation, tally: Tally) -> _Lost:
-    """Too few replicas took a step. If full disks are the reason, note it, as a retry would fail in the same way."""
+    """Return the exception for an attempt that did not get a quorum.
+
+    If full disks are the reason, record that in `operation`, because a retry would fail in the same way.
+    """
     full = sum(isinstance(failure, Failure) and failure.reason == "disk_full" for failure in tally.failures.values())
     operation.full_disks = full if len(operation.group.nodes) - full < tally.needed else 0
     if operation.group.sides and operation.group.is_quorum(set(operation.group.nodes).difference(tally.failures)):

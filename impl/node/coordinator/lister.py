@@ -1,21 +1,23 @@
 """Lists paths: asks every node for its part of the range in one round trip, and merges the responses path by path.
 
-A path is listed as a quorum of its replicas reports it. If they disagree, it is read like any other path. So a list
-shows every write acknowledged before it began. A page is traced as it was answered (`node.py`).
+A path is listed as a quorum of its replicas reports it. If they disagree, an ordinary quorum read decides. A list
+therefore shows every write that was acknowledged before the list began. The page that the client gets is traced by
+`RegisterStore.trace_list`.
 
-A node that holds every slot reads the heads from its own disk, and asks the others only for ballots: one ballot has one
-head. A digest of the page would be shorter, but one concurrent write would invalidate it for all paths.
-Instead, the ballots stay packed as the engine read them, and are decoded only if their bytes differ (`objects`).
-For S3's lists, summaries stand in for the heads, at every node (impl/base/summary.py).
+A node that holds every slot reads the heads from its own disk, and asks the other nodes only for ballots, because a
+ballot identifies one head. A digest of the page would be shorter, but one concurrent write would invalidate it for all
+paths. Instead, the ballots stay packed as the engine read them, and are decoded only if their bytes differ
+(`Lister.objects`). For the lists of S3, every node reads summaries instead of heads (impl/base/summary.py).
 
-In a larger cluster, no two nodes have the same rows. Each sends a line of summary and ballot for each object, and equal
-lines are counted without being decoded. Only the paths that lack a quorum of equal lines are merged one by one.
+In a larger cluster, no two nodes have the same rows. Each node sends one line for each object, with its summary and its
+ballot, and equal lines are counted without being decoded. Only the paths that lack a quorum of equal lines are merged
+one by one.
 
-A bucket may have many more deleted paths than objects. An index skips deletions that are known to be on a write quorum
-(`deletions.py`). Of other deletions, replicas report only the ballots, and one that a quorum reports alike is chosen.
-If a replica does not report a path that others do, it has a deletion or nothing there, and is asked which. If nobody
-reports a path, nothing but a deletion can have been chosen: some node that answered would have it
-(spec/register/Lists.tla).
+A bucket may have many more deleted paths than objects, so an index skips the deletions that are known to be on a write
+quorum (`deletions.py`). For other deletions, replicas report only the ballots. A deletion that a quorum reports with
+the same ballot is chosen. If a replica omits a path that others report, it has either a deletion or nothing there, and
+is asked which. If no node reports a path, only a deletion can have been chosen, because any chosen object is on one of
+the nodes that responded (spec/register/Lists.tla).
 """
 
 import asyncio
@@ -43,13 +45,13 @@ from impl.storage.listing import decode_lines, registers_of, summaries, summary_
 from impl.storage.register_cache import content_bytes
 
 _SYSTEM_END = SYSTEM_START + "\U0010ffff"
-"""Above all system paths, and below all other paths that are above one of them."""
+"""A string that sorts directly after all system paths, so that a list can skip them."""
 OWN_DISK_S: Final = 0.5
-"""How long to wait for this node's own heads once a quorum of others has answered."""
+"""The time to wait for this node's own heads once a quorum of other nodes has responded to a scan."""
 PAGE_BYTES_MAX: Final = 4 * 1024 * 1024
-"""A page ends early once its heads have this size, as each can have megabytes."""
+"""The total size of heads above which a page ends early. A single head can have megabytes."""
 DEVIATIONS: Final = 4
-"""By how many standard deviations a node is asked for more than its share of a page."""
+"""The margin, in standard deviations, by which a node is asked for more than its expected share of a page."""
 
 
 def is_listed(head: Head, include_deleted: bool, with_older: bool) -> bool:
@@ -58,28 +60,32 @@ def is_listed(head: Head, include_deleted: bool, with_older: bool) -> bool:
 
 
 def listed_bytes(head: Head) -> int:
-    """The memory that a head takes in a page."""
+    """Return an estimate of the memory that a head and its versions take in a page of a list."""
     return sum(map(content_bytes, head.versions))
 
 
 def summarised(page: Listing) -> ObjectListing:
-    """The same page; it must have no deleted paths."""
+    """Return a page with each head reduced to the summary that S3 lists show. No path in it may be deleted."""
     return ObjectListing([summary_of(path, head) for path, head in page.items], page.next_after, page.scans)
 
 
 class _Page(msgspec.Struct, frozen=True):
-    """What a node has answered to a scan."""
+    """A scan request, and the rows that one node returned for it."""
 
     scan: wire.Scan
     rows: Rows
 
 
 class _Response(msgspec.Struct, frozen=True):
-    """One node's rows of the range; `until` is its last path if there may be more, else None.
+    """The decoded rows that one node has reported for a range of paths.
 
-    If it `is_complete`, the node has no row for a path that is not reported; otherwise it may also have a deletion
-    there. `deletions` includes those that may not be chosen. `ballots` has what is accepted at each reported path, even
-    if `registers` lacks it, as the node was not asked for heads.
+    Attributes:
+        registers: The registers, by path. A scan leaves this empty if the node was not asked for heads.
+        deletions: The path and the ballot of each reported deletion, which need not be chosen.
+        until: The last path in UTF-8 if the node may have more rows, otherwise None.
+        is_complete: If true, the node has no row for an unreported path. Otherwise it may have a deletion there.
+        event: The id of the node's Scan event, or "" without tracing.
+        ballots: The accepted ballot of each reported path, even if `registers` lacks the path.
     """
 
     registers: dict[str, Register]
@@ -91,7 +97,7 @@ class _Response(msgspec.Struct, frozen=True):
 
 
 class Lister:
-    """Lists paths and their heads for one node."""
+    """Lists the paths of the whole cluster, by merging the rows of a quorum of each slot's replicas."""
 
     def __init__(self, context: NodeContext, reader: Reader) -> None:
         self.advanced = context.settings.advanced
@@ -107,7 +113,7 @@ class Lister:
         self.follow()
 
     def follow(self) -> None:
-        """Take the replica sets of the topology's epoch."""
+        """Recompute which nodes and quorums a list needs. Call this after each change of the membership."""
         topology = self._topology
         self._nodes = tuple(topology.nodes)
         self._replica_sets = set(topology.groups)
@@ -125,15 +131,29 @@ class Lister:
     async def page(
         self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool = False
     ) -> Listing:
-        """Up to `limit` paths that start with `prefix` and follow `after`; raises NoQuorum.
+        """Return up to `limit` paths with their heads, in the order of the paths' UTF-8 bytes.
 
-        System paths are included only if the prefix asks for them. `with_older` includes the older versions of each
-        head, and every path that has versions. That can make a page large, so use a small limit then.
+        The page reflects every write that was acknowledged before the call. A page with large heads may end early, so
+        only a `next_after` of None marks the end of the list.
+
+        Args:
+            prefix: The prefix of the paths. System paths are included only if the prefix is that of a system path.
+            after: The path after which the page begins, or None for the first page.
+            include_deleted: If true, deleted paths are included.
+            with_older: If true, each head includes its older versions, and deleted paths are included if they have
+                versions. Such a page can be large, so use a small limit.
+
+        Raises:
+            NoQuorum: Too few replicas of some slot responded.
         """
         return await self._merge(wire.Scan(prefix, after, limit + 1, with_older, include_deleted))
 
     async def objects(self, prefix: str, limit: int, after: str | None) -> ObjectListing:
-        """As `page` without deleted paths and older versions, and faster where replicas have the same ballots."""
+        """Return the summaries of up to `limit` objects whose paths start with `prefix` and sort after `after`.
+
+        Deleted paths and older versions are left out. The guarantees are those of `page`, but this method is faster
+        where replicas have the same ballots. Raises NoQuorum if too few replicas of some slot respond.
+        """
         scan = wire.Scan(
             prefix, after, limit + 1, False, with_tombstones=False, may_pack=True, with_ballots=self._holds_all
         )
@@ -148,7 +168,7 @@ class Lister:
         return ObjectListing(items[:limit], items[limit - 1].path if len(items) > limit else None, scans)
 
     def _packed_alike(self, pages: dict[str, _Page]) -> list[Summary] | None:
-        """This node's objects, if all responses are packed, and have the same ballots (spec: MayList)."""
+        """Return this node's summaries if all responses have the same packed ballots, else None (spec: MayList)."""
         own = pages[self._node_id].rows.packed if self._node_id in pages else None
         if own is None or len(pages) < self._quorum or not pages.keys() <= self._has_only_own:
             return None
@@ -156,7 +176,11 @@ class Lister:
         return summaries(own) if all(each and each.ballots == own.ballots for each in others) else None
 
     async def _counted(self, pages: dict[str, _Page], count: int) -> list[Summary] | None:
-        """The first `count` objects at least, or all that there are; None if the responses do not reach that far."""
+        """Merge the pages of nodes by counting equal summary lines, and return the objects in path order.
+
+        The result has at least the first `count` objects, or all objects if there are fewer. It is None if the
+        responses do not reach that far.
+        """
         shown = {node: summary_lines(page.rows) for node, page in pages.items()}
         votes = Counter(chain.from_iterable(shown.values()))
         objects = decode_lines(votes)
@@ -178,7 +202,10 @@ class Lister:
         return sorted(items, key=attrgetter("path")) if until is None or len(items) >= count else None
 
     async def _merge(self, scan: wire.Scan, first: tuple[int, dict[str, _Page]] | None = None) -> Listing:
-        """A page of one path less than the scan asks for. `first` has answers to it, and their reply epoch."""
+        """Scan and merge repeatedly, and return a page of up to `scan.limit - 1` paths.
+
+        If the caller has already run the scan, `first` is the fence epoch in which it did so, and the pages by node.
+        """
         prefix, after, limit = scan.prefix, scan.after, scan.limit - 1
         with_older, include_deleted = scan.with_older, scan.with_tombstones
         with_system = prefix.startswith(SYSTEM_START)
@@ -214,7 +241,7 @@ class Lister:
     async def _heads(
         self, responses: dict[str, _Response], horizon: bytes | None, *, without_system: bool = False
     ) -> list[tuple[str, Head | None]]:
-        """The heads of the reported paths up to `horizon`, in order; without those whose deletion is chosen."""
+        """Return the reported paths up to `horizon` with their heads, in order, omitting agreed deletions."""
         deleted = await self._take_deletions(responses, horizon)
         # dictionaries keep the order, which makes sorting cheap; that of code points is that of UTF-8 bytes
         reported = dict.fromkeys(chain.from_iterable((*each.ballots, *each.registers) for each in responses.values()))
@@ -226,15 +253,17 @@ class Lister:
         return await self._resolve(paths, responses)
 
     async def has_here(self, prefix: str) -> bool:
-        """Does this node itself have a path that starts with `prefix`? No other node is asked."""
+        """Return whether this node's own disks have a path that starts with `prefix`. No other node is asked."""
         rows = await self._queries.scan(prefix, None, 1, with_tombstones=False)
         return bool(rows.registers)
 
     async def _scan(self, scan: wire.Scan, *, by_share: bool) -> dict[str, _Page]:
-        """The rows of enough nodes to include both quorums of every slot.
+        """Send a scan to all nodes, and return their pages once they include both quorums of every slot.
 
-        `by_share`: each is asked only for its likely part of the page. That is wrong for a node with rows of slots that
-        it has lost, so only the first scan of a page does so.
+        If `by_share` is true, each node is asked only for its likely share of the page. That estimate is too low for a
+        node that still has rows of slots that have moved away, so only the first scan of a page uses it.
+
+        Raises NoQuorum if too few nodes respond.
         """
         brief = msgspec.structs.replace(scan, with_heads=scan.with_tombstones or not self._holds_all)
         own = asyncio.create_task(self._scan_at(self._node_id, scan, by_share))
@@ -262,7 +291,10 @@ class Lister:
         raise NoQuorum(f"{who} of the nodes answered the list: {'; '.join(reasons)}")
 
     async def _late(self, own: asyncio.Task[tuple[str, _Page | AmberioError]]) -> dict[str, _Page]:
-        """This node's own response, unless its disk fails or hangs. Then the others are asked for their heads."""
+        """Wait briefly for this node's own scan, and return its page under this node's id.
+
+        The result is empty if the disk fails or hangs. The merge then asks the other nodes for their heads.
+        """
         await asyncio.wait((own,), timeout=OWN_DISK_S)
         response = own.result()[1] if own.done() else None
         return {self._node_id: response} if isinstance(response, _Page) else {}
@@ -289,22 +321,25 @@ class Lister:
         return _Response(registers, rows.deletions, until, scan.with_tombstones, rows.event, ballots)
 
     def _held_by(self, node: str, rows: Rows) -> Rows:
-        """The rows without those of slots that have moved away from the node."""
+        """Return the rows of the slots that a node still holds, omitting slots that have moved away from it."""
         registers = [row for row in rows.registers if node in self._locate(row[0])[1].nodes]
         deletions = [row for row in rows.deletions if node in self._locate(row[0])[1].nodes]
         return msgspec.structs.replace(rows, registers=registers, deletions=deletions)
 
     def _suffices(self, responses: dict[str, _Page]) -> bool:
-        """Has a quorum of every replica set answered? Many nodes may be missing, if they share none: a whole rack."""
+        """Return whether a quorum of every replica set has responded.
+
+        Many nodes may be missing if they share no replica set, for example a whole rack.
+        """
         if sum(node not in responses for node in self._nodes) <= self._any_may_miss:
             return True  # without checking each of perhaps a thousand sets
         return all(group.is_quorum(responses) for group in self._replica_sets)
 
     async def _take_deletions(self, responses: dict[str, _Response], horizon: bytes | None) -> set[str]:
-        """The paths whose deletion is chosen, as a quorum reports it alike.
+        """Return the paths whose deletion is chosen, because a quorum reports it with the same ballot.
 
-        Other deletions are added to the registers, to be resolved like any disagreement. A node that did not report a
-        deletion that others did may have skipped it, and is asked whether it has the same.
+        Other deletions are added to the registers of the responses, to be resolved like any disagreement. A node that
+        did not report a deletion may have skipped it, and is asked whether it has that deletion.
         """
         reports = Counter(
             deletion
@@ -324,7 +359,7 @@ class Lister:
         return chosen
 
     async def _having(self, node: str, deletions: list[tuple[str, Ballot]]) -> list[tuple[str, Ballot]]:
-        """Those of the deletions that a node has accepted, in slots that it still holds."""
+        """Return the deletions that a node has accepted in slots that it still holds, or [] if it cannot be asked."""
         if node not in self._has_only_own:
             deletions = [row for row in deletions if node in self._locate(row[0])[1].nodes]
         try:
@@ -350,7 +385,7 @@ class Lister:
         return [(path, heads[path]) for path in paths if path in heads]
 
     def _agree(self, paths: list[str], responses: dict[str, _Response], heads: dict[str, Head | None]) -> list[str]:
-        """Put into `heads` what a quorum of a path's replicas agrees on; returns the paths without agreement."""
+        """Add to `heads` each path on whose head a quorum agrees, and return the other paths."""
         unresolved = []
         for path in paths:
             agreed, head = _agreed(self._locate(path)[1], path, responses)
@@ -361,9 +396,9 @@ class Lister:
         return unresolved
 
     async def _fill_in(self, paths: list[str], responses: dict[str, _Response], nodes: Collection[str]) -> None:
-        """Ask those of the nodes that have not reported some of these paths what they have there.
+        """Ask replicas for their registers of the paths that they have not reported, and add those to `responses`.
 
-        Nodes that fail are not counted.
+        A node that fails contributes nothing.
         """
         for node in nodes:
             responses.setdefault(node, _Response({}, [], None, is_complete=False))
@@ -390,25 +425,27 @@ class Lister:
 
 
 def _likely_most(paths: int, share: float) -> int:
-    """How many of these paths a node with this share of the slots has at most, in all but rare cases.
+    """Return a likely upper bound on how many out of `paths` paths are on a node with this share of the slots.
 
-    Paths are hashed to slots, so the number is binomial. If there are more, the page takes another round trip.
+    Paths are hashed to slots, so the number is binomial. In the rare case that the node has more, the page takes
+    another round trip.
     """
     mean = paths * share
     return min(paths, ceil(mean + DEVIATIONS * (sqrt(mean) + 1)))
 
 
 def _rest_of(page: _Page, lines: Iterable[bytes], agreed: Container[str]) -> _Page:
-    """A page without the paths that are `agreed`. If it is packed, `lines` are those of its lines to keep."""
+    """Return a page without the paths in `agreed`. Of a packed page, only the given `lines` are kept."""
     registers = [row for row in page.rows.registers if row[0] not in agreed] + registers_of(lines)
     deletions = [row for row in page.rows.deletions if row[0] not in agreed]
     return _Page(page.scan, Rows(registers, has_more=False, deletions=deletions))
 
 
 def _alike(responses: Collection[_Response], quorum: int) -> dict[str, Head | None]:
-    """The objects that a quorum reports at one ballot, if a response has their heads (spec: MayList).
+    """Return, by path, the heads of the objects that a quorum reports at one ballot (spec: MayList).
 
-    Only the responses of its replicas have a path. This is what `_agreed` would find, at a fraction of its cost.
+    An object is omitted if no response has its head. Counting equal ballots is enough, because only the replicas of a
+    path report it. `_agreed` would find the same heads at a much higher cost.
     """
     first = max(responses, key=lambda response: len(response.registers))
     found: Iterable[tuple[str, Register]]

@@ -1,4 +1,4 @@
-"""Reports what the change function has decided about a locked version: to the trace, and to the client."""
+"""Builds the trace event and the client's error for a change that was checked against an S3 object lock."""
 
 from datetime import UTC, datetime
 
@@ -10,7 +10,7 @@ from impl.protocol.retention import NO_LOCK, ObjectLock, lock_of
 
 
 def guard_event(path: str, change: Write, result: Result) -> events.Guard:
-    """The event of a change that was checked against a lock."""
+    """Return the Guard trace event, which records whether an object lock allowed a change."""
     wanted = lock_of(change.attributes) if isinstance(change, Amend | Rewrite) else NO_LOCK
     return events.Guard(
         path=path,
@@ -28,7 +28,11 @@ def guard_event(path: str, change: Write, result: Result) -> events.Guard:
 
 
 def refusal(path: str, change: Write, lock: ObjectLock) -> AmberioError:
-    """The error for a change that this lock forbids. It begins with S3's words, which some clients look for."""
+    """Return the error to raise for a change that an object lock forbids.
+
+    The error is Locked, and its message begins with the words of S3, which some clients look for. It is NoQuorum
+    instead if too few nodes have reported their time to tell whether the retention has ended.
+    """
     start = f"Access Denied because object protected by object lock: this version of {path!r}"
     if lock.hold == "ON" and not isinstance(change, Amend | Rewrite):
         return Locked(f"{start} is under a legal hold")

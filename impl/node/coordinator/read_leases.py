@@ -25,11 +25,11 @@ RENEW_AFTER_S: Final = LEASE_S / 2
 
 
 LeaseReader = Callable[[str], Awaitable[ChosenHead]]
-"""A quorum read that asks for a lease."""
+"""A function that reads the head of a path from a quorum, and asks the replicas for a read lease."""
 
 
 class _Lease(msgspec.Struct):
-    """The result of a read, and the wall clock from before it."""
+    """A head under a read lease, and the wall-clock time at which its read began."""
 
     known: ChosenHead
     began_ms: int
@@ -37,7 +37,10 @@ class _Lease(msgspec.Struct):
 
 
 class ReadLeases(Job):
-    """The leases that this node holds. `released` is emitted before it confirms that it has given one up."""
+    """The read leases that this node holds. Each lets the node read one path from memory for LEASE_S seconds.
+
+    The signal `released` is emitted before the node confirms to a replica that it has given up a lease.
+    """
 
     def __init__(self, clock: Clock, advanced: AdvancedSettings) -> None:
         self._advanced = advanced
@@ -49,7 +52,13 @@ class ReadLeases(Job):
         self._renewals: dict[asyncio.Task[None], None] = {}
 
     async def head(self, path: str, reader: LeaseReader) -> Head | None:
-        """The head of a path; usually the same object while it does not change. Raises NoQuorum."""
+        """Return the head of a path from memory if it is under a read lease, and otherwise by calling `reader`.
+
+        The result is None if the path has no head. While the head does not change, the result is usually the identical
+        Python object. A lease that is half over is renewed in the background.
+
+        Raises NoQuorum if there is no valid lease, and too few replicas respond.
+        """
         lease = self._held.get(path)
         if lease is None or (age_s := self._age_s(lease)) >= LEASE_S:
             return await self._ask(path, reader)
@@ -61,11 +70,14 @@ class ReadLeases(Job):
         return lease.known.head
 
     def holds(self, path: str) -> bool:
-        """Whether `head` would answer from memory now."""
+        """Return whether this node has a valid read lease of the path, so that `head` would need no message."""
         return path in self._held and self._age_s(self._held[path]) < LEASE_S
 
     def held(self, path: str) -> tuple[Head | None, float] | None:
-        """The head under a lease, and for how many more seconds that lasts unless it is released; None without one."""
+        """Return the leased head of a path and the seconds until the lease expires, or None without a lease.
+
+        A replica may recall the lease before it expires.
+        """
         lease = self._held.get(path)
         left_s = 0.0 if lease is None else LEASE_S - self._age_s(lease)
         return (lease.known.head, left_s) if lease is not None and left_s > 0 else None
@@ -83,7 +95,10 @@ class ReadLeases(Job):
         await asyncio.gather(*self._renewals, return_exceptions=True)
 
     def _age_s(self, lease: _Lease) -> float:
-        """By the clock that has advanced more: the monotonic one stands still while a machine is suspended."""
+        """Return the age of a lease by the monotonic clock or the wall clock, whichever has advanced more.
+
+        The wall clock is needed because the monotonic clock stands still while a machine is suspended.
+        """
         return max(self._clock.monotonic_s() - lease.known.began_s, (self._clock.now_ms() - lease.began_ms) / 1000)
 
     async def _ask(self, path: str, reader: LeaseReader) -> Head | None:

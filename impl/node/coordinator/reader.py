@@ -1,6 +1,7 @@
-"""Quorum reads: one round trip and no writes if replicas agree, a full round if a write is half done.
+"""Reads the head of a path from a quorum of its replicas. Spec: Report, Read.
 
-Spec: Report, Read. `ReadTally` in `impl/protocol/proposer.py` makes the decisions.
+If the replicas agree, a read takes one round trip and writes nothing. If a write is half done, the read runs a full
+round of prepare and accept. `ReadTally` in `impl/protocol/proposer.py` makes the decisions.
 """
 
 from collections.abc import Callable
@@ -22,18 +23,28 @@ from impl.protocol.operations import READ
 from impl.protocol.proposer import ReadTally, read_tally
 
 AGAIN_S: Final = (0.005, 0.02)
-"""The delays before asking again if replicas disagree. Usually a write is still on its way to one of them, and arrives.
-A full round would stop it, and force its coordinator to start again."""
+"""The delays before a read asks again if the replicas disagree.
+
+Usually a write is still on its way to one replica, and soon arrives. A full round would abort that write, and force its
+coordinator to start again.
+"""
 
 OnBehind = Callable[[str, str, str, Ballot], None]
-"""Takes a stale replica, the path, a replica that has the chosen head, and its ballot."""
+"""A callback for a stale replica that a read has found.
+
+The arguments are the stale node, the path, a node that has the chosen head, and the ballot of that head.
+"""
 
 
 class ChosenHead(msgspec.Struct, frozen=True):
-    """A head, the ballot at which it was chosen, and the trace event that says so ("" without tracing).
+    """A head that is known to be chosen, together with the evidence for that.
 
-    `began_s` is when the read or write that found it began: no newer head had been chosen by then.
-    `is_granted`: every replica that was counted has granted a read lease.
+    Attributes:
+        head: The head, or None if the path has none.
+        accepted: The ballot at which the head was chosen.
+        event: The id of the trace event that shows the head as chosen, or "" without tracing.
+        began_s: The monotonic time at which the read or write began. No newer head had been chosen by then.
+        is_granted: True if every replica that was counted has granted a read lease.
     """
 
     head: Head | None
@@ -60,11 +71,18 @@ class Reader:
         self._on_behind = on_behind
 
     async def head(self, path: str) -> Head | None:
-        """The head of a path; None if it was never written, or its deletion is forgotten. Raises NoQuorum."""
+        """Return the current head of a path, or None if it was never written or its tombstone was collected.
+
+        Raises NoQuorum if too few replicas respond.
+        """
         return (await self.known(path)).head
 
     async def known(self, path: str, *, with_lease: bool = False) -> ChosenHead:
-        """The head of a path, and how it is known; raises NoQuorum if too few replicas answer."""
+        """Read the current head of a path from a quorum, and return it with its ballot and its trace event.
+
+        If `with_lease` is true, the replicas are also asked for a read lease, and the result says whether they granted
+        it. Raises NoQuorum if too few replicas respond.
+        """
         began_s, holder = self._clock.monotonic_s(), self._node_id if with_lease else ""
         _, group = self._locate(path)
         read = next(self._reads)
@@ -87,7 +105,11 @@ class Reader:
         return ChosenHead(present(whole.head), accepted, event, began_s, is_granted)
 
     async def chosen_again(self, path: str) -> ChosenHead:
-        """Like `known`, but by a full round, which also replaces what only a minority holds."""
+        """Read the head of a path by a full round of prepare and accept, which sends it to all replicas again.
+
+        Unlike an ordinary read, this also supersedes any proposal that only a minority holds. Raises NoQuorum if too
+        few replicas respond.
+        """
         return await self._full_round(path, self._clock.monotonic_s())
 
     async def _full_round(self, path: str, began_s: float) -> ChosenHead:
@@ -95,9 +117,9 @@ class Reader:
         return ChosenHead(present(chosen.result.head), chosen.ballot, chosen.event, began_s)
 
     async def _ask(self, path: str, group: ReplicaSet, read: str, holder: str) -> ReadTally:
-        """Ask all replicas once, and wait until they have decided, or cannot in time.
+        """Ask all replicas once, and return the tally when they have decided, or cannot decide in time.
 
-        If a node lost its disk meanwhile, its vote may be among those counted, and gone: the tally is empty then.
+        The tally is empty if the fence advanced meanwhile, because a counted vote may have been lost with a disk.
         """
         epoch = self._fence.epoch
         tally = read_tally(group)
@@ -123,7 +145,7 @@ class Reader:
     def _report_stale(
         self, path: str, chosen: Ballot, agreeing: dict[str, State], replies: list[tuple[str, Reply | AmberioError]]
     ) -> None:
-        """Report the replicas whose replies are older than what was chosen, or are errors; each reply only once."""
+        """Report each replica that failed or is behind the chosen ballot, and clear `replies` to avoid repeats."""
         for node, reply in replies:
             if not isinstance(reply, State) or reply.accepted < chosen:
                 self._on_behind(node, path, next(iter(agreeing)), chosen)
@@ -146,7 +168,10 @@ class Reader:
         )
 
     async def _whole(self, path: str, accepted: Ballot, agreeing: dict[str, State]) -> State | None:
-        """A report with the inline body, from another replica; None if all have moved on, or do not answer."""
+        """Return the state of an agreeing replica with the head's inline body, fetching the body if there is one.
+
+        Return None if all those replicas have accepted another ballot since, or do not respond.
+        """
         state = next(iter(agreeing.values()))
         head = state.head
         if head is None or head.deleted or head.parts or not 0 < head.size_bytes <= inline_limit_bytes(path):

@@ -18,7 +18,10 @@ POLL_S: Final = 0.05
 
 
 class FileMover:
-    """Its coroutines raise AmberioError and OSError."""
+    """Moves the files of parts and shards to the disks that the node's disk table assigns to them.
+
+    `spend` limits the rate. The methods raise AmberioError or OSError if a disk fails.
+    """
 
     def __init__(self, context: NodeContext, spend: Spend) -> None:
         self._kinds = ((context.parts, context.part_files), (context.shards, context.shard_files))
@@ -26,16 +29,21 @@ class FileMover:
         self._spend = spend
 
     async def await_writes(self) -> None:
-        """Wait for the writes that may have chosen their disks by an earlier table."""
+        """Wait for the file writes now in progress, which may have chosen their disks by an earlier disk table."""
         for _, files in self._kinds:
             earlier = files.writes.copy()
             while not earlier.isdisjoint(files.writes.copy()):
                 await self._clock.sleep(POLL_S)
 
     async def sweep(self, slots: Collection[int] | None, is_interrupted: Callable[[], bool]) -> bool:
-        """Move the files of these slots, or of all; True if all were in place already.
+        """Move each misplaced part and shard to its disk, and return whether all were already in place.
 
-        Raises NotReady at the end if some could not be moved.
+        Args:
+            slots: The slots to check, or None for all slots.
+            is_interrupted: A check before each slot. If it returns True, the sweep stops and returns False.
+
+        Raises:
+            NotReady: Some file could not be moved. All other files are tried first.
         """
         await self.await_writes()
         was_settled, trouble = True, ""
@@ -54,7 +62,7 @@ class FileMover:
         return was_settled
 
     async def has_files(self, directory: DataDirectory) -> bool:
-        """Is a part or a shard left on a disk?"""
+        """Wait for the writes in progress, and return whether any part or shard is left on a disk."""
         await self.await_writes()
         names = await asyncio.to_thread(directory.disk.names_below, directory.path / SLOTS)
         return any(store.is_name(name.rpartition("/")[2]) for name in names for store, _ in self._kinds)
@@ -62,7 +70,7 @@ class FileMover:
     async def _move(
         self, store: PartStore, files: SpreadFiles, file: tuple[int, str], wanted: Collection[DataDirectory]
     ) -> str:
-        """Returns why the file stays where it is, or ""."""
+        """Move a file, given as (slot, name), to the wanted disks. Return the message of an I/O error, or ""."""
         try:
             size_bytes = await asyncio.to_thread(partial(files.settle, *file, wanted, store.fits(file[1])))
         except OSError as error:

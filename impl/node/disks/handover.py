@@ -1,9 +1,10 @@
 """Moves the registers of slots between two databases of a node. Spec: spec/handover/Handover.tla.
 
-The rows are copied while the source serves them, and the target hides them. Then the steps of both disks are held back
-for a moment: the rows that have changed meanwhile are copied again, and a new disk table names the target. Only then
-does the target serve the slots, and the source delete its rows. After a crash, the table says whose rows count, and the
-others are deleted. The node as an acceptor never changes, so a path's trace shows none of this (see trace.py).
+The rows are copied while the source serves them, and the target hides them. Then comes the *flip*: writes to both disks
+are paused for a moment, the rows that have changed meanwhile are copied again, and a new disk table names the target.
+Only then does the target serve the slots, and the source delete its rows. After a crash, the table says which disk's
+rows count, and the other rows are deleted. The node's state as an acceptor never changes, so the trace of a path shows
+none of this (see trace.py).
 """
 
 import asyncio
@@ -24,13 +25,16 @@ from impl.storage.engine import BACKFILLED, PROMISED, Batch, CorruptRow, Corrupt
 from impl.storage.register_cache import content_bytes
 
 ROUNDS_MAX: Final = 8
-"""How often the rows that have changed are copied before the pause, if there are many."""
+"""The maximum number of extra rounds that copy changed rows before writes are paused for a hand-over."""
 Spend = Callable[[int], Awaitable[None]]
-"""Accounts for bytes that were moved, and waits until the rate allows more."""
+"""A rate limiter that takes the number of bytes just moved, and waits until the rate allows more."""
 
 
 class RowMover:
-    """Moves one set of slots at a time. Its coroutines raise AmberioError."""
+    """Moves the register rows of slots from one disk of this node to another, while the node serves them.
+
+    Only one hand-over may run at a time. The methods raise AmberioError if a disk fails or is full.
+    """
 
     def __init__(self, context: NodeContext, spend: Spend) -> None:
         self._page_rows = context.settings.advanced.job_page_rows
@@ -47,7 +51,14 @@ class RowMover:
         context.store.registers.follow(self._on_step)
 
     async def move(self, handover: Handover) -> None:
-        """Hand over these slots. Those with a corrupt row stay, and NotReady says so."""
+        """Copy the rows of some slots to the target disk, and make that disk their owner in the disk table.
+
+        The source keeps its rows, hidden, until `purge` deletes them.
+
+        Raises:
+            NotReady: A row is corrupt, so its slot has stayed on the source while the others have moved. This error is
+                also raised if rows from an earlier attempt cannot be purged yet.
+        """
         source, target = (self._store.disks.by_number[number] for number in handover[:2])
         await self.purge(target)  # rows from an earlier attempt may have been deleted at the source since
         await self._store.records.share(listed_in(self._directories.table))
@@ -70,7 +81,10 @@ class RowMover:
         target.own_slots = None  # all that was copied is its own now
 
     async def purge(self, disk: DataDisk) -> None:
-        """Delete the rows of other disks' slots, and give their space back."""
+        """Delete a disk's rows of the slots that other disks own, and compact its database.
+
+        Raises NotReady while any disk is out of service, because that disk may have a later disk table.
+        """
         if (own := disk.own_slots) is None:
             return
         if not self._directories.is_current or any(each.is_failed for each in self._store.disks.all):
@@ -85,7 +99,7 @@ class RowMover:
             pass
 
     async def close(self) -> None:
-        """Wait for a flip in progress."""
+        """Wait until any change of the slots' owner that is in progress has finished."""
         if self._flipping is not None:
             await asyncio.gather(self._flipping, return_exceptions=True)
 
@@ -133,7 +147,7 @@ class RowMover:
             await self._copy(source, target, paths[first : first + self._page_rows])
 
     async def _copy(self, source: DataDisk, target: DataDisk, paths: Sequence[str]) -> int:
-        """Make the target equal to the source in those of these paths that move; returns the bytes."""
+        """Make the target equal to the source for the paths in moving slots, and return the bytes copied."""
         if not (paths := [path for path in paths if self._slot_of(path) in self._slots]):
             return 0
         found, corrupt = await source.query(partial(_read_intact, paths))
@@ -146,7 +160,7 @@ class RowMover:
         return sum(len(put.path) + (content_bytes(put.register.head) if put.register.head else 0) for put in puts)
 
     async def _paths(self, disk: DataDisk, after: str, *, with_foreign: bool) -> tuple[list[str], str | None]:
-        """The next paths that have a row, and where to continue."""
+        """Return the next page of a disk's paths, and the path after which to continue, which is None at the end."""
         limit = self._page_rows
         rows = await disk.run(
             lambda: disk.in_reader(lambda view: view.page(after, limit, with_bodies=False), with_foreign=with_foreign)
@@ -157,7 +171,7 @@ class RowMover:
         return [row.path for row in rows], rows[-1].path if len(rows) == limit else None
 
     async def _delete(self, disk: DataDisk, paths: Sequence[str]) -> None:
-        """A full disk takes only small commits."""
+        """Delete the rows of these paths, in ever smaller commits if the disk is too full for a large one."""
         try:
             if paths:
                 await disk.commit(lambda _: Batch(gone=paths))
@@ -179,7 +193,7 @@ def _read_intact(paths: Sequence[str], view: View) -> tuple[dict[str, Register],
 
 
 def _taking_over(source: DiskState, slots: frozenset[int], state: DiskState) -> Batch:
-    """What the source records about these slots outside their rows."""
+    """Return the batch that merges the source's floors of these slots, and its counters, into the target's."""
     floors = raised_floors(state.floors, ((slot, floor) for slot, floor in source.floors.items() if slot in slots))
     numbers = {
         PROMISED: max(source.number(PROMISED), state.number(PROMISED)),

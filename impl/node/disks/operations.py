@@ -35,15 +35,26 @@ from impl.storage.multidisk.mirror import Mirror
 from impl.storage.reserve import RESERVE, Reserve
 
 CLOSE_S: Final = 5.0
-"""How long a replacement waits for the calls to the failed disk to end."""
+"""The time for which the replacement of a disk waits for calls to the failed disk to end."""
 _LEFT_OVER: Final = frozenset({LOCK, RESERVE, AUDIT, *OF_THE_NODE})
-"""A node may have left these in an empty directory that it then did not use. Elsewhere, they are somebody's files."""
+"""The names of the files that a node may have left in an empty directory which it then did not use.
+
+In any other directory, files with these names belong to somebody else, and the directory is not empty.
+"""
 
 log = structlog.get_logger(__name__)
 
 
 class DiskOperations(Job):
-    """The operations on one node. They raise InvalidArgument, DiskConflict, NotFinalized, and the errors of disks."""
+    """Executes an operator's requests to add, drain or replace a disk of this node.
+
+    Operations run one at a time, and finish even if their caller is cancelled. An operation returns once the disk table
+    has changed, and the data moves in the background.
+
+    Besides the errors of disks, operations raise InvalidArgument for a bad path or weight, NeverWritten for an unknown
+    disk number, DiskConflict if the change is impossible or unsafe now, and NotFinalized if the cluster version has no
+    disk tables.
+    """
 
     def __init__(self, context: NodeContext, rebalancer: Rebalancer, rejoiner: Rejoiner) -> None:
         self._context = context
@@ -56,7 +67,7 @@ class DiskOperations(Job):
         self._refused: list[str] = []
 
     async def add_configured(self, disks: Sequence[DiskSettings]) -> None:
-        """Add the disks that are new in the configuration. One that is refused becomes a problem of the node."""
+        """Add the disks that are new in the configuration. A refusal is not raised, but reported by `problems`."""
         for disk in disks:
             try:
                 await self.add(str(disk.path.absolute()), disk.weight)
@@ -65,19 +76,46 @@ class DiskOperations(Job):
                 self._refused.append(f"a disk of its configuration is not used: {error}")
 
     async def add(self, path: str, weight: float) -> int:
-        """Add an empty directory, or end the drain of a disk; returns the disk's number."""
+        """Add an empty directory as a new disk, and return the number of the disk.
+
+        Args:
+            path: The absolute path of the directory. If that is a draining disk, its drain is cancelled instead.
+            weight: The disk's share of the data relative to the other disks, above 0.
+
+        Raises:
+            InvalidArgument: The path or the weight is not valid.
+            DiskConflict: The directory is not empty, overlaps another one or cannot be used, or the node already has
+                the maximum number of disks.
+        """
         return await self._run(self._add(path, weight))
 
     async def drain(self, number: int, configured: Collection[Path], *, force: bool) -> None:
-        """Begin to drain a disk. `configured` are the directories that the next start would look at."""
+        """Mark a disk as draining, so that its data moves to the other disks in the background.
+
+        Args:
+            configured: The directories that the node's next start would look at. At least one must remain in use.
+            force: If true, skip the checks that enough space and redundancy remain.
+
+        Raises:
+            NeverWritten: The node has no disk with this number.
+            DiskConflict: The node cannot do without the disk, or cannot read its slots.
+        """
         await self._run(self._drain(number, configured, force))
 
     async def replace(self, number: int, path: str | None) -> None:
-        """Put an empty directory in the place of a disk that is out of service; by default, at the same path."""
+        """Replace a disk that is out of service by an empty directory, and begin to restore its data.
+
+        Args:
+            path: The absolute path of the empty directory, or None for the path of the old disk.
+
+        Raises:
+            NeverWritten: The node has no disk with this number.
+            DiskConflict: The disk is in service, its data cannot be recovered now, or the directory cannot be used.
+        """
         await self._run(self._replace(number, path))
 
     def lacks_disk_of(self, settings: Settings) -> bool:
-        """Do these settings give this node a directory that it neither uses, nor was started with?"""
+        """Return whether `settings` give this node a data directory that it neither uses nor was started with."""
 
         def paths(of: Settings) -> set[Path]:
             return {disk.path.absolute() for node in of.nodes if node.node_id == self._node_id for disk in node.disks}
@@ -86,7 +124,7 @@ class DiskOperations(Job):
         return not paths(settings) <= used | paths(self._context.settings)
 
     def problems(self) -> Iterator[str]:
-        """For the node's report."""
+        """Yield a message for operators about each refused disk, and each problem of rebalancing."""
         yield from self._refused
         yield from self._rebalancer.problems()
 
@@ -95,7 +133,7 @@ class DiskOperations(Job):
         await asyncio.gather(*self._running, return_exceptions=True)
 
     async def _run(self, operation: Coroutine[Any, Any, int]) -> int:
-        """One at a time, and to its end, even if its client leaves."""
+        """Run an operation after all earlier ones, and let it finish even if the caller is cancelled."""
 
         async def run() -> int:
             try:
@@ -151,7 +189,11 @@ class DiskOperations(Job):
         return number
 
     def _checked(self, text: str, replaced: int | None) -> Path:
-        """The path of a directory that may become a disk. Blocks."""
+        """Check that a directory may become a disk, and return its path. This method blocks.
+
+        `replaced` is the number of the disk to be replaced, or None for a new disk. Raises InvalidArgument or
+        DiskConflict if the directory is unsuitable.
+        """
         path = Path(text)
         if not path.is_absolute() or ".." in path.parts or "\0" in text:
             raise InvalidArgument(f"{text[:200]!r} is not an absolute path; name a directory on {self._node_id}")
@@ -184,7 +226,7 @@ class DiskOperations(Job):
         return path
 
     def _claim(self, number: int, path: Path) -> DataDirectory:
-        """Lock a directory, and give it the files that each disk has. Blocks."""
+        """Lock a directory, and create in it the files that every disk has. This method blocks."""
         environment, source = self._context.environment, self._context.first_directory
         unlock, disk = environment.lock(path).release, environment.disk_at(path)
         directory = DataDirectory(number, path, disk, Reserve(path, environment.space_at), unlock=unlock)
@@ -202,7 +244,11 @@ class DiskOperations(Job):
         return directory
 
     async def _join(self, directory: DataDirectory, edit: Edit, first: Batch | None) -> DataDisk | None:
-        """Enter a directory into the table; with a database, if there is a `first` transaction for one."""
+        """Enter a directory into the disk table by applying `edit`, and return its new database.
+
+        `first` is the first transaction of that database. If it is None, no database is created, and the result is
+        None.
+        """
         made: list[DataDisk] = []
 
         def join() -> None:
@@ -260,7 +306,10 @@ class DiskOperations(Job):
         )
 
     def _check_redundant(self, number: int) -> None:
-        """A disk that is given up or replaced is never read again, even if it comes back."""
+        """Raise DiskConflict if a disk is out of service, and may have the only copy of some bodies.
+
+        A disk that is given up or replaced is never read again, even if it comes back.
+        """
         table, serving = self._directories.table, self._directories.serving
         if (
             number not in serving
@@ -282,7 +331,10 @@ class DiskOperations(Job):
                 )
 
     def _check_space(self, directory: DataDirectory, others: dict[DataDirectory, float]) -> None:
-        """Each other disk must have space for its share. Blocks."""
+        """Raise DiskConflict unless each other disk has space for its share of a directory's data.
+
+        `others` maps those disks to their weights. This method blocks.
+        """
 
         def lacking(size_bytes: int) -> Iterator[str]:
             for other, weight in others.items():
@@ -347,7 +399,10 @@ class DiskOperations(Job):
             )
 
     async def _replace_database(self, database: DataDisk, path: Path, edit: Edit) -> None:
-        """Its slots are lost, so the node begins a disk generation, as it does at a start with an empty disk."""
+        """Replace a failed database by an empty one at `path`, and begin to recover its slots from other nodes.
+
+        The slots are lost, so the node begins a new disk generation, as it does at a start with an empty disk.
+        """
         records, slots = self._store.records, self._store.disks.slots_of(database)
         try:
             async with asyncio.timeout(CLOSE_S):
@@ -367,7 +422,7 @@ class DiskOperations(Job):
 
 
 def _real(path: Path) -> Path:
-    """Unlike `Path.resolve`, this leaves a loop of symbolic links to the first call that uses the path."""
+    """Resolve symbolic links. Unlike `Path.resolve`, leave a loop of links to fail where the path is used."""
     return Path(os.path.realpath(path))
 
 

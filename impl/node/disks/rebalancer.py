@@ -1,6 +1,7 @@
 """Makes a node's disks match its disk table: copies databases, moves slots and files, and detaches drained disks.
 
-It keeps nothing but the table, and each step may be repeated. So after a crash it carries on from what it finds.
+The table is the only durable state of this work, and each step may be repeated. After a crash, the rebalancer therefore
+continues from what it finds on the disks.
 """
 
 import asyncio
@@ -31,20 +32,24 @@ from impl.storage.multidisk.mirror import Mirror
 from impl.storage.reserve import RESERVE
 
 PROBE_EVERY_S: Final = 1.0
-"""How often to check that each disk is still there."""
+"""The interval between checks that each disk is still present."""
 SOON_S: Final = 0.05
 RETRY_MOST_S: Final = 30.0
 _OURS: Final = (SLOTS, MIRRORS, CORRUPT, AUDIT, HOT, *OF_THE_NODE, RESERVE, NEXT_TABLE, DISK_TABLE, LOCK)
 Relocate = Callable[[Path, Sequence[Path]], Awaitable[None]]
-"""Gets the directory of the node's first disk, and those of its other disks in service."""
+"""A callback that moves files which a node keeps only on its first disk, such as the audit log.
+
+The arguments are the directory of the first disk, and the directories of the other disks in service.
+"""
 
 log = structlog.get_logger(__name__)
 
 
 class Rebalancing(msgspec.Struct, frozen=True):
-    """Work on a node's disks: its `step`, the `slots` that are yet to move, and the bytes moved so far.
+    """The progress of moving data between the disks of a node.
 
-    `obstacles` say why a part of it cannot be done now. It is tried again.
+    `step` describes the current activity, `slots` is the number of slots that have yet to move, and `moved_bytes` is
+    the amount moved so far. `obstacles` has the error of each step that cannot be done now, and will be tried again.
     """
 
     step: str
@@ -54,7 +59,10 @@ class Rebalancing(msgspec.Struct, frozen=True):
 
 
 class Rebalancer(Job):
-    """The work on one node's disks. Hold `changing` to add a disk to the table, or to change the state of one."""
+    """The background job that moves a node's data between its disks until they match the disk table.
+
+    Callers must hold the lock `changing` while they add a disk to the table, or change the state of a disk.
+    """
 
     def __init__(self, context: NodeContext, relocations: Sequence[Relocate]) -> None:
         self._context = context
@@ -66,7 +74,7 @@ class Rebalancer(Job):
         self._files = FileMover(context, self._spend)
         self.changing = asyncio.Lock()
         self._relocations = relocations
-        """For what a node keeps on its first disk only. Each is called when the disks in service have changed."""
+        """The callbacks that move files kept only on the first disk. They run when the disks in service change."""
         self._relocated: list[DataDirectory] = []
         self._log_disk = context.first_directory if context.settings.external_log else None
         self._due = asyncio.Event()
@@ -92,13 +100,13 @@ class Rebalancer(Job):
 
     @property
     def is_enabled(self) -> bool:
-        """May this node write a disk table?"""
+        """True if this node may write a disk table: its storage is durable, and the cluster version allows it."""
         return self._context.databases.kind.is_durable and self._context.version.has(Feature.DISK_TABLE)
 
     async def prepare(self) -> None:
-        """Before the node serves: write the table, and copy small databases, such as those of a new node.
+        """Write the disk table, and mirror small databases such as those of a new node, before the node serves.
 
-        Raises DiskFull.
+        Raises DiskFull if the node must rewrite its table in order to start, and lacks the space.
         """
         self.follow_disks()
         if self._directories.table.copies > 1 or self._directories.table.has_foreign_rows:
@@ -115,7 +123,7 @@ class Rebalancer(Job):
         await self._rows.close()
 
     def follow_disks(self) -> None:
-        """A disk has joined, left or failed."""
+        """Update the node's components and schedule a pass, after a disk has joined, left or failed."""
         by_number = self._directories.by_number
         for disk in self._store.disks.all:
             if not isinstance(disk.engine, Mirror) and disk.number in by_number and by_number[disk.number].failure:
@@ -126,26 +134,26 @@ class Rebalancer(Job):
         self._due.set()
 
     def disks(self) -> Iterator[tuple[DiskRecord, str]]:
-        """Each disk, and why it is out of service, or ""."""
+        """Yield the record of each disk with the reason why it is out of service, or with "" if it is in service."""
         directories, databases = self._directories.by_number, self._store.disks.by_number
         for disk in self._updated(self._directories.table).disks:
             reasons = (each[disk.number].failure for each in (directories, databases) if disk.number in each)
             yield disk, next(filter(None, reasons), "")
 
     def slots_out(self) -> list[int]:
-        """The node's slots that are on a failed disk, or are being recovered."""
+        """Return this node's slots that are on a failed disk, or are being recovered from other nodes."""
         disks = self._store.disks
         return [slot for slot in self._context.topology.slots if slot in disks.behind or not disks.is_serving(slot)]
 
     def progress(self) -> Rebalancing | None:
-        """None if there is nothing to do."""
+        """Return the progress of rebalancing, or None if no work is pending."""
         if not self._is_pending:
             return None
         slots = sum(len(handover.slots) for handover in handovers(self._directories.table))
         return Rebalancing(self._step, slots, self._moved_bytes, self._obstacles)
 
     def problems(self) -> Iterator[str]:
-        """What puts data at risk, or keeps the work from ending."""
+        """Yield a message for operators about each condition that blocks rebalancing or puts data at risk."""
         table = self._directories.table
         yield from (f"the disks cannot be rebalanced: {obstacle}" for obstacle in self._obstacles)
         if table.copies > 1 and len(table.disks) > 1 and self._is_pending:
@@ -157,7 +165,10 @@ class Rebalancer(Job):
         yield metrics.DISK_SLOTS.by({(str(number),): table.slots.count(number) for number in disks})
 
     async def run_pass(self) -> None:
-        """Do what can be done now. A step that fails does not keep the others from running."""
+        """Try each step of rebalancing once. A failed step is recorded as an obstacle, and raises no error.
+
+        The remaining steps still run, unless the disk table could not be written.
+        """
         self._due.clear()
         self._found = []
         await self._attempt("moving the audit log and the cache", self._relocate)
@@ -224,7 +235,7 @@ class Rebalancer(Job):
         await self._change(self._updated)
 
     def _updated(self, table: DiskTable) -> DiskTable:
-        """The table with the number of copies that the node needs, and with the paths at which it found its disks."""
+        """Return the table updated with the number of copies that the node needs, and its disks' current paths."""
         now, by_number = self._context.epochs.current, self._directories.by_number
         copies = copies_for(now.placement.factor, self._context.settings.bodies.codes.values())
         if copies > table.copies or (copies < table.copies and now.is_stable):

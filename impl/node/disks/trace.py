@@ -25,7 +25,10 @@ _LAST: Final = ("traced_handover/incarnation", "traced_handover/number", "traced
 
 
 class HandoverTrace:
-    """The trace of one node's hand-overs. Unless all paths are traced, its methods do nothing."""
+    """Writes the trace events of hand-overs, in which slots move between two disks of this node.
+
+    No event is written unless all paths are traced.
+    """
 
     def __init__(self, context: NodeContext) -> None:
         self._context = context
@@ -40,7 +43,11 @@ class HandoverTrace:
             self._opened()
 
     def copying(self, handover: Handover) -> None:
-        """Begin to trace a hand-over. It has no events if only copies on other disks are left of either database."""
+        """Record that a hand-over has begun to copy rows.
+
+        The hand-over is not traced if its source or target disk is out of service, so that only mirrors of that
+        database are left.
+        """
         self._number += 1
         self._slots, self._serving, self._is_flipped = frozenset(), self._context.directories.serving, False
         source, target, slots = handover
@@ -50,10 +57,12 @@ class HandoverTrace:
 
     @asynccontextmanager
     async def flipping(self, source: DataDisk, target: DataDisk, slots: frozenset[int]) -> AsyncIterator[None]:
-        """Return the context in which the table gives `slots` to the target. Raises AmberioError.
+        """Return a context manager that traces the change of the disk table which gives `slots` to `target`.
 
-        Steps must be paused throughout. The spec has no flip that fails, and no disk that fails or joins while the node
-        runs. In these cases, the hand-over has no further event before the next start.
+        The caller must keep writes to both disks paused throughout. The spec has no flip that fails, and no disk that
+        fails or joins while the node runs. In these cases, the hand-over has no further event before the next start.
+
+        Raises AmberioError if a disk cannot be read or written.
         """
         directories, written = self._context.directories, dict[int, None]()
 

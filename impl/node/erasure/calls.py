@@ -1,4 +1,7 @@
-"""What nodes ask each other about shards. Shards themselves travel as parts do (impl/cluster/wire.py)."""
+"""The requests and responses that nodes exchange about shards.
+
+The contents of shards travel separately, in the same way as parts (impl/cluster/wire.py).
+"""
 
 import msgspec
 
@@ -8,9 +11,13 @@ from impl.protocol.striping import Copy
 
 
 class StripeQuery(msgspec.Struct, frozen=True, array_like=True):
-    """A stripe that a call is about. With a `task`, the sender relies on the response; `cause` is its trace event.
+    """The identification of one stripe in a request to another node.
 
-    `indexes` are the shards in question, if not all.
+    Attributes:
+        task: The sender's attempt that will rely on the response, or None if the sender only wants information. A
+            holder cancels any planned deletion of the shards that it reports to a task.
+        cause: The id of the sender's trace event, or "".
+        indexes: The indexes of the shards in question, or () for all shards.
     """
 
     slot: int
@@ -21,23 +28,30 @@ class StripeQuery(msgspec.Struct, frozen=True, array_like=True):
 
 
 class FoundShards(msgspec.Struct, frozen=True, array_like=True):
-    """The shards of a stripe that a node has, and the trace event of that report."""
+    """The indexes of the shards of a stripe that a node has, and the id of that report's trace event, or ""."""
 
     indexes: tuple[int, ...]
     event: str = ""
 
 
 class ShardListing(msgspec.Struct, frozen=True, array_like=True):
-    """The slot and name of each shard, and the slots whose disk is out of service."""
+    """A node's list of its shards in some slots.
+
+    `names` has the slot and the file name of each shard. `failed` has the slots for which a disk is out of service.
+    """
 
     names: list[tuple[int, str]]
     failed: list[int]
 
 
 class RepairReport(msgspec.Struct, frozen=True):
-    """A finished pass of repair over `slots`, begun in `epoch`. `left` stripes were not whole at their homes by then.
+    """The result of a node's latest finished pass of stripe repair.
 
-    `silent` are the nodes that did not say what they hold.
+    Attributes:
+        epoch: The membership epoch in which the pass began, or -1 if no pass has finished.
+        slots: The slots that the pass covered.
+        left: The number of stripes whose shards still have to be rebuilt, or moved to their assigned nodes.
+        silent: The nodes that did not list their shards, or reported a failed disk.
     """
 
     epoch: int = -1
@@ -51,34 +65,49 @@ class _ShardCall(msgspec.Struct, frozen=True, tag=True):
 
 
 class FindShards(_ShardCall, frozen=True):
-    """Answered with a `FoundShards` for each query. With `verifies`, the holder checks the shards' digests."""
+    """A request to report which shards of some stripes a node has.
+
+    The response has one `FoundShards` for each query. If `verifies` is true, the node reads the shards, and reports
+    only those that match their digests.
+    """
 
     asks: list[StripeQuery]
     verifies: bool = False
 
 
 class LocateShards(_ShardCall, frozen=True):
-    """Answered with the number of the disk that has each shard, by index. From cluster version 2."""
+    """A request to report on which of its disks a node has the shards of a stripe.
+
+    The response maps shard indexes to disk numbers. The request needs cluster version 2.
+    """
 
     slot: int
     stripe: PartRef
 
 
 class ListShards(_ShardCall, frozen=True):
-    """Answered with `ShardListing`."""
+    """A request to list a node's shards in some slots. The response is a `ShardListing`."""
 
     slots: tuple[int, ...]
 
 
 class DenyStripes(_ShardCall, frozen=True):
-    """Answered by a replica in `epoch`: per query, its trace event if it does not reference the stripe, else None."""
+    """A request that a replica confirm that none of its heads refers to some stripes.
+
+    The response has one item for each query: the id of a trace event ("" without tracing) if the stripe is
+    unreferenced, and None if it may be needed. The replica refuses unless it is in the membership epoch `epoch`.
+    """
 
     asks: list[StripeQuery]
     epoch: int
 
 
 class RetireShard(_ShardCall, frozen=True):
-    """Answered with whether the holder has deleted its copy, having verified all of `target`."""
+    """A request that a node delete its surplus copy of the shard `index` of a stripe.
+
+    The node first verifies all copies in `target`, the (node, index) pairs that are to remain. The response is True if
+    the node has deleted its copy.
+    """
 
     slot: int
     stripe: PartRef
@@ -87,7 +116,7 @@ class RetireShard(_ShardCall, frozen=True):
 
 
 class GetReport(_ShardCall, frozen=True):
-    """Answered with the latest `RepairReport`."""
+    """A request for the `RepairReport` of a node's latest pass of stripe repair."""
 
 
 ShardCall = FindShards | LocateShards | ListShards | DenyStripes | RetireShard | GetReport

@@ -1,7 +1,7 @@
 """Fetches the fewest shards that yield the wanted ones, avoiding holders that are down, slow or missing a shard.
 
-It begins with the copies that are expected. If one of them is not there, it asks all nodes what they have: after a
-membership change, a shard need not be where a writer would put it today.
+The shards are first requested where they are expected. If one is not there, all nodes are asked what they have, because
+after a membership change a shard need not be where a writer would put it today.
 """
 
 import asyncio
@@ -17,11 +17,15 @@ from impl.node.erasure.holders import Holders
 from impl.protocol.striping import Copy, sources
 
 HEDGE_S: Final = 0.25
-"""If no response has come for this long, other shards are asked for in the place of those that are still awaited."""
+"""The time without any response after which other shards are requested in place of those still awaited."""
 
 
 class Gathering:
-    """One attempt. Afterwards `was_hedged` and `has_missed` tell whether a holder was slow, or lacked its shard."""
+    """A single attempt to fetch enough shards of a stripe from the nodes that hold them.
+
+    `expected` has the (node, shard index) pairs to try first. After `run`, `was_hedged` is true if extra shards were
+    requested because a node was slow, and `has_missed` is true if a node lacked its shard.
+    """
 
     def __init__(self, holders: Holders, slot: int, stripe: PartRef, expected: Iterable[Copy]) -> None:
         self._holders = holders
@@ -39,7 +43,15 @@ class Gathering:
         self.has_missed = False
 
     async def run(self, wanted: Collection[int]) -> dict[Copy, Shard]:
-        """The shards that were used. Raises ChecksumMismatch if the stripe is lost, NoQuorum if it may not be."""
+        """Fetch the shards with the wanted indexes, or enough other shards to rebuild them.
+
+        Returns:
+            The fetched shards that are needed, by (node, shard index). The caller must do any decoding.
+
+        Raises:
+            ChecksumMismatch: Too few shards exist, so the stripe is lost.
+            NoQuorum: Too few shards were fetched, but a node that failed to respond may have more.
+        """
         try:
             while (chosen := sources(self._code, wanted, self._got)) is None:
                 self._ask_more(wanted)

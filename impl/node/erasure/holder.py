@@ -1,8 +1,8 @@
 """The shards on this node's disks. Spec: StoreShard, FindShards, VerifyShards, MarkShard and Delete.
 
-A shard is deleted only under a mark, which was set before the reasons to delete it were gathered. Telling any task that
-the shard is here removes the mark, and none is set while such a response is being prepared. Marks are in memory, and
-change only on the event loop.
+A shard is deleted only if it still has a GC mark that was set before the reasons to delete it were gathered. Reporting
+the shard to any task removes the mark, and no mark is set while such a response is being prepared. Marks are kept in
+memory, and change only on the event loop.
 """
 
 import asyncio
@@ -25,11 +25,15 @@ from impl.protocol import stripe_events as events
 
 UNREADABLE_MAX: Final = 100_000
 REBUILD_FREE_SHARE: Final = 0.25
-"""The shards of a failed disk are rebuilt on the others while this share of each is free."""
+"""The fraction of each remaining disk that must be free for a failed disk's shards to be rebuilt there."""
 
 
 class StripeTotals(Collector):
-    """`shards` counts by what happened to them here, `stripes` by what this node did with them."""
+    """The Prometheus counters of erasure coding on one node.
+
+    `shards` counts this node's shards by event, such as "stored". `stripes` counts stripes by this node's action, such
+    as "repaired".
+    """
 
     def __init__(self) -> None:
         self.shards = Counter(dict.fromkeys(("stored", "read", "scrubbed", "corrupt", "collected", "retired"), 0))
@@ -42,7 +46,7 @@ class StripeTotals(Collector):
         self.damaged = 0
 
     def collect(self) -> Iterator[Metric]:
-        """The metrics of striping, for Prometheus."""
+        """Yield the Prometheus metrics of shards, stripes and their repair."""
         yield metrics.SHARDS.by({(what,): count for what, count in self.shards.items()})
         yield metrics.SHARDS_STORED_BYTES.of(self.stored_bytes)
         yield metrics.STRIPES.by({(what,): count for what, count in self.stripes.items()})
@@ -56,7 +60,10 @@ Key = tuple[int, str]
 
 
 class GcMark(NamedTuple):
-    """A task's intent to delete a file, and its trace event."""
+    """A task's intent to delete a shard file. The mark is removed if another task relies on the shard.
+
+    `event` is the id of the MarkShard event, and `since_s` is the monotonic time at which the mark was set.
+    """
 
     key: Key
     task: events.Task
@@ -65,12 +72,15 @@ class GcMark(NamedTuple):
 
 
 def causes(*ids: str) -> tuple[str, ...]:
-    """The ids of trace events, of which there are none without tracing."""
+    """Return the distinct, non-empty ids, for the `cause` of a trace event. Ids are empty without tracing."""
     return tuple(dict.fromkeys(each for each in ids if each))
 
 
 class ShardHolder:
-    """One node's shards. Its methods raise DiskFailed if the disk that may have a shard is out of service."""
+    """Stores, reads, reports and deletes the erasure-coded shards on this node's disks.
+
+    The methods raise DiskFailed if the disk that may have a shard is out of service.
+    """
 
     def __init__(self, context: NodeContext, totals: StripeTotals) -> None:
         self._advanced = context.settings.advanced
@@ -92,21 +102,31 @@ class ShardHolder:
         """The stripes, with their slots, that the repairer should check soon."""
 
     def on_damage(self, slot: int, stripe: PartRef) -> None:
-        """A shard of this stripe may be missing. What exceeds `hints_max` is left to the repairer's passes."""
+        """Queue a stripe for repair, because one of its shards may be missing.
+
+        If `advanced.hints_max` stripes are already queued, the stripe is left to the repairer's regular passes.
+        """
         if len(self.damaged) < self._advanced.hints_max:
             self.damaged[slot, stripe] = None
 
     @property
     def in_use(self) -> int:
-        """How many shards are being stored, looked for or deleted."""
+        """The number of shards that are being stored, looked up or deleted."""
         return len(self._relied_on) + len(self._deleting)
 
     def new_task(self) -> events.Task:
-        """A name for an attempt of this node, unique in the cluster."""
+        """Return a new task id, (node, incarnation, number), which identifies one attempt in the whole cluster."""
         return self._topology.node_id, self._topology.identity.incarnation, next(self._numbers)
 
     async def put(self, slot: int, name: str, chunks: Sequence[bytes], task: events.Task, *, verified: bool) -> str:
-        """Store a shard, fsynced on return; returns the trace event. Raises DigestMismatch, DiskFull."""
+        """Store and fsync the file of a shard, and return the id of the StoreShard event, or "" without tracing.
+
+        If `verified` is true, the caller vouches for the content, which is not checked again.
+
+        Raises:
+            DigestMismatch: `name` is not the name of a shard, or the content does not match it.
+            DiskFull: There is no space for the shard.
+        """
         if (found := shard.named(name)) is None:
             raise DigestMismatch(f"{name[:200]!r} is not the name of a shard")
         async with self._relying(slot, [name]):
@@ -117,7 +137,11 @@ class ShardHolder:
             return self._tracer.emit(events.StoreShard(stripe=traced(slot, found[0]), task=task, index=found[1]))
 
     async def get(self, slot: int, name: str) -> bytes:
-        """A shard's file, verified. Raises NeverWritten if there is no good one."""
+        """Read and verify a shard, and return its whole file, including the header.
+
+        Raises NeverWritten if the shard is missing, corrupt or unreadable. In the last two cases, its stripe is also
+        queued for repair.
+        """
         self._check_disk(slot)
         if (found := shard.named(name)) is None:
             raise NeverWritten(f"{name[:200]!r} is not the name of a shard")
@@ -137,9 +161,10 @@ class ShardHolder:
         return file
 
     def is_corrupt(self, slot: int, name: str) -> None:
-        """Have a shard rebuilt that does not match its digest, or is on a sector that cannot be read.
+        """Record that a shard is corrupt or unreadable, and queue its stripe for repair.
 
-        The latter stays until it is replaced, as the error may be transient; it is just not reported as present.
+        The shard is no longer reported as present. An unreadable file stays on the disk until it is replaced, because
+        the error may be transient.
         """
         self._totals.shards["corrupt"] += 1
         if len(self._unreadable) < UNREADABLE_MAX:
@@ -148,7 +173,11 @@ class ShardHolder:
             self.on_damage(slot, found[0])
 
     async def find(self, asks: Sequence[StripeQuery], *, verifies: bool) -> list[FoundShards]:
-        """Which shards of these stripes are here, and would survive a power cut. All asks are of one slot."""
+        """Return, for each query, the shards of its stripe that are here and would survive a power cut.
+
+        There must be at least one query, and all must have the same slot. If the queries have a task, the shards lose
+        their GC marks. If `verifies` is true, only shards that match their digests are reported.
+        """
         slot = asks[0].slot
         self._check_disk(slot)
         if len(asks) > self._advanced.shard_lookups_max:
@@ -165,19 +194,19 @@ class ShardHolder:
             return [FoundShards(at, self._trace_found(ask, at, verifies)) for ask, at in zip(asks, found, strict=True)]
 
     async def listed(self, slots: Sequence[int]) -> ShardListing:
-        """All files among the shards of these slots, also those of interrupted writes."""
+        """List all shard files of these slots, including unreadable ones and leftovers of interrupted writes."""
         if self._spread.is_spread:
             return ShardListing(await self._files.names(slots), list(slots) if self._awaits_disk() else [])
         failed = [slot for slot in slots if not self._health.is_serving(slot)]
         return ShardListing(await self._files.names([slot for slot in slots if slot not in failed]), failed)
 
     async def readable(self, slots: Sequence[int]) -> ShardListing:
-        """The same without those that could not be read, which repair must take for missing."""
+        """List the shard files of these slots, except those known to be unreadable, which repair must rebuild."""
         listed = await self.listed(slots)
         return ShardListing([key for key in listed.names if key not in self._unreadable], listed.failed)
 
     async def disks_of(self, slot: int, stripe: PartRef) -> dict[int, int]:
-        """The number of the disk that has each shard of a stripe, by index."""
+        """Return a mapping from the index of each local shard of a stripe to the number of its disk."""
         self._check_disk(slot)
         try:
             return await asyncio.to_thread(self._spread.disks_of, slot, stripe)
@@ -185,7 +214,10 @@ class ShardHolder:
             raise InternalError(f"the disk failed on the shards of slot {slot}: {error.strerror}") from error
 
     def mark(self, key: Key) -> GcMark | None:
-        """Mark a file for a new task; None while it is relied on."""
+        """Mark a shard file for deletion by a new task, and return the mark (spec: MarkShard).
+
+        Return None if the shard is being stored, reported to a task, or deleted.
+        """
         if key in self._relied_on or key in self._deleting:
             return None
         task, event = self.new_task(), ""
@@ -195,12 +227,15 @@ class ShardHolder:
         return self.marks[key]
 
     def unmark(self, mark: GcMark) -> None:
-        """Remove a mark, if it is still there."""
+        """Cancel the planned deletion of a shard, unless the mark has already been removed or replaced."""
         if self.marks.get(mark.key) is mark:
             del self.marks[mark.key]
 
     async def delete(self, mark: GcMark, event: events.StripeEvent | None) -> bool:
-        """Delete a file and trace the event, if the mark is still there; True if so."""
+        """Delete a shard file if it still has this mark, and return whether the file was deleted.
+
+        `event`, if given, is flushed to the trace before the deletion.
+        """
         self._check_disk(mark.key[0])
         if self.marks.get(mark.key) is not mark:
             return False
@@ -214,7 +249,7 @@ class ShardHolder:
 
     @asynccontextmanager
     async def _relying(self, slot: int, names: Collection[str]) -> AsyncIterator[None]:
-        """Within this context these shards have no marks, and none is being deleted."""
+        """Return a context in which these shards have no GC marks, and none of them is being deleted."""
         self._check_disk(slot)
         keys = Counter((slot, name) for name in names)
         self._relied_on += keys
@@ -242,7 +277,7 @@ class ShardHolder:
         return self._tracer.emit(kind(stripe=stripe, task=ask.task, cause=causes(ask.cause), indexes=indexes))
 
     def _awaits_disk(self) -> bool:
-        """Should the shards of a failed disk wait for its replacement, rather than be rebuilt on the others?"""
+        """Return whether a failed disk's shards should await its replacement, and not be rebuilt on other disks."""
         reserves = [directory.reserve for directory in self._directories.serving.values()]
         is_crowded = any(each.free_bytes < REBUILD_FREE_SHARE * each.total_bytes for each in reserves)
         is_leaving = self._topology.node_id not in self._epochs.current.nodes("active")
@@ -254,13 +289,13 @@ class ShardHolder:
 
 
 def _all_names(ask: StripeQuery) -> dict[str, int]:
-    """The name and index of each shard that is asked for; none that another node has made up."""
+    """Return the index of each queried shard by file name, omitting malformed names that a peer may have sent."""
     indexes = ask.indexes or range(shard.code_of(ask.stripe).width)
     return {name: at for at in indexes if shard.NAME.fullmatch(name := shard.name_of(ask.stripe, at))}
 
 
 def _among(asks: Sequence[StripeQuery], files: Sequence[Key]) -> list[dict[str, int]]:
-    """The same for many stripes, and only for files that exist."""
+    """Return, for each query, the indexes by file name of the queried shards that are among `files`."""
     here: dict[PartRef, dict[str, int]] = defaultdict(dict)
     for _, name in files:
         if found := shard.named(name):
@@ -269,11 +304,11 @@ def _among(asks: Sequence[StripeQuery], files: Sequence[Key]) -> list[dict[str, 
 
 
 def traced(slot: int, stripe: PartRef) -> str:
-    """The name of a stripe in traces."""
+    """Return the name by which trace events identify a stripe: `<slot>/<stripe name>`."""
     return f"{slot}/{shard.stripe_name(stripe)}"
 
 
 def shape(stripe: PartRef) -> events.Shape:
-    """A stripe's code as traces have it."""
+    """Return the numbers of data shards, local parities and global parities of a stripe, for trace events."""
     code = shard.code_of(stripe)
     return events.Shape(code.k, code.local, code.m)

@@ -19,16 +19,16 @@ from impl.protocol.stripe_events import Task
 from impl.protocol.striping import Copy
 
 WALK_S: Final = 600.0
-"""How long a replica may take to go through all of its registers."""
+"""The timeout of a `DenyStripes` request, for which a replica must go through all of its registers."""
 Result = TypeVar("Result")
 
 Respond = Callable[[Any], Awaitable[object]]
 Seen = dict[Copy, str]
-"""Copies of a stripe's shards, each with the trace event in which its holder reported it."""
+"""A mapping from (node, shard index) to the id of the trace event in which that node reported the shard."""
 
 
 class Holders:
-    """Sends calls about shards to any node. `own` holds the shards of this one."""
+    """A client that stores, fetches and looks up shards on any node. `own` is the `ShardHolder` of this node."""
 
     def __init__(self, context: NodeContext, own: ShardHolder) -> None:
         self.own = own
@@ -44,11 +44,14 @@ class Holders:
         return [self._node_id, *self._topology.others]
 
     def is_up(self, node: str) -> bool:
-        """Is the node likely to answer? Never for safety."""
+        """Return whether a node is likely to respond. The result is a guess, so safety must not depend on it."""
         return node == self._node_id or self._liveness.status(node).status in ("healthy", "draining")
 
     async def put(self, node: str, slot: int, one: Shard, task: Task) -> str:
-        """Store a shard on a node; returns its trace event once that has fsynced. Raises DiskFull, PeerError."""
+        """Store a shard on a node, and return the id of the node's trace event once the shard is fsynced.
+
+        Raises DiskFull if the node lacks space, and PeerError if the request fails.
+        """
         chunks = cast(Sequence[bytes], one.chunks())  # a view works too
         if node == self._node_id:
             return await self.own.put(slot, one.name, chunks, task, verified=True)
@@ -56,7 +59,12 @@ class Holders:
         return await self._peers.put_shard(node, header, chunks, self._timing.part_s)
 
     async def get(self, copy: Copy, slot: int, stripe: PartRef) -> Shard:
-        """A shard from a node, verified. Raises NeverWritten, ChecksumMismatch, PeerError."""
+        """Fetch and verify one shard of a stripe. `copy` is the node to ask and the index of the shard.
+
+        Raises:
+            NeverWritten: The node has no intact copy of the shard.
+            PeerError: The request failed, or the shard was corrupted in transit.
+        """
         node, name = copy[0], shard.name_of(stripe, copy[1])
         if node == self._node_id:
             return shard.parse(name, await self.own.get(slot, name), is_verified=True)
@@ -70,9 +78,10 @@ class Holders:
             raise PeerError(f"{node} has the shard {copy[1]}, but it was corrupted in transit") from error
 
     async def ask(self, node: str, call: ShardCall, result: type[Result], locally: Respond | None = None) -> Result:
-        """Return a node's response to a call. Raises AmberioError.
+        """Send a request about shards to a node, and return the response decoded as the type `result`.
 
-        `locally` responds if the node is this one. It is needed for the calls that a `ShardHolder` cannot answer.
+        If the node is this one, `locally` is called instead of `respond`. It must be given for the requests that
+        `respond` does not handle. Raises AmberioError if the node fails or does not respond.
         """
         if node == self._node_id:
             return cast(Result, await (locally or self.respond)(call))
@@ -89,13 +98,19 @@ class Holders:
     async def ask_all(
         self, nodes: Iterable[str], call: ShardCall, result: type[Result], locally: Respond | None = None
     ) -> dict[str, Result]:
-        """The responses of those nodes that are up, and give one."""
+        """Send a request to several nodes concurrently, as `ask` does, and return the responses by node.
+
+        Nodes that seem to be down are not asked, and nodes that fail are left out of the result.
+        """
         up = [node for node in dict.fromkeys(nodes) if self.is_up(node)]
         responses = await asyncio.gather(*(or_error(self.ask(node, call, result, locally)) for node in up))
         return {node: each for node, each in zip(up, responses, strict=True) if not isinstance(each, AmberioError)}
 
     async def respond(self, call: ShardCall) -> object:
-        """Return this node's response to a call about the shards that it holds. Raises AmberioError."""
+        """Return this node's response to `FindShards`, `LocateShards` or `ListShards`.
+
+        Raises AmberioError if a disk fails.
+        """
         match call:
             case calls.FindShards(asks, verifies):
                 return await self.own.find(asks, verifies=verifies)
@@ -106,18 +121,21 @@ class Holders:
         raise AssertionError(f"a holder cannot answer {call}")
 
     async def survey(self, slot: int, stripe: PartRef, *, verifies: bool = False) -> dict[str, tuple[int, ...]]:
-        """The shards of a stripe on each node that answers."""
+        """Ask all nodes for their shards of a stripe, and return the indexes for each node that responds.
+
+        If `verifies` is true, only shards that match their digests are reported.
+        """
         responses = await self.ask_all(self.nodes, FindShards([StripeQuery(slot, stripe)], verifies), list[FoundShards])
         return {node: found.indexes for node, (found,) in responses.items()}
 
 
 def copies_in(held: dict[str, tuple[int, ...]]) -> list[Copy]:
-    """The copies that a survey has found."""
+    """Flatten a mapping from nodes to their shard indexes into a list of (node, index) pairs."""
     return [(node, index) for node, indexes in held.items() for index in indexes]
 
 
 async def or_error(work: Awaitable[Result]) -> Result | AmberioError:
-    """The result, or the error in its place."""
+    """Await `work`, and return either its result or the AmberioError that it raised."""
     try:
         return await work
     except AmberioError as error:

@@ -1,4 +1,4 @@
-"""How the bodies of a path should be coded, and where their shards belong, in the current epoch."""
+"""Decides which erasure code the bodies of a path get, and on which nodes their shards belong."""
 
 from collections.abc import Callable
 from typing import NamedTuple
@@ -11,9 +11,14 @@ from impl.protocol.striping import is_durable
 
 
 class StripeLayout(NamedTuple):
-    """The node of each shard, and the failure domain of each node: its rack, if the code tolerates losing one.
+    """The intended placement of the shards of a slot's stripes.
 
-    `is_by_disk`: all shards are on this node, whose disks are the failure domains.
+    Attributes:
+        nodes: The home of each shard, by index: the node on which the shard belongs.
+        domain: A function that returns the failure domain of a node. That is its rack if the stripe can survive the
+            loss of a rack, and otherwise the node itself.
+        is_durable: True if a complete stripe survives the loss of any one failure domain.
+        is_by_disk: True if all shards are on this node, whose disks are then the failure domains.
     """
 
     nodes: tuple[str, ...]
@@ -23,9 +28,10 @@ class StripeLayout(NamedTuple):
 
 
 class Homes:
-    """Shards belong on active nodes; those that are leaving or dead get none.
+    """Computes the erasure code of a path, and the nodes on which shards belong, for the current membership.
 
-    `disks` returns over how many disks this node spreads shards, if it is the only active one; else 1.
+    Only active nodes are assigned shards, and not those that are leaving or dead. `disks` must return the number of
+    disks over which this node spreads shards if it is the only active node, and otherwise 1.
     """
 
     def __init__(self, epochs: Epochs, settings: BodySettings, disks: Callable[[], int] = lambda: 1) -> None:
@@ -37,18 +43,21 @@ class Homes:
 
     @property
     def active(self) -> int:
-        """How many nodes can be homes."""
+        """The number of active nodes, which are those that can be assigned shards."""
         return len(self._epochs.current.nodes("active"))
 
     def code_of(self, path: str, slot: int) -> Code | None:
-        """The code for a path's bodies. None, for replication, also if the cluster has become too small for it."""
+        """Return the erasure code for the bodies of a path, or None if they are to be replicated.
+
+        The result is also None if the cluster has become too small for the configured code.
+        """
         code = self._settings.code_of(path)
         if code is None or (code.k == 1 and code.width == self._epochs.current.factor):
             return None
         return code if self.of(slot, code).is_durable else None
 
     def of(self, slot: int, code: Code) -> StripeLayout:
-        """Where the shards of a slot's stripes belong."""
+        """Return the layout that says on which nodes the shards of a slot's stripes with this code belong."""
         members, disks = self._epochs.current.members, self._disks()
         if members is not self._basis[0] or disks != self._basis[1]:
             self._basis, self._layouts = (members, disks), {}

@@ -1,7 +1,8 @@
-"""This node as a replica of heads that name stripes. Spec: PinStripe, AdmitStripe, NameStripe, DenyStripe.
+"""Protects the stripes to which this replica's heads refer. Spec: PinStripe, AdmitStripe, NameStripe, DenyStripe.
 
-It accepts such a head only once it has found enough shards itself, however long ago they were written. From before that
-check until the head is durable, the stripes are pinned: it does not report them to any holder as unreferenced.
+A replica accepts a head with stripes only once it has found enough of their shards itself, however long ago they were
+written. From before that check until the head is durable, the stripes are *pinned*: the replica does not report them to
+any holder as unreferenced.
 """
 
 import asyncio
@@ -30,11 +31,11 @@ PAGE_PAUSE_S: Final = 0.005
 
 log = structlog.get_logger(__name__)
 Named = tuple[int, PartRef]
-"""A stripe, and its slot."""
+"""A (slot, stripe) pair."""
 
 
 class StripePinning:
-    """The stripes that this node's heads name, or are about to."""
+    """Protects from garbage collection the stripes to which this replica's heads refer, or are about to refer."""
 
     def __init__(self, context: NodeContext, holders: Holders, homes: Homes, stripes: Stripes) -> None:
         self._advanced = context.settings.advanced
@@ -51,7 +52,10 @@ class StripePinning:
 
     @contextmanager
     def pinned(self, slot: int, stripes: Sequence[PartRef]) -> Iterator[list[StripeQuery]]:
-        """Pin stripes; yields what `admit` asks about each."""
+        """Return a context in which this replica does not report these stripes as unreferenced (spec: PinStripe).
+
+        The context yields one query for each stripe, to be passed to `admit`.
+        """
         task, pins = self._holders.own.new_task(), Counter((slot, stripe) for stripe in stripes)
         self.pins += pins
         for needed in self._walks.values():
@@ -68,9 +72,15 @@ class StripePinning:
     async def admit(
         self, asks: Sequence[StripeQuery], source: Source | None, *, may_be_lost: bool
     ) -> list[StripeQuery]:
-        """Return these pinned stripes once they were found decodable, if necessary by way of `source`. Raises NotReady.
+        """Check that enough shards exist to decode each pinned stripe, and return the queries that passed.
 
-        With `may_be_lost`, a stripe that no node can give any more is left out.
+        Args:
+            asks: The queries that `pinned` has yielded.
+            source: A function that fetches a stripe from the origin so that it can be stored again, or None.
+            may_be_lost: If true, a stripe that is certainly lost is left out of the result, and raises no error.
+
+        Raises:
+            NotReady: Too few shards of some stripe were found.
         """
         admitted = list(asks)
         for ask in await self._undecodable(asks):
@@ -89,13 +99,19 @@ class StripePinning:
         return admitted
 
     def name(self, ask: StripeQuery) -> None:
-        """Trace that the head is accepted now."""
+        """Record in the trace that this replica now accepts a head that refers to the stripe (spec: NameStripe)."""
         self._trace(events.NameStripe, ask.slot, ask.stripe, ask.task)
 
     async def deny(self, asks: Sequence[StripeQuery], epoch: int) -> list[str | None]:
-        """For each stripe, a trace event if no head here names it or is about to, else None.
+        """Determine which of these stripes no head of this replica refers to, or is about to (spec: DenyStripe).
 
-        Raises NotReady unless this node is in that epoch, and knows that its disks were not rolled back.
+        Returns:
+            An item for each query: the id of the trace event ("" without tracing) if the stripe is unreferenced, and
+                None if it may be needed.
+
+        Raises:
+            NotReady: This node is not in the membership epoch `epoch`, or does not know yet that its disks were not
+                rolled back.
         """
         self._check_able(epoch)
         asked, walk = {(ask.slot, ask.stripe) for ask in asks}, object()
@@ -118,7 +134,7 @@ class StripePinning:
         ]
 
     async def _named(self) -> AsyncIterator[tuple[int, list[PartRef] | None]]:
-        """The slot and the stripes of each head here; None for a corrupt row, which may name any."""
+        """Yield the slot and the stripes of each local head. A corrupt row may refer to any stripe, and has None."""
         after: str | None = ""
         while after is not None:
             page = await self._store.queries.registers_with_parts(after, self._advanced.scan_page_rows)
@@ -139,7 +155,11 @@ class StripePinning:
             raise NotReady("the membership has changed, or this node has only just started")
 
     async def _undecodable(self, asks: Sequence[StripeQuery]) -> list[StripeQuery]:
-        """Ask the homes, and all other nodes if that is slow or not enough; returns as soon as all are decodable."""
+        """Return the queries of the stripes for which too few shards were found to decode them.
+
+        The homes are asked first, and all other nodes if that is slow or not enough. The search ends as soon as all
+        stripes are decodable.
+        """
         seen: list[Seen] = [{} for _ in asks]
 
         async def find(node: str) -> None:

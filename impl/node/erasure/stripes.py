@@ -1,7 +1,8 @@
 """Writes and reads one stripe. Spec: StoreStripe.
 
-A write is done once its shards would survive the loss of any one failure domain; the others follow, or are repaired.
-On a single node these are its disks, and the write waits for all shards.
+A write is done once its shards would survive the loss of any one failure domain. The remaining shards follow, or are
+repaired later. In a cluster of one node, the failure domains are the disks, and the write waits for all shards.
+
 A read fetches the data shards that hold its bytes, and decodes only if one of them cannot be fetched in time.
 """
 
@@ -25,7 +26,7 @@ from impl.protocol.striping import Copy, is_durable
 
 
 class Stripes:
-    """The stripes that this node writes and reads."""
+    """Writes and reads stripes, which are parts that are erasure-coded into shards on several nodes or disks."""
 
     def __init__(self, context: NodeContext, holders: Holders, homes: Homes, totals: StripeTotals) -> None:
         self.code_of = homes.code_of
@@ -37,7 +38,10 @@ class Stripes:
         self._tracer = context.tracer
 
     async def try_to_store(self, slot: int, stripe: PartRef, chunks: Sequence[bytes]) -> bool:
-        """Make a stripe durable; False if too few homes take their shards, so that it is better replicated for now."""
+        """Store a part as a stripe, and return whether that made it durable.
+
+        The result is False if too few nodes took their shards. The caller should then replicate the part instead.
+        """
         try:
             await self.store(slot, stripe, chunks)
         except NoQuorum:
@@ -46,7 +50,11 @@ class Stripes:
         return True
 
     async def store(self, slot: int, stripe: PartRef, chunks: Sequence[bytes], *, whole: bool = False) -> None:
-        """Make a stripe durable, or with `whole` store every shard. Raises NoQuorum."""
+        """Encode the bytes of a part into shards, and store those on their assigned nodes (spec: StoreStripe).
+
+        Return once the stripe would survive the loss of any one failure domain or, if `whole` is true, once every shard
+        is stored. Raises NoQuorum if too few shards could be stored.
+        """
         members = None
         while members != (now := self._epochs.current.members):  # a node that has begun to leave does not count
             await self._scatter(slot, stripe, chunks, whole)
@@ -56,9 +64,13 @@ class Stripes:
     async def read(
         self, slot: int, stripe: PartRef, span: range, source: Callable[[PartRef], Awaitable[bytes]] | None = None
     ) -> bytes:
-        """Some bytes of a stripe, verified. Without enough shards they come from `source`, and are stored again.
+        """Return the verified bytes of a stripe at the offsets in `span`.
 
-        Raises ChecksumMismatch if they are lost, NoQuorum if they may not be.
+        If too few shards can be fetched and `source` is given, the part is fetched from there, and stored again.
+
+        Raises:
+            ChecksumMismatch: The stripe is lost.
+            NoQuorum: The stripe cannot be read now, but an unreachable node or origin may still have it.
         """
         try:
             return await self._from_shards(slot, stripe, span)
@@ -139,7 +151,7 @@ class Stripes:
         )
 
     async def _check_disks(self, slot: int, stripe: PartRef, task: events.Task, stored: Seen) -> None:
-        """Raises NoQuorum unless the stripe survives the loss of any one disk (spec: StoreOnDisks)."""
+        """Raise NoQuorum unless the stripe survives the loss of any one disk (spec: StoreOnDisks)."""
         disks = await self._holders.own.disks_of(slot, stripe)
         on_disks = tuple((str(disk), index) for index, disk in disks.items())
         if not is_durable(shard.code_of(stripe), on_disks):

@@ -51,8 +51,10 @@ from impl.protocol.tiering import may_evict
 from impl.storage.uses import Part
 
 FULL_GRACE_S: Final = 600.0
-"""The longest grace period on a full disk, as deletes must free space; a body must not take longer than that to
-arrive."""
+"""The longest grace period of unused parts while a disk is full, so that deletes free space soon.
+
+A body must not take longer than this to arrive.
+"""
 FULL_EVERY_S: Final = 60.0
 """The longest interval between passes while a disk or the cache is full."""
 PAGE_PAUSE_S: Final = 0.01
@@ -61,13 +63,16 @@ log = structlog.get_logger(__name__)
 
 
 async def uploaded(lister: Lister) -> AsyncIterator[set[PartRef]]:
-    """The parts that unfinished uploads refer to, in pages."""
+    """Yield the parts to which the cluster's unfinished multipart uploads refer, one set for each page."""
     async for heads in heads_of_uploads(lister):
         yield named_by_uploads(heads)
 
 
 async def heads_of_uploads(lister: Lister) -> AsyncIterator[list[Head]]:
-    """The heads of the parts of unfinished uploads, as reported by a quorum of all registers; in pages."""
+    """Yield, in pages, the heads that record the parts of the cluster's unfinished multipart uploads.
+
+    Raises NoQuorum if too few replicas of some slot respond.
+    """
     after: str | None = None
     while True:
         page = await lister.page(UPLOAD_PARTS_START, lister.advanced.list_page_paths, after, include_deleted=False)
@@ -78,7 +83,7 @@ async def heads_of_uploads(lister: Lister) -> AsyncIterator[list[Head]]:
 
 
 async def of_uploads(lister: Lister, digests: set[str]) -> set[str]:
-    """Those of these replicated parts that an unfinished upload refers to."""
+    """Return the subset of `digests` that belong to replicated parts of unfinished multipart uploads."""
     return {ref.digest async for refs in uploaded(lister) for ref in replicated(refs) if ref.digest in digests}
 
 
@@ -86,7 +91,7 @@ EndUploads = Callable[[], Awaitable[None]]
 
 
 class CollectionSchedule:
-    """Says when unused parts and shards are looked for, and for how long they must have been unused."""
+    """The timing of garbage collection: when a pass is due, and how long a part or shard must have been unused."""
 
     def __init__(self, context: NodeContext, grace_s: float) -> None:
         self._clock = context.clock
@@ -97,7 +102,10 @@ class CollectionSchedule:
 
     @property
     def grace_s(self) -> float:
-        """The grace period as it is now; at most FULL_GRACE_S while a disk or the cache is full."""
+        """The time for which a part or shard must have been unused before it is deleted.
+
+        The time is at most FULL_GRACE_S while a disk or the cache is full.
+        """
         return min(self._usual_grace_s, FULL_GRACE_S) if self._is_full else self._usual_grace_s
 
     @property
@@ -105,7 +113,7 @@ class CollectionSchedule:
         return bool(self._free_space.full) or self._parts.uses.is_short_of_space
 
     async def until_due(self) -> None:
-        """Wait for the next pass; a shorter time if a disk is or becomes full."""
+        """Sleep until the next pass: `healing.parts_every_s`, or at most FULL_EVERY_S once a disk is full."""
         left_s = self._every_s
         while left_s > FULL_EVERY_S:
             await self._clock.sleep(FULL_EVERY_S)
@@ -116,10 +124,11 @@ class CollectionSchedule:
 
 
 class GarbageCollector(Job):
-    """Reduces the parts on one node's disk to those that its heads refer to.
+    """The background job that deletes this node's unreferenced parts, and fetches referenced parts that it lacks.
 
-    If this node has registers of uploads, a pass begins with `end_uploads`. It deletes those of uploads that are over,
-    so that they refer to nothing any more.
+    A part is deleted only after it has been unused for `grace_s`. If this node has registers of multipart uploads, a
+    pass first calls `end_uploads`. That function must delete the registers of finished uploads, so that they no longer
+    refer to any part.
     """
 
     def __init__(
@@ -144,14 +153,17 @@ class GarbageCollector(Job):
         self.tasks = (BackgroundTask("parts", self.run_pass, self.schedule.until_due, waits_first=True),)
 
     def collect(self) -> Iterator[Metric]:
-        """The metrics of the garbage collector, for Prometheus. The part store counts the parts that were deleted."""
+        """Yield the Prometheus metrics of garbage collection. Deleted parts are counted by the part store."""
         yield metrics.GC_PASSES.of(self._passes)
         yield metrics.GC_MISSING.of(self._missing)
         yield metrics.GC_FETCHED.of(self._fetched)
         yield metrics.GC_SLOTS_UNREADABLE.of(len(self._unreadable))
 
     async def run_pass(self) -> None:
-        """Check every part of this node once. Raises NoQuorum, PeerError, InternalError."""
+        """Check all parts of this node once: delete those whose grace period is over, and fetch missing ones.
+
+        Raises NoQuorum or PeerError if the unfinished uploads cannot be listed, and InternalError if a disk fails.
+        """
         try:
             if await self._lister.has_here(UPLOADS_START) or await self._lister.has_here(UPLOAD_PARTS_START):
                 await self._end_uploads()
@@ -200,9 +212,10 @@ class GarbageCollector(Job):
             await self._fetch(slot, {digest: ref for (at, digest), ref in missing.items() if at == slot})
 
     async def _named(self, slots: frozenset[int]) -> AsyncIterator[tuple[Part, PartRef, bool]]:
-        """Every part of these slots that a head of this node refers to, and whether it may have been evicted.
+        """Yield each replicated part of these slots to which a local head refers.
 
-        Notes the slots with rows that cannot be read.
+        Each item is the slot and digest, the reference, and whether the part may have been evicted. Slots that have
+        corrupt rows are added to `_unreadable`.
         """
         after: str | None = ""
         while after is not None:

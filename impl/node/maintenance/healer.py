@@ -32,7 +32,7 @@ log = structlog.get_logger(__name__)
 
 
 class Healer(Job):
-    """Keeps one node's registers up to date."""
+    """The anti-entropy job, which copies to this node the heads that other replicas have and it has missed."""
 
     def __init__(self, context: NodeContext, pinning: PartPinning, coordinator: Coordinator) -> None:
         self._advanced = context.settings.advanced
@@ -56,13 +56,13 @@ class Healer(Job):
         )
 
     def collect(self) -> Iterator[Metric]:
-        """The metrics of healing."""
+        """Yield the Prometheus counts of paths that were behind, were healed, and could not be healed."""
         yield metrics.HEALING_BEHIND.of(self.total.behind)
         yield metrics.HEALING_HEALED.of(self.total.healed)
         yield metrics.HEALING_ERRORS.of(self.total.errors)
 
     async def run_pass(self) -> None:
-        """Compare with every other node; one that cannot be reached is retried in the next pass."""
+        """Adopt the newer heads of each other node in turn. An unreachable node is skipped until the next pass."""
         for node in tuple(self._others):
             try:
                 found = await self.compare(node)
@@ -73,7 +73,10 @@ class Healer(Job):
                 log.info("healed", source=node, behind=found.behind, healed=found.healed, errors=found.errors)
 
     async def compare(self, node: str) -> HealResult:
-        """Adopt what `node` has accepted and this node has not, in all slots that both hold. Raises PeerError."""
+        """Copy to this node all newer heads that `node` has in the slots that both hold, and return the counts.
+
+        Raises PeerError if the node does not respond. A failure of a single path is only counted.
+        """
         found = HealResult()
         slots = await self._different(node)
         after: str | None = None
@@ -88,7 +91,16 @@ class Healer(Job):
         return found
 
     async def repair(self, source: str, slot: int, paths: Sequence[str], dry_run: bool) -> HealResult:
-        """Adopt what `source` has accepted in a slot, for these paths or for all. Raises InvalidArgument, PeerError."""
+        """Copy to this node the newer heads that the node `source` has in one slot, and return the counts.
+
+        Args:
+            paths: The paths to repair, or an empty sequence for all paths of the slot.
+            dry_run: If true, only count the paths on which this node is behind.
+
+        Raises:
+            InvalidArgument: `source` is this node, or one of the two nodes is not a replica of the slot.
+            PeerError: `source` does not respond.
+        """
         for node in (source, self._node_id):
             if node not in self._groups[slot].nodes:
                 held = ", ".join(self._groups[slot].nodes)
@@ -107,9 +119,10 @@ class Healer(Job):
                 return found
 
     async def _different(self, node: str) -> set[int]:
-        """The slots that both nodes hold, on a disk in service, and whose digests differ.
+        """Return the slots that both nodes hold, that are in service here, and whose digests differ.
 
-        A receiver does not count yet: healing would copy its slots a second time, and past the rate limit.
+        A node that is still receiving a slot does not count as holding it. Healing would copy the slot a second time,
+        and bypass the rate limit.
         """
         theirs = await self._peers.digests(node, self._timing.step_s)
         ours = self._store.registers.digests.all()
@@ -125,7 +138,13 @@ class Healer(Job):
     async def heal(
         self, node: str, ballots: Iterable[tuple[str, Ballot]], found: HealResult, dry_run: bool = False
     ) -> None:
-        """For each of these paths, adopt what `node` has accepted if its ballot is higher than ours."""
+        """Copy the head of each given path from `node`, if that node's ballot is higher than this node's.
+
+        Args:
+            ballots: Pairs of a path and the ballot that `node` has accepted for it.
+            found: The counts, which this method increases.
+            dry_run: If true, only count the paths on which this node is behind.
+        """
         behind: list[str] = []
         for path, accepted in ballots:
             if self._locate(path)[0] in self._store.disks.behind:
@@ -154,7 +173,7 @@ class Healer(Job):
                 return "failed"
 
     async def _adopt(self, node: str, path: str) -> bool:
-        """Adopt what `node` has; False if that is only a tombstone, and we need none."""
+        """Adopt the head that `node` has for a path. Return False if it is a tombstone that is not needed here."""
         read, epoch = next(self._reads), self._topology.epoch
         found = await self._ask(node, path, read)
         if needs_no_tombstone(await self._store.registers.read(path), found):

@@ -42,7 +42,15 @@ class ReadRepair(Job):
         self._dropped = 0
 
     def is_behind(self, node: str, path: str, source: str, chosen: Ballot) -> None:
-        """A read found that `node` has not accepted what `source` has, at this ballot."""
+        """Schedule the repair of a stale replica that a read has found, and return at once.
+
+        Nothing happens if read repair is disabled, or if too many repairs are pending.
+
+        Args:
+            node: The stale replica, which may be this node.
+            source: A replica that has the chosen head.
+            chosen: The ballot of the chosen head.
+        """
         if not self._is_enabled:
             return
         self._found += 1
@@ -52,7 +60,7 @@ class ReadRepair(Job):
             self._begin(node, path, self._notify(node, path, source, chosen))
 
     def on_report(self, path: str, source: str, chosen: Ballot) -> None:
-        """Another node reports that this one is behind on a path: heal it soon, from `source`."""
+        """Start to heal a path from the node `source`, after a report that this node lacks the ballot `chosen`."""
         group = self._locate(path)[1].nodes
         if self._is_enabled and source != self._node_id and {source, self._node_id} <= set(group):
             self._heal_soon(path, source, chosen, 0.0)
@@ -63,14 +71,14 @@ class ReadRepair(Job):
             self._begin(self._node_id, path, self._heal(path, source, chosen, wait_s))
 
     async def close(self) -> None:
-        """Stop; what is not healed now is found again."""
+        """Cancel the pending repairs. The healer's next comparison finds those paths again."""
         tasks = tuple(self._tasks.values())
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
     def collect(self) -> Iterator[Metric]:
-        """The metrics of read repair, for Prometheus."""
+        """Yield the Prometheus metrics of read repair."""
         yield metrics.READ_REPAIR_FOUND.of(self._found)
         yield metrics.READ_REPAIR_NOTICES.of(self._notified)
         yield metrics.READ_REPAIR_STALE.of(self._stale)

@@ -23,7 +23,10 @@ log = structlog.get_logger(__name__)
 
 
 class Recoverer(Job):
-    """Recovers the lost registers of one node."""
+    """The background job that recovers this node's corrupt registers from other replicas.
+
+    `rejoin` is called with each such path, and does the recovery.
+    """
 
     def __init__(self, context: NodeContext, rejoin: Callable[[str], Awaitable[bool]]) -> None:
         self._advanced = context.settings.advanced
@@ -38,7 +41,7 @@ class Recoverer(Job):
         self.tasks = (BackgroundTask("recovering", self.run_pass, self.until_more, waits_first=True),)
 
     def collect(self) -> Iterator[Metric]:
-        """The metrics of the recoverer, for Prometheus."""
+        """Yield the Prometheus counts of registers that await recovery, and that have been recovered."""
         yield metrics.REGISTERS_LOST.of(len(self._lost))
         yield metrics.REGISTERS_RECOVERED.of(self.recovered)
 
@@ -47,14 +50,14 @@ class Recoverer(Job):
         self._more.set()
 
     async def until_more(self) -> None:
-        """Wait until there is something to recover; if a path is left from before, only for AGAIN_S."""
+        """Wait until a corrupt register is found, or for AGAIN_S if some register already awaits recovery."""
         if self._lost:
             await self._clock.sleep(AGAIN_S)
         else:
             await self._more.wait()
 
     async def run_pass(self) -> None:
-        """Try to recover all lost registers."""
+        """Try once to recover each corrupt register. A failure is logged, and retried if another replica exists."""
         self._more.clear()
         lost = tuple(self._lost)
         for first in range(0, len(lost), self._advanced.repair_batch):

@@ -26,14 +26,14 @@ from impl.node.parts.uploads import Uploads
 from impl.storage.sqlite.pages import PAGE_BYTES
 
 ROW_BYTES_MIN: Final = 1024
-"""The minimum size charged for a row: the cost of a small one is that of decoding it."""
+"""The minimum size that a row counts for in the rate limit, because even a small row must be decoded."""
 PAGE_CONCURRENCY: Final = 256
 
 log = structlog.get_logger(__name__)
 
 
 class Scrubbed(msgspec.Struct):
-    """The totals of scrubbing parts since the start."""
+    """The counts of a part scrubber since the process started. `parts` and `size_bytes` count intact parts."""
 
     passes: int = 0
     parts: int = 0
@@ -43,10 +43,13 @@ class Scrubbed(msgspec.Struct):
 
 
 class Scrubber(Job):
-    """Checks the parts on one node's disk, in endless passes."""
+    """The background job that verifies this node's parts, and replaces corrupt ones from other replicas.
+
+    The job makes endless passes, and reads at most `bytes_per_s`.
+    """
 
     position_key = "scrubbed_slots"
-    """The stored counter of how many of the node's slots the current pass has finished."""
+    """The name of the durable counter of the slots that the current pass has finished."""
 
     def __init__(self, context: NodeContext, uploads: Uploads, *, bytes_per_s: int) -> None:
         self._advanced = context.settings.advanced
@@ -66,7 +69,7 @@ class Scrubber(Job):
         )
 
     def collect(self) -> Iterator[Metric]:
-        """The metrics of scrubbing parts, for Prometheus."""
+        """Yield the Prometheus metrics of scrubbing parts."""
         total = self.total
         yield metrics.SCRUB_PASSES.of(total.passes)
         yield metrics.SCRUB_PARTS.of(total.parts)
@@ -76,7 +79,10 @@ class Scrubber(Job):
         yield metrics.SCRUB_POSITION.of(self._position)
 
     async def scrub(self) -> None:
-        """Continue the current pass to its end. Raises InternalError if the disk fails."""
+        """Verify and repair parts from the stored position to the end of the current pass.
+
+        Raises InternalError if the disk fails.
+        """
         self._position = await self._store.records.counter(self.position_key)
         remembered_s = self._clock.monotonic_s()
         for first in range(self._position, len(self._slots), self._advanced.local_slots_batch):
@@ -120,7 +126,7 @@ class Scrubber(Job):
 
 
 class RowScrubber(Job):
-    """Checks the rows of one node's registers, in endless passes."""
+    """The background job that checks this node's databases for corruption, reading at most `bytes_per_s`."""
 
     def __init__(self, context: NodeContext, bytes_per_s: int) -> None:
         self._advanced = context.settings.advanced
@@ -140,13 +146,16 @@ class RowScrubber(Job):
         )
 
     def collect(self) -> Iterator[Metric]:
-        """The metrics of scrubbing rows, for Prometheus."""
+        """Yield the Prometheus metrics of scrubbing rows."""
         yield metrics.SCRUB_ROW_PASSES.of(self._passes)
         yield metrics.SCRUB_ROWS.of(self._rows)
         yield metrics.SCRUB_CORRUPT_ROWS.of(self._corrupt)
 
     async def scrub(self) -> None:
-        """Make one pass. Raises InternalError if the disk fails."""
+        """Verify the checksums of all register rows once, and then all pages of the database files.
+
+        Corrupt rows are counted, and the store has them recovered. Raises InternalError if the disk fails.
+        """
         after: str | None = ""
         while after is not None:
             checked = await self._store.queries.check_page(after, self._advanced.verify_page_rows)

@@ -24,11 +24,11 @@ from impl.protocol import stripe_events as events
 from impl.protocol.garbage import named_by_uploads
 
 Denials = dict[str, str]
-"""The replicas that do not reference a stripe, with their trace events."""
+"""A mapping from each replica that has reported a stripe as unreferenced to the id of its trace event."""
 
 
 class Garbage:
-    """Finds out which stripes nothing names."""
+    """Asks the cluster which stripes are garbage, because no head and no unfinished upload refers to them."""
 
     def __init__(self, context: NodeContext, holders: Holders, names: StripePinning, lister: Lister) -> None:
         self._names = names
@@ -38,9 +38,12 @@ class Garbage:
         self._epochs = context.epochs
 
     async def among(self, asks: Sequence[StripeQuery]) -> tuple[list[Denials | None], float]:
-        """For each of up to `stripes_batch` stripes, the denials of all its replicas; None if it may be needed.
+        """Determine which of up to `advanced.stripes_batch` stripes are garbage.
 
-        Also returns when the uploads were listed.
+        Returns:
+            A list with an item for each query, and the monotonic time at which the listing of unfinished uploads began.
+            An item is None if the stripe may be needed. Otherwise it has the reports of all replicas that they do not
+            refer to the stripe.
         """
         denials, listed_s = await self._denials(asks), self._clock.monotonic_s()
         unnamed = {ask.stripe for ask, denied in zip(asks, denials, strict=True) if denied is not None}
@@ -50,7 +53,10 @@ class Garbage:
         return [denied if ask.stripe in unnamed else None for ask, denied in zip(asks, denials, strict=True)], listed_s
 
     async def named_among(self, stripes: Sequence[Named]) -> list[Named]:
-        """Those that may be named in their own slot. `among` also keeps what an upload has in another."""
+        """Return the (slot, stripe) pairs to which a head or an unfinished upload may refer in that very slot.
+
+        `among` is more cautious: it also keeps a stripe if an upload has the same one in another slot.
+        """
         denials = await self._denials([StripeQuery(*named) for named in stripes])
         unnamed = {named for named, denied in zip(stripes, denials, strict=True) if denied is not None}
         if unnamed:
@@ -64,7 +70,7 @@ class Garbage:
         return await self._names.deny(call.asks, call.epoch)
 
     async def _denials(self, asks: Sequence[StripeQuery]) -> list[Denials | None]:
-        """None for a stripe that some replica has not denied."""
+        """Return, for each stripe, all replicas' reports that it is unreferenced, or None if one is missing."""
         membership = self._epochs.current
         denials: list[Denials] = [{} for _ in asks]
 
@@ -84,7 +90,10 @@ class Garbage:
 
 
 class ShardCollector:
-    """The deletions of one node. `grace_s` returns the grace period."""
+    """Deletes this node's shards that are unreferenced, or that have been moved to other nodes.
+
+    `grace_s` returns the time that must pass between marking an unreferenced shard and deleting it.
+    """
 
     def __init__(
         self,
@@ -107,7 +116,10 @@ class ShardCollector:
         self._grace_s = grace_s
 
     async def run_pass(self) -> None:
-        """Check every shard of this node once. Raises AmberioError."""
+        """Mark this node's unreferenced shards, and delete those whose marks are older than the grace period.
+
+        Raises AmberioError if the shards or the unfinished uploads cannot be listed.
+        """
         keys: list[Key] = []
         gone = dict(self._own.marks)
         slots = range(len(self._epochs.current.groups))
@@ -124,7 +136,11 @@ class ShardCollector:
             self._own.unmark(mark)
 
     async def retire(self, call: RetireShard) -> bool:
-        """Delete a copy that is not among the target, once all of that is verified; False if it is kept."""
+        """Delete this node's surplus copy of a shard, and return whether it was deleted (spec: RetireShard).
+
+        The copy is kept if it is in use, or unless all copies in `call.target` are verified and spread over as many
+        nodes as possible. Raises AmberioError if one of their nodes does not respond.
+        """
         mark = self._own.mark((call.slot, shard.name_of(call.stripe, call.index)))
         if mark is None:
             return False

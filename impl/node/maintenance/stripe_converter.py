@@ -1,9 +1,9 @@
-"""Recodes bodies that are not stored as the configuration now says, while they are read and written.
+"""Converts bodies to their configured erasure code, or to replication, while clients use them.
 
-These are bodies from before a rule was changed, and those that were replicated because too few nodes were up. A part is
-read, and stored in its new form, every shard of it. Then a round of the register puts the new form in the place of the
-old one, in whichever versions have these bytes by then. To the register that round is a read, so generations, etags
-and locks stay as they are. The old form is collected once no head names it.
+A body needs this if it was written before a rule changed, or was replicated because too few nodes were up. Each part is
+read, and stored in its new form with all of its shards. Then a round of the register replaces the old form by the new
+one, in whichever versions have these bytes by then. The register treats that round as a read, so generations, etags and
+locks stay as they are. The old form is collected once no head refers to it.
 """
 
 from collections.abc import Callable, Sequence
@@ -29,7 +29,10 @@ log = structlog.get_logger(__name__)
 
 
 class ConversionHints:
-    """The paths whose new heads need converting. Those beyond `hints_max` are left to the converter's next pass."""
+    """A queue of the paths whose new heads have parts that are not in the configured erasure code.
+
+    Paths beyond `advanced.hints_max` are dropped, and left to the converter's next pass.
+    """
 
     def __init__(self, context: NodeContext, homes: Homes) -> None:
         self._advanced = context.settings.advanced
@@ -38,18 +41,21 @@ class ConversionHints:
         self._paths: dict[str, None] = {}
 
     def add(self, path: str, head: Head) -> None:
-        """Note a head that this replica has accepted, if it has parts that are not in its path's code."""
+        """Queue a path for conversion if its newly accepted head has parts that are not in the configured code."""
         if len(self._paths) < self._advanced.hints_max and _others(self._homes, path, self._locate(path)[0], head):
             self._paths[path] = None
 
     def take(self) -> list[str]:
-        """Return the paths, and forget them."""
+        """Return the paths that are queued for conversion, and empty the queue."""
         paths, self._paths = self._paths, {}
         return list(paths)
 
 
 class Converter:
-    """Converts the bodies of the slots whose first live replica this node is."""
+    """Rewrites bodies that are not stored in the erasure code, or the replication, configured for their paths.
+
+    A node converts only the slots of which it is the first live replica.
+    """
 
     def __init__(
         self,
@@ -79,7 +85,10 @@ class Converter:
         self._hints = hints
 
     async def follow_hints(self) -> None:
-        """Convert the bodies of the heads that were hinted at. Raises AmberioError."""
+        """Convert the bodies of the queued paths to their configured codes, and empty the queue.
+
+        Nothing is converted while the membership changes. Raises AmberioError if a register cannot be read.
+        """
         hints = self._hints.take()
         for path in hints if self._epochs.current.is_stable else ():
             await self._try(
@@ -89,7 +98,11 @@ class Converter:
             )
 
     async def convert(self) -> bool:
-        """Make one pass; False if a body could not be converted. Raises InternalError."""
+        """Scan this node's registers once, and convert the bodies that are not in their configured codes.
+
+        Return False if a conversion failed. The scan stops when the membership begins to change. Raises InternalError
+        if the disk fails.
+        """
         is_done = True
         after: str | None = ""
         while after is not None and self._epochs.current.is_stable:
@@ -101,7 +114,10 @@ class Converter:
         return is_done
 
     async def _try(self, path: str, slot: int, head: Head | None) -> bool:
-        """False if it fails. While a node is down nothing is tried, as its return triggers a pass."""
+        """Convert the parts of a head if this node is responsible for it. Return False if an attempt failed.
+
+        Nothing is attempted while a node that would store the parts is down, because its return triggers a pass.
+        """
         others, group = _others(self._homes, path, slot, head), self._topology.groups[slot]
         if not others or self._liveness.first_live(group.nodes) != self._topology.node_id:
             return True
@@ -125,7 +141,7 @@ class Converter:
         return is_done
 
     async def _recode(self, path: str, slot: int, refs: Sequence[PartRef], code: Code | None) -> bool:
-        """False if a part is lost; the others are converted anyway."""
+        """Convert parts to `code`, and update the head. Return False if a part was skipped because it is lost."""
         recoded = []
         for ref in refs:
             await self._pace.spend(ref.size_bytes)
@@ -140,7 +156,7 @@ class Converter:
 
 
 def _others(homes: Homes, path: str, slot: int, head: Head | None) -> list[PartRef]:
-    """The parts of a head that are not in its path's code."""
+    """Return the parts of a head that are not stored in the code configured for its path."""
     if head is None or path.startswith(UPLOAD_PARTS_START):
         return []
     code = homes.code_of(path, slot)

@@ -1,8 +1,8 @@
-"""Makes stripes whole at their homes: rebuilds lost shards, and moves those of other nodes. Spec: RebuildShards.
+"""Rebuilds lost shards, and moves misplaced shards to their homes. Spec: RebuildShards.
 
-The first live replica of a slot asks all nodes for the names of their shards there, and repairs the stripes with the
-fewest spare shards first. Any node also repairs a stripe in which it has found a gap. If two repair the same one,
-that costs only time. Nothing is recorded: after a restart, what was repaired no longer shows up.
+The first live replica of a slot asks all nodes for the names of their shards in that slot, and repairs the stripes with
+the fewest spare shards first. Any node also repairs a stripe in which it has found a shard missing. If two nodes repair
+the same stripe, that costs only time. No progress is recorded, because the next listing shows what is left.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ from impl.protocol import stripe_events as events
 from impl.protocol.striping import Copy, is_decodable, plan, survives
 
 SPARES_MAX: Final = 3
-"""Stripes that survive this many losses are equally safe; to count further takes exponential time."""
+"""The number of survivable losses above which stripes rank as equally safe. Counting takes exponential time."""
 
 log = structlog.get_logger(__name__)
 
@@ -52,9 +52,11 @@ class RepairPacer:
 
 
 class PassSchedule:
-    """Passes are at most `every_s` apart. One that leaves work undone is repeated after `again_s`, then twice that.
+    """Decides when the next pass of stripe repair or conversion is due.
 
-    A pass is due at once if a node has gone up or down, or the result of `disks` has changed.
+    A pass is due `every_s` after the previous one. A pass that leaves work undone is repeated after `again_s`, and this
+    delay doubles each time, up to `every_s`. A pass is due at once if the membership epoch, the status of a node, or
+    the result of `disks` has changed.
     """
 
     def __init__(
@@ -81,11 +83,15 @@ class PassSchedule:
 
     @property
     def is_behind(self) -> bool:
-        """Has a node or a disk gone up or down since the last finished pass began?"""
+        """True if no pass has begun and finished since the membership, or the status of a node or disk, changed."""
         return self._passed != self._now()
 
     async def run_if_due(self, one_pass: Callable[[], Awaitable[bool]]) -> None:
-        """`one_pass` returns False if it has left work that a second try may get done."""
+        """Await `one_pass` if a pass is due, and otherwise return at once.
+
+        `one_pass` must return False if it has left work that a second try may get done. Its exceptions propagate, and
+        also lead to an early retry.
+        """
         cluster = self._now()
         if cluster == self._cluster and self._clock.monotonic_s() - self._ended_s < self._wait_s:
             return
@@ -100,7 +106,7 @@ class PassSchedule:
             self._wait_s, self._ended_s = min(again_s, self._every_s), self._clock.monotonic_s()
 
     def note_progress(self) -> None:
-        """If the running pass leaves work, the next one comes after `again_s`, however many have come before."""
+        """Reset the backoff, so that the next pass follows after `again_s` if the running pass leaves work."""
         self._failures = 1
 
     def _now(self) -> object:
@@ -111,7 +117,10 @@ class PassSchedule:
 
 
 class Repairer:
-    """The repairs of one node. `report` is that of its latest pass."""
+    """Rebuilds the missing shards of stripes, and moves misplaced shards to their assigned nodes.
+
+    `report` describes this node's latest finished pass.
+    """
 
     def __init__(
         self,
@@ -139,7 +148,10 @@ class Repairer:
         self.report = RepairReport()
 
     async def run_pass(self) -> None:
-        """Make a pass if one is due, and follow the hints. Raises AmberioError."""
+        """Scan for damaged stripes and repair them if a scan is due, and then repair the stripes that are queued.
+
+        Raises AmberioError if the scan fails. A failed repair of one stripe is only logged.
+        """
         await self._schedule.run_if_due(self._pass)
         hints = tuple(self._holders.own.damaged)
         self._holders.own.damaged.clear()
@@ -193,7 +205,10 @@ class Repairer:
         return not failed and not lost and not any(map(self._holders.is_up, silent))
 
     async def _count_lost(self, unreadable: Sequence[Named]) -> int:
-        """How many of these stripes may be needed, and were not just being written when their shards were listed."""
+        """Return how many of these stripes may be referenced, and still lack too many shards to be decoded.
+
+        The shards are looked up again, because a stripe may have been in the middle of its write when it was listed.
+        """
         lost = 0
         for slot, stripe in await self._garbage.named_among(unreadable):
             copies = copies_in(await self._holders.survey(slot, stripe))
@@ -201,7 +216,7 @@ class Repairer:
         return lost
 
     async def _repair_all(self, stripes: Iterable[Named]) -> int:
-        """Repair stripes in this order, a few at a time; returns how many of them are still not whole."""
+        """Repair stripes in the given order, a few at a time, and return how many still need work."""
         queue = iter(stripes)
 
         async def work() -> int:
@@ -212,7 +227,11 @@ class Repairer:
         return sum(worker.result() for worker in workers)
 
     async def repair(self, slot: int, stripe: PartRef) -> bool:
-        """Bring a stripe as near to its homes as the nodes that answer allow; True if nothing is left to do."""
+        """Rebuild the missing shards of a stripe on their assigned nodes, and then delete surplus copies.
+
+        Return True if nothing more can be done, which is also the case for a stripe that is lost. Return False if a
+        needed node does not respond, or a step fails.
+        """
         code = shard.code_of(stripe)
         held = await self._holders.survey(slot, stripe)
         copies = copies_in(held)

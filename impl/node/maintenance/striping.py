@@ -1,7 +1,7 @@
 """Runs a node's background work on stripes, and responds to other nodes' calls about them.
 
-The background tasks run only on a node that has a rule in `bodies`, or has ever had one, or a shard: so a cluster that
-drops its rules still gets its bodies back.
+The background tasks run only on a node that has or once had a rule in the `bodies` settings, or a shard. A cluster that
+drops its rules therefore still converts its bodies back to replication.
 """
 
 from collections.abc import Iterator, Sequence
@@ -38,7 +38,7 @@ POLL_S: Final = 1.0
 
 
 class ShardScrubber(Scrubber):
-    """Checks the shards on one node's disks, in endless passes."""
+    """The background job that verifies this node's shards in endless passes, and queues corrupt ones for repair."""
 
     position_key = "scrubbed_shard_slots"
 
@@ -61,7 +61,7 @@ class ShardScrubber(Scrubber):
 
 
 class StripeStore:
-    """What requests need in order to write, read and pin stripes."""
+    """The components with which requests write, read and pin erasure-coded stripes."""
 
     def __init__(self, context: NodeContext) -> None:
         self.totals = StripeTotals()
@@ -78,7 +78,10 @@ def _disks_if_alone(context: NodeContext) -> int:
 
 
 class Striping(Job):
-    """Repairs, converts, scrubs and collects stripes. Shards are collected on the schedule of `gc`, as parts are."""
+    """The job that repairs, converts, scrubs and collects stripes, and serves other nodes' requests for shards.
+
+    Unused shards are collected on the schedule `gc`, as parts are.
+    """
 
     def __init__(
         self,
@@ -144,14 +147,17 @@ class Striping(Job):
         yield metrics.STRIPES_UNCHECKED.of(self._is_started and self._may_repair() and self._repairs.is_behind)
 
     def in_use(self) -> dict[str, int]:
-        """The resources that requests hold."""
+        """Return, by name, the bytes of shards being sent, and the number of shards and stripes now in use."""
         return {
             "bytes_to_holders": self._stripes.lanes.in_flight_bytes,
             "held_shards": self._holder.in_use + len(self._names.pins),
         }
 
     async def check_placed(self) -> None:
-        """Raises NotReady unless every stripe was found whole at its homes in this epoch, and nowhere else."""
+        """Raise NotReady unless repair has found every shard on its assigned node, and only there, in this epoch.
+
+        A membership change ends only after this check. The check passes if this node does not use stripes.
+        """
         if not self._is_started:
             return
         now = self._context.epochs.current
@@ -172,23 +178,29 @@ class Striping(Job):
     # -- for other nodes (impl/cluster/serving.py)
 
     async def put(self, header: wire.PartHeader, chunks: Sequence[bytes]) -> str:
-        """Store a shard; returns the trace event. Raises DigestMismatch, DiskFull."""
+        """Verify and store a shard that another node has sent, and return the id of the trace event.
+
+        Raises DigestMismatch if the shard does not match its digest, and DiskFull if there is no space.
+        """
         if header.task is None or shard.seal_of(header.shard, chunks) != header.digest:
             raise DigestMismatch(f"the shard {header.shard[:200]} does not have the digest that came with it")
         self._start()
         return await self._holder.put(header.slot, header.shard, chunks, header.task, verified=False)
 
     async def get(self, slot: int, name: str) -> tuple[str, bytes]:
-        """The seal of a shard, and its file. Raises NeverWritten."""
+        """Return the seal of a local shard, which is the hex digest of its header, and its whole file.
+
+        Raises NeverWritten if this node has no intact copy.
+        """
         file = await self._holder.get(slot, name)
         return shard.seal_of(name, [file]), file
 
     async def serve(self, payload: bytes) -> bytes:
-        """Answer a call. Raises AmberioError."""
+        """Execute another node's encoded `ShardCall`, and return the encoded response, or raise AmberioError."""
         return wire.encode(await self.respond(msgspec.msgpack.decode(payload, type=calls.ShardCall)))
 
     async def respond(self, call: calls.ShardCall) -> object:
-        """The response to a call of any node. Raises AmberioError."""
+        """Execute a request about shards, and return the response that its class describes, or raise AmberioError."""
         match call:
             case calls.DenyStripes(asks, epoch):
                 return await self._names.deny(asks, epoch)
@@ -200,7 +212,7 @@ class Striping(Job):
         return await self.holders.respond(call)
 
     def _start(self) -> None:
-        """Without healing, shards are moved for a membership change, and nothing else is done."""
+        """Start the background tasks once. If healing is off, start only the one that moves shards to new nodes."""
         if not self._is_started:
             self._is_started = True
             for task in self.tasks if self._context.settings.healing.enabled else self.tasks[:1]:

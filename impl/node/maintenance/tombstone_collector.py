@@ -1,8 +1,8 @@
-"""Collecting tombstones: this node forgets a deletion once no replica needs to learn of it any more.
+"""Removes a tombstone from this node once no replica needs to learn of the deletion any more. Spec: Collect.
 
 Each node collects independently. It asks every replica for what it would report to a reader, and the replies decide
-(`impl/protocol/garbage.py`). The minimum age of a tombstone is for clients' retries, and for late requests to
-an origin. A replica that is down keeps all others from forgetting what it may hold. Spec: Collect.
+(`impl/protocol/garbage.py`). A tombstone is kept for a minimum time, because clients may retry, and requests to an
+origin may arrive late. While a replica is down, the other replicas keep all tombstones of its slots.
 """
 
 import asyncio
@@ -26,13 +26,17 @@ from impl.protocol.messages import Read, Reply, State
 PAUSE_S: Final = 0.02
 """The pause after each page, and after each `job_concurrency` tombstones, which bounds the rate."""
 ACCEPTED_S: Final = 0.5
-"""After this, the slowest replica usually has a tombstone, too."""
+"""The delay before an evicted register's tombstone is collected, so that the slowest replica can accept it."""
 
 log = structlog.get_logger(__name__)
 
 
 class TombstoneTotals(msgspec.Struct):
-    """The totals since the start: tombstones that are still here, those forgotten, and attempts that failed."""
+    """The counts of a tombstone collector.
+
+    `watched` is the number of tombstones whose age the last pass tracked. `collected` and `kept` count the successful
+    and the unsuccessful attempts to remove one since the process started.
+    """
 
     watched: int = 0
     collected: int = 0
@@ -40,9 +44,10 @@ class TombstoneTotals(msgspec.Struct):
 
 
 class TombstoneCollector(Job):
-    """Forgets one node's tombstones.
+    """The background job that removes this node's tombstones once no replica can hold an older head.
 
-    `may_forget` returns whether a path's origin can do without its tombstone.
+    A tombstone is kept for at least `grace_s`, unless it stands for an evicted register. `may_forget` must return
+    whether a path stays deleted without its tombstone, given what its origin holds.
     """
 
     def __init__(
@@ -86,13 +91,16 @@ class TombstoneCollector(Job):
         super().start()
 
     def collect(self) -> Iterator[Metric]:
-        """The metrics of collecting tombstones."""
+        """Yield the Prometheus metrics of tombstone collection."""
         yield metrics.TOMBSTONES_COLLECTED.of(self.total.collected)
         yield metrics.TOMBSTONES_KEPT.of(self.total.kept)
         yield metrics.TOMBSTONES_WATCHED.of(self.total.watched)
 
     async def run_pass(self) -> int:
-        """Check every tombstone once, and forget what may be forgotten; returns how many. Raises InternalError."""
+        """Check every tombstone once, remove those that are no longer needed, and return how many were removed.
+
+        Raises InternalError if the disk fails.
+        """
         before, collected = self._seen_s, 0
         self._seen_s = {}
         after = ""
@@ -125,7 +133,7 @@ class TombstoneCollector(Job):
         await self._has_dropped.wait()
 
     async def _collect_dropped(self) -> None:
-        """The tombstones of evicted registers have no grace period. Those that fail here are left to `run_pass`."""
+        """Collect the tombstones of evicted registers without a grace period, leaving failures to `run_pass`."""
         due, self._dropped = list(self._dropped.items()), {}
         self._has_dropped.clear()
         await self._clock.sleep(ACCEPTED_S)
@@ -135,7 +143,7 @@ class TombstoneCollector(Job):
             self.total.collected += sum(collected)
 
     def _is_due(self, path: str, register: Register, before: dict[str, tuple[Ballot, float]]) -> bool:
-        """May this be forgotten, and has the grace period passed since it was first seen?"""
+        """Note when a tombstone was first seen, and return whether it is removable and past its grace period."""
         is_ours = self._node_id in self._locate(path)[1].nodes
         if not is_ours or not is_forgettable(register):
             return False

@@ -1,4 +1,4 @@
-"""Finishes the flushes of versions that a crash has interrupted, and shortens heads that no write has come to."""
+"""Finishes the flushes of versions that a crash has interrupted, and shrinks large heads that no write visits."""
 
 from collections.abc import AsyncIterator, Sequence
 from typing import Final
@@ -16,13 +16,17 @@ from impl.protocol.versions import is_flushed
 
 PAGE_PAUSE_S: Final = 0.01
 BATCHES_MAX: Final = 1000
-"""For one path in one pass."""
+"""The maximum number of batches of versions that one pass flushes for one path."""
 
 log = structlog.get_logger(__name__)
 
 
 class VersionFlusher(Job):
-    """Flushes the paths for which this node is the first live replica. `views` begin with that of the registers."""
+    """The background job that moves versions from heads to their own registers where writes have not done so.
+
+    A node handles the paths of which it is the first live replica. `views` has one `Node` for each store that has
+    heads, and the first must be that of the register store.
+    """
 
     def __init__(self, context: NodeContext, views: Sequence[Node], copies: ExternalCopies) -> None:
         self._copies = copies
@@ -33,7 +37,10 @@ class VersionFlusher(Job):
         self.tasks = (BackgroundTask("versions", self.run_pass, wait, waits_first=True),)
 
     async def run_pass(self) -> None:
-        """Check every head once. Raises AmberioError."""
+        """Scan all heads once, and flush the versions that are due to their own registers.
+
+        Raises AmberioError if the scan fails. The failure of a single path is only logged.
+        """
         async for path in self._due_here():
             await _flush(self._of_registers, path, self._copies)
         for view in self._other_views if self._is_ours(VERSIONS_START) else ():

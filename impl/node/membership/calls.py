@@ -1,4 +1,4 @@
-"""What nodes ask each other about moves and copies. `inventory.py` answers."""
+"""The requests that nodes exchange to move slots and to verify copies. `inventory.py` responds to them."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
@@ -21,66 +21,80 @@ class _MoveCall(msgspec.Struct, frozen=True, tag=True):
 
 
 class GetProgress(_MoveCall, frozen=True):
-    """Answered with `MoveProgress`."""
+    """A request for a node's progress in a membership change. The response is a `MoveProgress`."""
 
 
 class GetUsage(_MoveCall, frozen=True):
-    """Answered with about how many bytes the node holds."""
+    """A request for the approximate number of bytes in a node's parts and databases."""
 
 
 class GetLoad(_MoveCall, frozen=True):
-    """Answered with the share of the time in which the node had requests of clients."""
+    """A request for the recent fraction of time, from 0 to 1, in which a node was serving clients."""
 
 
 class GetFloors(_MoveCall, frozen=True):
-    """Answered with `Floors`, once the node is in the caller's epoch permanently (spec: Fence)."""
+    """A request for the floors of some slots: the lower bounds that replace their collected tombstones.
+
+    The response is a list of (slot, floor) pairs. The node responds only once it has durably entered the caller's
+    membership epoch (spec: Fence).
+    """
 
     slots: frozenset[int]
 
 
 class ListPaths(_MoveCall, frozen=True):
-    """Answered with `PathPage`: all that have a row, if only for a promise."""
+    """A request for the next `PathPage` of a node's paths in some slots, including those with only a promise."""
 
     slots: frozenset[int]
     after: str | None
 
 
 class ReadRows(_MoveCall, frozen=True):
-    """Answered with `States`, as reported to `read`, with the head if a path has True. Some may be missing."""
+    """A request for a replica's states of several registers.
+
+    `rows` has each path with a flag that says whether to include its head, and `read` is the id of the read in traces.
+    The response maps paths to states. It omits paths that cannot be read, or whose heads no longer fit.
+    """
 
     read: str
     rows: list[tuple[str, bool]]
 
 
 class ListParts(_MoveCall, frozen=True):
-    """Answered with the slot and digest of each part."""
+    """A request for a node's parts in some slots. The response is a list of (slot, digest) pairs."""
 
     slots: frozenset[int]
 
 
 class CheckRows(_MoveCall, frozen=True):
-    """Answered with `RowCopies`: the next page, or `only` these paths."""
+    """A request that a node verify the checksums of register rows, and describe the rows in a `RowCopies`.
+
+    The node checks the paths in `only` or, if that is empty, the next page of paths after `after`.
+    """
 
     after: str = ""
     only: tuple[str, ...] = ()
 
 
 class CheckPart(_MoveCall, frozen=True):
-    """Answered with whether the part is there, and has its digest."""
+    """A request that a node read a part. The response is True if the part exists and matches its digest."""
 
     slot: int
     digest: str
 
 
 class CountCopies(_MoveCall, frozen=True):
-    """Answered with the `DiskCopies` of a slot's rows together with these of its parts. From cluster version 2."""
+    """A request to count on how many of its disks a node has a slot's database and the given parts.
+
+    The response is a `DiskCopies` with the lowest of these counts. The request needs cluster version 2.
+    """
 
     slot: int
     digests: tuple[str, ...]
 
 
 class DiskCopies(msgspec.Struct, frozen=True):
-    """On how many of a node's disks something is intact, and on how many it should be."""
+    """The number of a node's disks that have an intact copy of some data, and the number that should have one."""
 
     intact: int
     wanted: int
@@ -103,17 +117,19 @@ States = dict[str, State]
 
 
 class PathPage(NamedTuple):
-    """Paths in order, up to `until` if there are more."""
+    """A page of sorted paths. `until` is the path after which to continue, or None on the last page."""
 
     paths: list[str]
     until: str | None
 
 
 class MoveProgress(msgspec.Struct):
-    """A node's progress.
+    """A node's progress in a membership change.
 
-    `swept` is the last epoch in which it had nothing of others' slots, and `received` the last move that it has copied.
-    The counts are of its latest move. `trouble` is why it is stalled, `waits_for` the same for its driver.
+    `swept` is the last epoch in which the node had dropped all rows of slots that it does not hold. `received` is the
+    last move for which it has copied all its new slots. `paths` and `size_bytes` count what it has copied in its latest
+    move. `trouble` is the error that stalls this work, and `waits_for` is what the node waits for if it drives the
+    change. Both are empty if there is nothing to report.
     """
 
     swept: int = 0
@@ -125,15 +141,18 @@ class MoveProgress(msgspec.Struct):
 
     @property
     def notes(self) -> list[str]:
-        """What blocks the node, for an operator."""
+        """The messages that tell an operator what blocks the node. The list is empty if nothing does."""
         return [text for text in (self.trouble, self.waits_for) if text]
 
 
 class RowCopy(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A row whose checksums are right. `parts` are those that it needs in its slot.
+    """A description of one replica's intact register row, from which the durability ledger verifies the body.
 
-    It needs the `evictable` ones only if the origin lacks the body. `archived` is its generation if the origin
-    should hold that, else 0. `uploaded` are the slot and the parts of an unfinished upload's part.
+    Attributes:
+        parts: The parts that must exist in the row's slot.
+        evictable: The parts that must exist only if the origin lacks the body.
+        archived: The head's generation if the origin should hold that generation, and otherwise 0.
+        uploaded: The slot and the parts of the body, if the row records a part of an unfinished multipart upload.
     """
 
     accepted: Ballot
@@ -147,7 +166,10 @@ class RowCopy(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class RowCopies(msgspec.Struct, frozen=True):
-    """Copies by path, and the paths whose rows are corrupt; up to `until` if there are more."""
+    """The response to `CheckRows`: a node's intact rows by path, and the paths whose rows are corrupt.
+
+    `until` is the path after which to continue, or None if there are no more rows.
+    """
 
     copies: dict[str, RowCopy]
     until: str | None = None
@@ -155,7 +177,10 @@ class RowCopies(msgspec.Struct, frozen=True):
 
 
 class MoveCalls:
-    """Both ends of these calls. `respond` handles those to this node."""
+    """The client and the server of the requests with which nodes move slots and verify copies.
+
+    `respond` executes the requests that are addressed to this node.
+    """
 
     def __init__(self, node_id: str, peers: Peers, respond: Callable[[MoveCall], Awaitable[object]]) -> None:
         self._node_id = node_id
@@ -163,7 +188,10 @@ class MoveCalls:
         self._respond = respond
 
     async def ask(self, node: str, call: MoveCall, result: type[Result]) -> Result:
-        """Ask any node, or this one. Raises AmberioError."""
+        """Send a request to a node, which may be this one, and return the response decoded as the type `result`.
+
+        Raises AmberioError if the node fails or does not respond.
+        """
         payload = wire.encode(call)
         response = await (self.serve(payload) if node == self._node_id else self._peers.call(node, payload, RESPONSE_S))
         try:
@@ -172,16 +200,21 @@ class MoveCalls:
             raise PeerError(f"{node} sent an invalid response: {error}; check its version") from None
 
     async def ask_all(self, nodes: Iterable[str], call: MoveCall, result: type[Result]) -> dict[str, Result]:
-        """The responses of those nodes that give one."""
+        """Send a request to several nodes concurrently, and return the responses by node, omitting failures."""
         return (await outcomes({node: self.ask(node, call, result) for node in nodes}))[0]
 
     async def serve(self, payload: bytes) -> bytes:
-        """Answer a call. Raises AmberioError."""
+        """Execute an encoded `MoveCall`, and return the encoded response, or raise AmberioError."""
         return wire.encode(await self._respond(msgspec.msgpack.decode(payload, type=MoveCall)))
 
 
 async def outcomes(work: Mapping[str, Awaitable[Result]]) -> tuple[dict[str, Result], list[str]]:
-    """Await all concurrently, to completion. Returns the results by name, and a line for each AmberioError."""
+    """Await all values of `work` concurrently, and return the results and the failures when all have ended.
+
+    Returns:
+        The successful results under their keys in `work`, and a message "key: error" for each AmberioError. Any other
+        exception is raised.
+    """
     results, failures = {}, []
     for name, outcome in zip(work, await asyncio.gather(*work.values(), return_exceptions=True), strict=True):
         if isinstance(outcome, AmberioError):

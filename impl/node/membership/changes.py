@@ -1,4 +1,7 @@
-"""What operators may ask of the membership. A request names a state, not a step, so it is safe to repeat."""
+"""Executes the requests of operators to change the membership.
+
+A request names a desired state and not a step, so it is safe to repeat.
+"""
 
 from collections import Counter
 from collections.abc import Callable
@@ -23,9 +26,10 @@ Copies = Annotated[int, Meta(ge=1, le=16)]
 
 
 class NodeChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Changes to a node. A new one needs an address, and the state `active`.
+    """A request to add a node to the cluster, or to change a member. Fields that are omitted stay as they are.
 
-    One that `replaces` another takes over just its slots, once that is no longer active.
+    A new node needs an `address`, and the state `active`. If `replaces` names another node, the new node takes over
+    exactly the slots of that node, once that node is no longer active.
     """
 
     node: str
@@ -38,7 +42,11 @@ class NodeChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class MembershipChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Changes that take effect together. With a new `factor`, the write quorum is a majority unless it is given."""
+    """A request to change nodes and the number of replicas, with all changes taking effect together.
+
+    If the replication `factor` changes and `write_quorum` is omitted, the write quorum becomes a majority. If `dry_run`
+    is true, the plan is returned and nothing changes.
+    """
 
     nodes: tuple[NodeChange, ...] = ()
     factor: Copies | None = None
@@ -47,7 +55,11 @@ class MembershipChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class PaceChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Changes to the pace of moves; see `Pace`."""
+    """A request to change how slots move between nodes. Fields that are omitted stay as they are.
+
+    `bytes_per_s` limits the rate of each node, and `is_paused` pauses or resumes moves. A node that has been down for
+    `dead_after_s` is declared dead; 0 means never.
+    """
 
     bytes_per_s: Annotated[int, Meta(ge=1024, le=2**50)] | None = None
     is_paused: bool | None = None
@@ -55,7 +67,11 @@ class PaceChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class ChangePlan(msgspec.Struct, frozen=True):
-    """How many slots each node will gain and lose. Size and time are estimates, the time for the rate limit alone."""
+    """The expected effect of a membership change.
+
+    `gains` and `losses` give the number of slots that each node will gain and lose. `size_bytes` estimates the data to
+    be moved, and `at_least_s` estimates the time if only the rate limit slows the move.
+    """
 
     epoch: int
     gains: dict[str, int]
@@ -65,7 +81,11 @@ class ChangePlan(msgspec.Struct, frozen=True):
 
 
 class Changes:
-    """Executes such requests at one node. Methods raise AmberioError; after OutcomeUnknown, ask again."""
+    """Validates the membership changes that operators request, and records them in the membership register.
+
+    The methods raise AmberioError if they fail. A request is safe to repeat, and should be repeated after
+    OutcomeUnknown.
+    """
 
     def __init__(self, node: Node, settings: Settings, register: MembershipRegister, calls: MoveCalls) -> None:
         self._node = node
@@ -74,7 +94,14 @@ class Changes:
         self._calls = calls
 
     async def change(self, asked: MembershipChange) -> ChangePlan:
-        """Record what is wanted, unless it is a dry run; the slots follow in the background."""
+        """Record the requested membership, and return an estimate of what will move in the background.
+
+        A dry run returns the estimate, and records nothing.
+
+        Raises:
+            InvalidArgument: A node is unknown, or a name or an address is not valid.
+            MembershipConflict: The cluster cannot change to the requested membership.
+        """
         now = await self._register.read()
         wanted = _changed(now, asked, self._settings)
         usage = await self._calls.ask_all(self.nodes_up(), GetUsage(), int)
@@ -87,15 +114,15 @@ class Changes:
         return ChangePlan(wanted.epoch, gains, losses, int(sum(gains.values()) * slot_bytes), round(at_least_s, 1))
 
     async def set_pace(self, asked: PaceChange) -> Membership:
-        """Limit, pause or resume moves, or set after how long a node that is down counts as dead."""
+        """Change the rate limit, the pause or the dead-node timeout of moves, and return the new membership."""
         return await self._update(lambda now: replace(now, pace=replace(now.pace, **_given(asked))))
 
     async def progress(self) -> dict[str, MoveProgress]:
-        """The progress of each node that answers."""
+        """Return the progress of the membership change at each node that responds, by node id."""
         return await self._calls.ask_all(self.nodes_up(), GetProgress(), MoveProgress)
 
     def nodes_up(self) -> list[str]:
-        """The nodes that are worth asking."""
+        """Return the ids of the members that this node sees as healthy or draining."""
         return [member.node_id for member in self._node.members() if member.status in ("healthy", "draining")]
 
     async def _update(self, change: Callable[[Membership], Membership]) -> Membership:
@@ -113,7 +140,7 @@ class Changes:
 
 
 def differences(now: Membership) -> tuple[dict[str, int], dict[str, int]]:
-    """How many slots each node has yet to gain, and to lose."""
+    """Return two mappings by node id: the number of slots that each node has yet to gain, and to lose."""
     pairs = [] if now.is_stable else list(zip(now.table(now.placement), goal(now), strict=True))
     gains = Counter(node for old, new in pairs for node in new if node not in old)
     return dict(gains), dict(Counter(node for old, new in pairs for node in old if node not in new))

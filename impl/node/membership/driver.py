@@ -18,7 +18,10 @@ from impl.protocol.membership import Membership, advanced, finished, receivers, 
 
 
 class MoveDriver:
-    """Drives changes while it is this node's turn. Its progress says what it waits for."""
+    """Advances a membership change from epoch to epoch, while this node is the first live member.
+
+    The driver reports what it is waiting for in `progress.waits_for`.
+    """
 
     def __init__(
         self,
@@ -43,7 +46,10 @@ class MoveDriver:
         self._down_since_s: dict[str, float] = {}
 
     async def run_pass(self) -> None:
-        """Take the next step, if it is due."""
+        """Begin or finish a move of slots, or declare an overdue node dead, if this node is the driver.
+
+        If the step cannot be taken yet, the reason is stored in the node's progress, and no error is raised.
+        """
         context, now, waits_for = self._context, self._epochs.current, ""
         overdue = self._overdue(now)
         is_due = (overdue or not now.is_stable) and not now.pace.is_paused
@@ -57,7 +63,10 @@ class MoveDriver:
         self._progress.waits_for = waits_for
 
     def _overdue(self, now: Membership) -> Membership | None:
-        """The membership with a node declared dead that has been down for too long, if others can take its place."""
+        """Return the membership in which a node that has been down for too long is declared dead.
+
+        Return None if there is no such node, or if the other nodes cannot take its place.
+        """
         now_s = self._context.clock.monotonic_s()
         down = [node for node in now.serving if self._context.liveness.status(node).status == "down"]
         if 2 * len(down) >= len(now.serving):
@@ -94,7 +103,7 @@ class MoveDriver:
         return finished(now)
 
     async def _await_receivers(self, moving: Membership, holds: Callable[[MoveProgress], bool], what: str) -> set[str]:
-        """The nodes for which this holds; raises NotReady unless all receivers are among them."""
+        """Return the nodes whose progress satisfies `holds`. Raise NotReady unless all receivers are among them."""
         responses = await self._calls.ask_all(moving.serving, GetProgress(), MoveProgress)
         ready = {node for node, progress in responses.items() if holds(progress)}
         if late := sorted(moving.receiving.keys() - ready):
@@ -102,7 +111,7 @@ class MoveDriver:
         return ready
 
     async def _verify(self, now: Membership) -> None:
-        """Raises NotReady unless the ledger has each object on all its receivers, and on a quorum of its target."""
+        """Raise NotReady unless each moving object is verified on all its receivers, and on a target quorum."""
         self._progress.waits_for = "verifying the copies"
         moving = {slot for slot, group in enumerate(now.groups) if group.sides}
         after = self._verified[1] if self._verified[0] == now.move else ""

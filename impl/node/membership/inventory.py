@@ -21,7 +21,7 @@ from impl.storage.multidisk.mirror import Mirror
 
 
 class Inventory:
-    """The responses of one node."""
+    """Reports this node's rows, parts and progress to the nodes that receive slots or verify copies."""
 
     def __init__(self, context: NodeContext, replica: Replica, progress: MoveProgress) -> None:
         self._advanced = context.settings.advanced
@@ -33,7 +33,7 @@ class Inventory:
         self._progress = progress
 
     async def respond(self, call: calls.MoveCall) -> object:
-        """The response that the call's class describes. Raises AmberioError."""
+        """Execute a request, and return the response that its class describes, or raise AmberioError."""
         match call:
             case calls.GetProgress():
                 return self._progress
@@ -72,7 +72,10 @@ class Inventory:
         return calls.DiskCopies(intact, min(table.copies, len(table.weights)))
 
     async def _report(self, read: str, rows: Sequence[tuple[str, bool]]) -> calls.States:
-        """Equivalent to one read per path (spec: Report), which the store fetches with one query."""
+        """Return the response to `ReadRows`, as one read for each path would (spec: Report).
+
+        The store fetches all rows with one query.
+        """
         replies: dict[str, Reply] = {}
         are_all_in = asyncio.Event()
 
@@ -103,7 +106,10 @@ class Inventory:
             return False
 
     async def _fence(self, slots: frozenset[int]) -> None:
-        """After this, the disk has all that this node ever answers in earlier epochs (spec: Fence)."""
+        """Wait until the disk has everything that this node will ever answer in earlier epochs (spec: Fence).
+
+        Raises NotReady if one of the slots is on a disk that has failed, is behind, or may have been rolled back.
+        """
         await self._context.quiesce()
         store = self._store
         is_serving = all(store.disks.health.values()) or all(map(store.disks.is_serving, slots))

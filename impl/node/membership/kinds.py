@@ -21,9 +21,10 @@ NOTES_MAX: Final = 20
 
 
 class KindTotals(msgspec.Struct):
-    """Of the `total` items of a kind, `damaged` ones lack a copy, and `unchecked` ones could not be read.
+    """The result of verifying one kind of stored data.
 
-    `notes` explain the first of these.
+    Of the `total` items, `damaged` items lack a copy, and `unchecked` items could not be read. `notes` has up to 20
+    explanations.
     """
 
     total: int = 0
@@ -32,7 +33,7 @@ class KindTotals(msgspec.Struct):
     notes: list[str] = []
 
     def add(self, *, is_damaged: bool = False, is_unchecked: bool = False, note: str = "") -> None:
-        """Count one item."""
+        """Count one item, and keep its note unless there are NOTES_MAX notes already."""
         self.total += 1
         self.damaged += is_damaged
         self.unchecked += is_unchecked
@@ -44,7 +45,7 @@ TotalsByKind = dict[DataKind, KindTotals]
 
 
 def kind_of(path: str) -> DataKind:
-    """The kind of a register."""
+    """Return the kind of data under which a durability report counts the register of a path."""
     if path.startswith((UPLOADS_START, UPLOAD_PARTS_START)):
         return "uploads"
     if path.startswith(VOLUMES_START):

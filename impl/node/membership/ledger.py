@@ -1,16 +1,18 @@
-"""The durability ledger: how many losses each object survives, by the copies that were just read and verified.
+"""The durability ledger, which reads and verifies all copies to find out how many losses each object survives.
 
-A copy counts if its node is a replica and not dead, its row has the right checksums and is no older than the newest
-one found, and each part of each version has its digest. A body may lack its parts where eviction is on, or if
-it is imported, provided that its copy in the origin was just read and verified. An object survives the loss of more
-disks than nodes if a node has several of its shards, or keeps copies on several disks.
+A copy counts if its node is a replica and not dead, its row has the right checksums and is no older than the newest row
+found, and each part of each version matches its digest. An evicted or imported body may lack its parts, provided that
+its copy at the origin was just read and verified. An object survives the loss of more disks than nodes if a node has
+several of its shards, or keeps copies on several disks.
 
-Of a coded body, every shard is read instead. Such an object survives what both its head and its weakest stripe do.
+For an erasure-coded body, every shard is read instead. Such an object survives only the losses that both its head and
+its weakest stripe survive.
 
-A pass that *repairs* sends an object again if a replica that answers, and is to keep it, has no good copy, and
-rebuilds shards that are missing. It takes what no replica has from the origin, and ships what the origin lacks.
+A pass that *repairs* sends an object again if a responding replica should keep it but has no good copy, and rebuilds
+missing shards. It also fetches from the origin what no replica has, and ships what the origin lacks.
 
-A move needs only the replicas of its slots. A *full* pass also reads shards, the origin, and the parts of uploads.
+The pass for a move checks only the replicas of the moving slots. A *full* pass also reads shards, the origin, and the
+parts of uploads.
 """
 
 import asyncio
@@ -48,17 +50,18 @@ from impl.protocol.disks import copies_for
 from impl.protocol.upgrade import Feature
 
 IN_FLIGHT_S: Final = 0.2
-"""How long a write may take to reach its last replica before that copy counts as missing."""
+"""The time that a write gets to reach its last replica, before that copy counts as missing."""
 EXAMPLES_MAX: Final = 20
 CHECKS_MAX: Final = 5
-"""How often a full pass checks an object that seems damaged, but has changed during each check."""
+"""The maximum number of checks of an object that seems damaged, but changes during each check."""
 _CHANGING: Final = "it changes faster than its copies can be verified; try again"
 
 
 class Survives(msgspec.Struct, frozen=True, omit_defaults=True):
-    """How many nodes, and how many racks, may be lost with a copy left; -1 if there is no copy.
+    """The numbers of nodes, racks and disks that can be lost without losing an object.
 
-    `disks` is the same for disks, and null if that is as many as nodes.
+    For example, an object with copies on three nodes has a `nodes` of 2. The value -1 means that no copy is left.
+    `disks` is null if it equals `nodes`.
     """
 
     nodes: int
@@ -74,9 +77,10 @@ class Survives(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class StripeHealth(msgspec.Struct, frozen=True):
-    """The weakest stripe of an object: `verified` of its `width` shards are intact, `spare` more than its data has.
+    """The condition of the weakest erasure-coded stripe of an object.
 
-    They are on the nodes `holders`. `survives` is the least of all its stripes.
+    Of the stripe's `width` shards, `verified` are intact, and those are on the nodes in `holders`. `spare` is the
+    number of intact shards minus the number of data shards. `survives` is the minimum over all stripes of the object.
     """
 
     code: str
@@ -88,7 +92,10 @@ class StripeHealth(msgspec.Struct, frozen=True):
 
 
 class OriginCopy(msgspec.Struct, frozen=True):
-    """The origin's copy of an object, and the `reason` unless it is verified. `is_needed`: no node has the body."""
+    """The result of checking an object's copy at its origin.
+
+    `reason` explains a state other than "verified". `is_needed` is true if no node has the body.
+    """
 
     state: Literal["verified", "damaged", "unchecked"]
     reason: str = ""
@@ -96,9 +103,11 @@ class OriginCopy(msgspec.Struct, frozen=True):
 
 
 class LedgerEntry(msgspec.Struct, frozen=True):
-    """An object, and the replicas on which it is verified or missing. A slot that is moving has those of both sets.
+    """The result of verifying the copies of one object.
 
-    `disks` are its copies on the disks of a node that holds the only replica, and keeps more than one.
+    `verified` lists the replicas that have an intact copy, and `missing` lists the others. While a slot moves, its old
+    and new replicas are both included. `shards` describes an erasure-coded body, and `origin` the copy at an origin.
+    `disks` counts the copies on the disks of a node that is the only replica, and keeps more than one copy.
     """
 
     path: str
@@ -115,11 +124,14 @@ class LedgerEntry(msgspec.Struct, frozen=True):
 
 
 class Durability(msgspec.Struct):
-    """A pass over all objects, which is over if it has `ended_ms` or `trouble`.
+    """The running totals of a pass that verifies the copies of all objects.
 
-    `slots` has the weakest object of each slot that has any. `short` counts objects with fewer than `factor` copies,
-    without all their shards, or with a damaged copy in the origin; `lost` those of them without any copy that could
-    be read; `coded` those that have stripes. `kinds` has a tally for each kind of data that the pass covers.
+    The pass has finished if `ended_ms` is not 0, and has failed if `trouble` has an error message.
+
+    `short` counts the objects that have fewer than `factor` copies, lack a shard, or have a damaged copy at their
+    origin. `lost` counts those among them that have no readable copy, and `coded` counts the erasure-coded objects.
+    `slots` gives, for each slot with objects, the losses that all of them survive. `kinds` has totals for each kind of
+    data that the pass covers, and `examples` has the most endangered objects.
     """
 
     began_ms: int = 0
@@ -137,11 +149,14 @@ class Durability(msgspec.Struct):
 
 
 ExtraCheck = Callable[[TotalsByKind], Awaitable[None]]
-"""Adds the tallies of data that is not in registers."""
+"""A function that verifies data outside the registers, and adds its counts to the given totals."""
 
 
 class Ledger:
-    """Verifies copies on all nodes. `latest` is this node's last pass."""
+    """Reads and verifies the copies of objects on all nodes, and can repair those that are missing.
+
+    `latest` holds the totals of the most recent pass that this node has started.
+    """
 
     def __init__(
         self,
@@ -164,7 +179,7 @@ class Ledger:
         self.latest = Durability()
 
     def survives(self, entry: LedgerEntry) -> Survives:
-        """The losses that an object survives."""
+        """Return how many nodes, racks and disks can be lost without losing the object of an entry."""
         racks = {member.rack for member in self._epochs.current.members if member.node in entry.verified}
         of_head = Survives(len(entry.verified) - 1, len(racks) - 1)
         if entry.disks is not None and entry.verified:
@@ -172,7 +187,10 @@ class Ledger:
         return of_head if entry.shards is None else least_of((of_head, entry.shards.survives))
 
     async def count(self, checks: Sequence[ExtraCheck]) -> None:
-        """Fill `latest` with a pass over all registers, and then with these checks."""
+        """Verify all objects, then run the extra checks, and add the results to `latest` as they arrive.
+
+        An AmberioError ends the pass, and is stored in `latest.trouble` instead of being raised.
+        """
         found = self.latest
         found.kinds = {kind: KindTotals() for kind in KINDS if kind not in ("log", "keys")}
         try:
@@ -189,14 +207,19 @@ class Ledger:
             found.ended_ms = self._clock.now_ms()
 
     async def _import_all(self, totals: KindTotals) -> None:
-        """Objects that are only at an origin are verified through their registers."""
+        """Give a register to each object that is only at an origin, so that the pass verifies that object, too."""
         try:
             await self._external.import_all()
         except AmberioError as error:
             totals.add(is_unchecked=True, note=f"the objects that are only at an origin: {error}")
 
     async def of_path(self, path: str) -> LedgerEntry | None:
-        """The entry of one object; None if there is no such object. Raises NoQuorum, Overloaded."""
+        """Verify all copies of one object, and return the result, or None if there is no such object.
+
+        Raises:
+            NoQuorum: Too few replicas responded.
+            Overloaded: The object changes faster than its copies can be verified.
+        """
         # Single rows may come from memory, but a page is read from the disks, and its corrupt rows are handled.
         await self._calls.ask_all(self._locate(path)[1].nodes, CheckRows(_just_before(path)), RowCopies)
         responses = await self._ask(CheckRows(only=(path,)), [self._locate(path)[0]])
@@ -208,9 +231,18 @@ class Ledger:
     async def pages(
         self, slots: Collection[int], after: str | None = "", *, is_full: bool = False, repairs: bool
     ) -> AsyncIterator[tuple[list[LedgerEntry], str]]:
-        """The entries of these slots in pages, each with the path after which it began. Raises NoQuorum.
+        """Verify the objects of some slots, and yield each page of entries with the path after which it began.
 
-        In a full pass, an object that changes too often to be verified has no entry, and is unchecked in `latest`.
+        In a full pass, an object that changes too often to be verified has no entry, and is counted as unchecked in
+        `latest`.
+
+        Args:
+            after: The path after which to begin, or "" for all paths.
+            is_full: If true, also verify shards, copies at origins, and the parts of uploads.
+            repairs: If true, try to restore missing copies before reporting them.
+
+        Raises:
+            NoQuorum: Too few replicas of one of the slots responded.
         """
         while after is not None:
             async with self._throttle.batch():
@@ -264,7 +296,7 @@ class Ledger:
     ) -> tuple[list[str], Mapping[str, RowCopies]]:
         """Return the paths of damaged entries whose rows have changed since `before`, and the rows as they are now.
 
-        A silent replica, or the corruption of all rows, is damage that no write can have feigned.
+        A silent replica or the corruption of all rows is not checked again, because no concurrent write can explain it.
         """
         damaged = (each.path for each in entries if tally({}, each, lacks_replicas=bool(before.keys() & each.missing)))
         slots = {path: self._locate(path)[0] for path in damaged if self._copies(path, before)}
@@ -297,7 +329,7 @@ class Ledger:
     async def _completed(
         self, entry: LedgerEntry, newest: RowCopy, copies: Mapping[str, RowCopy], repairs: bool
     ) -> LedgerEntry:
-        """An entry with what is stored outside the replicas of its slot."""
+        """Return an entry extended by the checks of uploaded parts, the origin, shards, and copies on disks."""
         slot, parts = newest.uploaded or (entry.slot, newest.parts)
         if newest.uploaded and replicated(parts):
             body = await self._uploaded(entry.path, slot, replicated(parts), repairs)
@@ -338,7 +370,10 @@ class Ledger:
         return LedgerEntry(path, slot, verified, tuple(node for node in group.nodes if node not in verified))
 
     async def _with_origin(self, entry: LedgerEntry, generation: int, repairs: bool) -> LedgerEntry:
-        """Unless the origin's copy is verified, only replicas that hold the whole body count."""
+        """Verify an object's copy at its origin, and return the entry with the result.
+
+        Unless that copy is intact, only replicas that hold the whole body remain verified.
+        """
         origin = await self._at_origin(entry.path, generation)
         # the rows again: the path may have been written, or its parts evicted, since they were read
         responses = await self._calls.ask_all(entry.verified, CheckRows(only=(entry.path,)), RowCopies)
@@ -376,7 +411,7 @@ class Ledger:
         )
 
     async def _at_origin(self, path: str, generation: int) -> OriginCopy | None:
-        """None if the path has been changed meanwhile."""
+        """Verify the origin's copy of a generation, and return its state, or None if the path has changed."""
         try:
             if not await self._external.verify(path, generation):
                 return None
@@ -420,7 +455,10 @@ class Ledger:
         return {path: await self._entry(path, newest[path], self._copies(path, responses)) for path in paths}
 
     async def _resend(self, entry: LedgerEntry, responding: Collection[str]) -> bool:
-        """A write may have missed a replica, or a part is corrupt. True if it was worth a try."""
+        """Send an object to its replicas again if a responding one lacks it, and return whether that was tried.
+
+        A write may have missed that replica, or a part may be corrupt.
+        """
         group = self._locate(entry.path)[1]
         if not any(node in responding and node in entry.missing for node in group.target.nodes):
             return False
@@ -428,7 +466,7 @@ class Ledger:
         return True
 
     async def _spread(self, path: str, is_wanted: Callable[[PartRef], bool]) -> None:
-        """Send a path's head to all its replicas, and store these of its parts again."""
+        """Send a path's head to all its replicas, and store again the parts that `is_wanted` selects."""
         head = None
         with suppress(AmberioError):  # the next check of its copies shows the result
             head = (await self._requests.reader.chosen_again(path)).head
@@ -460,7 +498,7 @@ class Ledger:
         return _weakest(found)
 
     async def _on_disks(self, slot: int, stripe: PartRef, copies: Collection[striping.Copy]) -> list[striping.Copy]:
-        """The copies, each with its disk in place of its node. A node that does not answer counts as one disk."""
+        """Return the (node, index) pairs with "node/disk" in place of each node. A silent node counts as one disk."""
         counts = Counter(node for node, _ in copies)
         several = [node for node in counts if counts[node] > 1 and self._context.version.has(Feature.DISK_TABLE)]
         disks = await self._holders.ask_all(several, LocateShards(slot, stripe), dict[int, int])
@@ -506,7 +544,10 @@ class Ledger:
 
 
 def tally(kinds: TotalsByKind, entry: LedgerEntry, *, lacks_replicas: bool) -> bool:
-    """Count an entry under each of its kinds; returns whether it is damaged."""
+    """Add an object to the totals of each kind of data that it has, and return whether it is damaged.
+
+    `lacks_replicas` is the caller's verdict on whether too few replicas have the object.
+    """
     origin = entry.origin
     is_unknown = origin is not None and origin.state == "unchecked" and origin.is_needed
     lacks_disks = entry.disks is not None and entry.disks.intact < entry.disks.wanted
@@ -547,12 +588,12 @@ def _weakest(stripes: Sequence[StripeHealth]) -> StripeHealth:
 
 
 def _just_before(path: str) -> str:
-    """A text that sorts before a path, with almost no other between them."""
+    """Return a string that sorts before a path, such that almost no other path lies between the two."""
     last = ord(path[-1]) if path else 0
     return path[:-1] if last in (0, 0xE000) else f"{path[:-1]}{chr(last - 1)}\U0010ffff"  # no surrogate
 
 
 def least_of(losses: Collection[Survives]) -> Survives:
-    """The losses that all of them survive."""
+    """Return the minimum of the survivable losses, separately for nodes, racks and disks."""
     least = Survives(min(each.nodes for each in losses), min(each.racks for each in losses))
     return least.with_disks(min(each.of_disks for each in losses))

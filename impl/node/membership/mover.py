@@ -1,7 +1,8 @@
-"""What each node does for a membership change: it records the epoch, copies what it gains, and drops what it lost.
+"""Does a node's share of a membership change: it copies the slots that it gains, and drops those that it lost.
 
-A node begins a move with nothing of the slots that it gains. An old row would bring back what was deleted and forgotten
-while the slot was elsewhere. Spec: Drop, and the guard of Begin, in spec/membership/Membership.tla.
+A node must begin a move without any row of the slots that it gains. An old row would bring back an object that was
+deleted and forgotten while the slot was elsewhere. Spec: Drop, and the guard of Begin, in
+spec/membership/Membership.tla.
 """
 
 from collections.abc import Callable
@@ -21,7 +22,10 @@ PAUSE_S: Final = 0.01
 
 
 class Mover:
-    """Keeps one node's data in line with the membership. `new_transfer` makes its share of the current move."""
+    """Copies the slots that move to this node, and drops the rows of slots that have moved away.
+
+    `new_transfer` creates the transfer that copies this node's share of the current move.
+    """
 
     def __init__(
         self,
@@ -40,7 +44,10 @@ class Mover:
         self._transfer: SlotTransfer | None = None
 
     async def run_pass(self) -> None:
-        """Do what the current epoch asks of this node. What keeps it from that is in its progress."""
+        """Copy the slots that this node gains in the current move or, between moves, drop those that it lost.
+
+        An AmberioError is stored in `progress.trouble` instead of being raised.
+        """
         try:
             await self._follow()
         except AmberioError as error:

@@ -1,6 +1,6 @@
-"""Wires the parts of a node that change its membership, and has all others follow each new epoch.
+"""Assembles a node's components for membership changes, and updates its links in each new epoch.
 
-In epoch 0 none of this runs.
+The background tasks do not run in epoch 0, before the first change.
 """
 
 import asyncio
@@ -37,7 +37,10 @@ log = structlog.get_logger(__name__)
 
 
 class Moves(Job):
-    """One node's part in membership changes. Its tasks start with the first epoch that it follows."""
+    """The job that carries out membership changes on one node, and that starts checks of durability.
+
+    The background tasks start only once the node is in an epoch above 0.
+    """
 
     def __init__(
         self,
@@ -73,7 +76,10 @@ class Moves(Job):
         self._counting: asyncio.Task[None] | None = None
 
     def follow(self, membership: Membership) -> None:
-        """Enter an epoch, in one step of the event loop (spec: Enter). The topology has done so already."""
+        """Update the node's links and liveness tracking for a new membership epoch (spec: Enter).
+
+        This happens in one step of the event loop. The topology must already be in the new epoch.
+        """
         context, topology = self._context, self._context.topology
         log.info("membership", epoch=membership.epoch, nodes=membership.serving, is_moving=bool(membership.move))
         self._trace(membership)
@@ -88,14 +94,22 @@ class Moves(Job):
             super().start()
 
     async def rejoin(self, path: str) -> bool:
-        """As `Coordinator.rejoin`, but a lost register is dropped if its slot has moved away."""
+        """Recover a lost register from other replicas, and return whether it was recovered.
+
+        If the path's slot has moved away, the row is dropped instead, and the result is False. Otherwise the result and
+        the errors are those of `Coordinator.rejoin`.
+        """
         if self._context.topology.is_foreign(path):
             await self._mover.drop_lost(path)
             return False
         return await self._coordinator.rejoin(path)
 
     def count_copies(self, *, repairs: bool, checks: Sequence[ExtraCheck] = ()) -> Durability:
-        """Begin a pass of the ledger, unless one that does as much is running; returns it."""
+        """Start to verify the copies of all objects in the background, and return the totals that the pass updates.
+
+        If a pass is already running, its totals are returned instead. A running pass that does not repair is replaced
+        if `repairs` is true. `checks` verify data outside the registers.
+        """
         ledger = self.ledger
         if self._counting is not None and not self._counting.done():
             if ledger.latest.repairs or not repairs:
@@ -107,14 +121,14 @@ class Moves(Job):
         return ledger.latest
 
     async def close(self) -> None:
-        """Stop all of it; that is as harmless as a kill."""
+        """Cancel the background tasks and any durability pass. This is as safe as killing the process."""
         if self._counting is not None:
             self._counting.cancel()
         await super().close()
         self._throttle.close()
 
     def collect(self) -> Iterator[Metric]:
-        """The metrics of membership and durability, for Prometheus."""
+        """Yield the Prometheus metrics of membership and durability."""
         membership = self.epochs.current
         yield metrics.MEMBERSHIP_EPOCH.of(membership.epoch)
         yield metrics.SLOTS_MOVING.of(membership.slots_moving)

@@ -1,4 +1,4 @@
-"""The membership as a register of the cluster itself. It moves like any other."""
+"""Stores the membership in a register of the cluster itself, which moves between nodes like any other."""
 
 from typing import Final
 
@@ -18,21 +18,29 @@ PATH: Final = SYSTEM_START + "membership"
 
 
 class MembershipRegister:
-    """Reads and changes it by quorum; the node enters the epoch that it finds. Methods raise AmberioError."""
+    """Reads and changes the cluster's membership, which is stored in a replicated register.
+
+    The node enters each newer epoch that `read` finds or `advance` writes. Both raise AmberioError, for example without
+    a quorum.
+    """
 
     def __init__(self, node: Node, known: Epochs) -> None:
         self._node = node
         self._epochs = known
 
     async def read(self) -> Membership:
-        """The latest membership."""
+        """Read the latest membership from a quorum, make this node enter its epoch, and return it."""
         head = await self._node.head(PATH)
         if head is not None and head.body is not None:
             self._epochs.enter(wire.decode_membership(head.body))
         return self._epochs.current
 
     async def advance(self, changed: Membership) -> bool:
-        """Make the next epoch from a changed copy of a membership; False if another change of it came first."""
+        """Store a changed membership as the next epoch, by compare-and-set, and return whether that succeeded.
+
+        `changed` must still have the epoch of the membership from which it was derived. The result is False if another
+        change came first.
+        """
         head = await self._node.head(PATH)
         if changed.epoch != (wire.decode_membership(head.body).epoch if head and head.body else 0):
             return False
@@ -47,11 +55,13 @@ class MembershipRegister:
 
 
 class Unfinished:
-    """Proves that a move has not finished, for a receiver that lost data and is the whole target (a factor of 1).
+    """A check that the current move has not finished, for a node that lost data as a slot's only new replica.
 
-    It has no other replica of the target to recover from. But until the move finishes, the source is part of every
-    quorum, and so has all that the receiver has lost. Its own epoch is no proof: it may have finished the move, served
-    alone, and lost that with its disk. Nor can it read the membership by quorum, which may need its own vote.
+    With a replication factor of 1, such a node has no other replica of the target to recover from. Until the move
+    finishes, however, the source is part of every quorum, and so has everything that the node has lost.
+
+    The node's own epoch is no proof, because it may have finished the move, served alone, and lost that knowledge with
+    its disk. Nor can the node read the membership by quorum, which may need its own vote.
     """
 
     def __init__(self, context: NodeContext, calls: MoveCalls) -> None:
@@ -61,7 +71,7 @@ class Unfinished:
         self._calls = calls
 
     async def check(self) -> None:
-        """Raises NotReady unless it is certain that the current move had not finished when this was called."""
+        """Raise NotReady unless the current move of slots had certainly not finished when the call began."""
         now, source = self._epochs.current, self._topology.locate(PATH)[1].source
         responses = await self._calls.ask_all(source.nodes, ReadRows(next(self._reads), [(PATH, True)]), States)
         heads = [states[PATH].head for states in responses.values() if PATH in states]

@@ -1,13 +1,15 @@
-"""Brings this node back after it lost a disk: it catches up on the slots that it lost before it votes in them again.
+"""Recovers the slots that this node lost with a disk, before the node votes in them again.
 
-An acceptor that has forgotten its promises must not vote. First, every other node discards the replies that this node
-gave in its earlier disk generation, and confirms that. From then on, whatever was decided with the help of those
-replies is on the disks of others. Then this node asks enough replicas to share one with each quorum that it was in for
-all paths that they know, and takes over each path, backed by their promises. If none of them knows a path, nothing was
-decided there. Spec: Lose, FenceDisk, Gather, Notify, Rejoin and Back of spec/register/Healing.tla.
+An acceptor that has forgotten its promises must not vote, so recovery has three steps:
+
+1. Every other node discards the replies that this node gave in its earlier disk generation, and confirms that. From
+   then on, whatever was decided with the help of those replies is on the disks of other nodes.
+2. This node asks other replicas for all paths that they know. It needs enough replicas to overlap each quorum that it
+   was part of. If none of them knows a path, nothing was decided there.
+3. This node takes over each path, backed by the promises of those replicas.
 
 The node does not coordinate before all others have confirmed, and its replica refuses requests until it is back
-(replica.py).
+(replica.py). Spec: Lose, FenceDisk, Gather, Notify, Rejoin and Back of spec/register/Healing.tla.
 """
 
 import asyncio
@@ -36,7 +38,7 @@ from impl.protocol.rejoining import enough_others, is_sole_receiver
 from impl.storage.uses import Part
 
 EVERY_S: Final = 0.5
-"""The pause after a failed attempt to come back: some other node is down."""
+"""The pause between attempts to recover, which fail while a needed node is down."""
 SLOT_CONCURRENCY: Final = 64
 FIRST_DISK_GENERATION: Final = 1
 LOSE_DISK_GENERATION: Final = "lose_disk_generation"
@@ -47,7 +49,10 @@ log = structlog.get_logger(__name__)
 
 
 class Rejoiner(Job):
-    """Brings one node back."""
+    """The background job that recovers from other replicas the slots that this node lost with a disk.
+
+    `rejoin` recovers the register of one path.
+    """
 
     def __init__(
         self,
@@ -75,7 +80,7 @@ class Rejoiner(Job):
         self._informed = context.fence.confirmations
         self._limit = asyncio.Semaphore(self._advanced.job_concurrency)
         self.recovering = asyncio.Lock()
-        """Held during a pass, and for `lose`."""
+        """The lock that is held during a pass of recovery. A caller of `lose` must hold it, too."""
         self.rejoined = 0
         self.tasks = (BackgroundTask("rejoining", self.run_pass, every(context.clock, EVERY_S), waits_first=False),)
 
@@ -84,12 +89,12 @@ class Rejoiner(Job):
             super().start()
 
     def collect(self) -> Iterator[Metric]:
-        """The progress of the recovery, for Prometheus."""
+        """Yield the Prometheus counts of the slots that are still behind, and of the paths recovered."""
         yield metrics.REJOIN_SLOTS_BEHIND.of(self._context.slots_behind())
         yield metrics.REJOIN_PATHS.of(self.rejoined)
 
     async def run_pass(self) -> None:
-        """Catch up, if this node is behind; raises NotReady while nodes that it needs are down."""
+        """Recover all slots that this node lost with a disk, if any. Raises NotReady while a needed node is down."""
         async with self.recovering:
             if self._store.disks.behind:
                 await self._catch_up()
@@ -97,8 +102,13 @@ class Rejoiner(Job):
     async def lose(self, slots: Collection[int], disk_generation: int, attach: Callable[[], None]) -> None:
         """Begin a disk generation while the node serves, as an empty disk replaces a failed one (spec: Lose).
 
-        The disks have recorded it, and that these slots are behind. `attach` puts the empty one into service. The node
-        keeps its ballot rounds, and the failed disk has been silent, so the other slots go on as before.
+        The caller must hold `recovering`, and the disks must already have recorded the new generation and the lost
+        slots. The other slots stay in service, because the node keeps its ballot rounds, and the failed disk has been
+        silent.
+
+        Args:
+            slots: The slots of the failed disk, which are now recovered in the background.
+            attach: A callback that puts the empty disk into service.
         """
         fence = self._context.fence
         fence.is_partial = fence.is_partial or self._context.not_ready() is None
@@ -137,10 +147,10 @@ class Rejoiner(Job):
         await self._back(read, pages)
 
     async def trace_loss(self) -> str:
-        """Trace the start of a disk generation after the first, once; returns the event's id, "" without tracing.
+        """Write the Lose event of the current disk generation unless it has been written, and return its id.
 
-        This must be the first event of the disk generation, also on a node that is not a replica: it lost the ballot
-        rounds it had used.
+        The result is "" in the first disk generation, and without tracing. This must be the first event of the disk
+        generation, even on a node that is not a replica, because that node has lost the record of its ballot rounds.
         """
         store, disk_generation = self._store, self._store.records.disk_generation
         if disk_generation == FIRST_DISK_GENERATION:
@@ -174,7 +184,10 @@ class Rejoiner(Job):
             raise NotReady(reason)
 
     async def _gather(self, read: str, gather: str) -> dict[str, wire.KnownPage]:
-        """Take over all paths that others know; returns each node's last page, with the event of its first one."""
+        """Recover all paths that other replicas know in the lost slots, and return a page for each such node.
+
+        The page has the floors of the node's last response, and the trace event of its first.
+        """
         pages: dict[str, wire.KnownPage] = {}
 
         async def ask(node: str) -> None:
@@ -209,7 +222,10 @@ class Rejoiner(Job):
             return await self._rejoin_path(path)
 
     async def _back(self, read: str, pages: dict[str, wire.KnownPage]) -> None:
-        """Vote again, with the others' floors (promises of forgotten paths); raises NotReady if too few answered."""
+        """Return the lost slots to service, with the highest floors that other replicas reported (spec: Back).
+
+        The floors stand for the promises of forgotten paths. Raises NotReady if too few replicas responded.
+        """
         floors: dict[int, Register] = {}
         for slot in self._store.disks.behind:
             group = self._groups[slot]
@@ -234,7 +250,7 @@ class Rejoiner(Job):
 
 
 def _lost(topology: Topology, behind: Collection[int]) -> tuple[int, ...] | None:
-    """The slots that a node lost; None if it lost all that it has, and so everything it ever used."""
+    """Return the slots that a node has lost, or None if it has lost every slot that it ever used."""
     return (
         None
         if len(behind) == len(topology.groups) or (not topology.epoch and set(topology.slots) <= set(behind))
@@ -250,10 +266,11 @@ def _highest(floors: Iterable[Register]) -> Register:
 
 
 async def fetch_uploaded(context: NodeContext, requests: RequestHandlers, calls: MoveCalls) -> None:
-    """Fetch the parts of unfinished uploads. No head in their slot refers to them, so nothing else does.
+    """Fetch from other replicas the parts of unfinished multipart uploads in the slots that this node lost.
 
-    Call this once the heads are taken over. A part that cannot be fetched does not keep the node out. Stripes need none
-    of this: they are repaired whatever refers to them.
+    No head in their slot refers to these parts, so recovering the heads does not bring them back. Call this after the
+    heads have been recovered. A part that cannot be fetched is only logged. Stripes need none of this, because they are
+    repaired whatever refers to them.
     """
     missing = await _only_elsewhere(context, calls)
     wanted = {digest for _, digest in missing}
@@ -268,7 +285,7 @@ async def fetch_uploaded(context: NodeContext, requests: RequestHandlers, calls:
 
 
 async def _only_elsewhere(context: NodeContext, calls: MoveCalls) -> set[Part]:
-    """The parts of the lost slots that another replica has, and this one lacks."""
+    """Return the slot and digest of each part in the lost slots that another replica has, and this one lacks."""
     topology = context.topology
     lost = sorted(context.store.disks.behind.intersection(topology.slots))
     missing: set[Part] = set()

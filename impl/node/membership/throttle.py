@@ -17,11 +17,15 @@ POLL_S: Final = 0.5
 SHARE_MIN: Final = 0.15
 """The minimum share of time that a worker gets, even under full client load."""
 PAUSE_S_MAX: Final = 0.5
-"""A batch that took long has waited for a node or a slow disk, and used little."""
+"""The longest pause after a batch. A long batch has mostly waited for a node or a disk, and used few resources."""
 
 
 class Throttle:
-    """One budget for all that a node moves. A new rate applies immediately. `ask_load` finds the highest load."""
+    """Limits the rate at which a node copies and verifies data, and slows that work while clients are busy.
+
+    The rate comes from the membership, and a new rate applies immediately. `ask_load` must return the load of the
+    busiest node, from 0 to 1.
+    """
 
     def __init__(self, epochs: Epochs, clock: Clock, ask_load: Callable[[], Awaitable[float]]) -> None:
         self._epochs = epochs
@@ -41,7 +45,10 @@ class Throttle:
 
     @asynccontextmanager
     async def batch(self) -> AsyncIterator[None]:
-        """A context for one batch, which ends with a pause in favour of clients. Call `spend` outside of it."""
+        """Return a context for one batch of work, which sleeps on exit for longer the busier the cluster is.
+
+        Call `spend` outside the context, or its wait counts as work.
+        """
         began_s = self._clock.monotonic_s()
         if began_s >= self._ask_at_s and (self._asking is None or self._asking.done()):
             self._ask_at_s = began_s + POLL_S
@@ -52,7 +59,7 @@ class Throttle:
             await self._clock.sleep(min(PAUSE_S_MAX, (self._clock.monotonic_s() - began_s) * (1 / share - 1)))
 
     def close(self) -> None:
-        """Stop asking for the load."""
+        """Cancel the background query for the cluster's load, if one is running."""
         if self._asking is not None:
             self._asking.cancel()
 

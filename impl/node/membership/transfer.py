@@ -1,15 +1,16 @@
-"""A receiver copies the slots that move to it. Spec: Fence, Copy and HasReceived of spec/membership/Membership.tla.
+"""Copies the slots that move to this node. Spec: Fence, Copy and HasReceived of spec/membership/Membership.tla.
 
-It asks a quorum of each slot's source, whose nodes answer only once they are in the move's epoch permanently. So
-whatever was or will be decided in an earlier epoch is on one of their disks. From them it takes
+The receiver asks a quorum of each slot's source, whose nodes respond only once they have durably entered the move's
+epoch. Whatever was or will be decided in an earlier epoch is therefore on one of their disks. The receiver takes
 
 1. the floors, so that what was forgotten stays forgotten, and generations continue;
-2. all parts, named by a head or not: an upload may be in progress;
-3. each path: in batches, if a quorum agrees on its head, and otherwise by a full round of its register.
+2. all parts, whether or not a head refers to them, because an upload may be in progress;
+3. each path: in batches if a quorum agrees on its head, and otherwise by a full round of its register.
 
-None of this is recorded. After an error it resumes where it stopped; after a restart it begins again, and keeps parts.
+Progress is kept only in memory. After an error, the transfer resumes where it stopped. After a restart, it begins
+again, but keeps the parts that it has copied.
 
-The source only reads for a batch, with one message to each replica. The rule is `on_copy` in
+A batch takes one message to each replica of the source, and writes nothing there. The rule is `on_copy` in
 `impl/protocol/membership.py`.
 """
 
@@ -43,13 +44,13 @@ from impl.protocol.membership import AgreedCopy, agreed_on, on_copy, receivers
 from impl.protocol.messages import GRANT_MS, State
 
 FAILED_MAX: Final = 10_000
-"""How many paths that cannot be copied are skipped, and tried again at the end."""
+"""The maximum number of paths that a transfer skips after a failure, and tries again at its end."""
 PATH_BYTES_MIN: Final = 4 * 1024
 """The minimum charged to the rate limit for a path: a page of the database."""
 
 
 class Copier:
-    """Copies rows to this node."""
+    """Copies the registers of moving slots to this node in batches, without a round of Paxos for each path."""
 
     def __init__(self, context: NodeContext, pinning: PartPinning, calls: MoveCalls) -> None:
         self._store = context.store
@@ -61,9 +62,13 @@ class Copier:
         self._calls = calls
 
     async def copy(self, paths: Sequence[str], fenced: Mapping[str, Collection[int]]) -> dict[str, Head | None]:
-        """Copy those of the paths that are quiescent, and return their heads.
+        """Copy to this node the paths on whose heads a quorum of the old replicas agrees (spec: Copy).
 
-        `fenced` has the nodes that have recorded the current move, each with the slots whose floors it has given.
+        Args:
+            fenced: The nodes that have recorded the current move, each with the slots whose floors it has reported.
+
+        Returns:
+            The copied heads, by path. The caller must copy the other paths by a full round.
         """
         read, reply_epoch, move = next(self._reads), self._fence.epoch, self._epochs.current.move
         asked: dict[str, list[tuple[str, bool]]] = {node: [] for node in fenced}
@@ -100,7 +105,7 @@ class Copier:
 
 
 class SlotTransfer:
-    """This node's share of the current move."""
+    """The resumable copying of all slots that this node gains in the current move."""
 
     def __init__(
         self,
@@ -133,7 +138,11 @@ class SlotTransfer:
         self._failed: set[str] = set()
 
     async def run(self) -> None:
-        """Copy what is left. Raises AmberioError, also if the move is paused or over."""
+        """Copy the floors, parts and registers of the slots that this node gains, and return when all are here.
+
+        Raises NotReady if the move is paused or abandoned, and an AmberioError if something cannot be copied. The next
+        call resumes where this one stopped.
+        """
         if not self._sources:
             return
         await self._take_floors()
@@ -161,7 +170,10 @@ class SlotTransfer:
             raise NotReady(f"too few nodes reported their contents: {'; '.join(failures)}")
 
     async def _take_floors(self) -> None:
-        """Also finds out whom to ask. That includes this node, whose rows from before now lack the floors."""
+        """Raise this node's floors to those of the source replicas, and note the nodes to ask for paths and parts.
+
+        Those nodes include this one, because the rows that it wrote before now lack the floors.
+        """
         slots_of = {
             node: frozenset(slot for slot, source in self._sources.items() if node in (self._node_id, *source.nodes))
             for node in self._context.topology.nodes
@@ -198,7 +210,10 @@ class SlotTransfer:
             await self._throttle.spend(sum(map(len, chunks)))
 
     async def _get_part(self, node: str, slot: int, digest: str) -> list[bytes]:
-        """Raises NeverWritten if the node has no good copy. No head that needs the part is accepted without it."""
+        """Fetch a part from a node. Raises NeverWritten if the node has no intact copy.
+
+        Skipping such a part is safe, because no head that needs the part is accepted without it.
+        """
         try:
             return await self._context.peers.get_part(node, slot, digest, self._context.timing.part_s)
         except PeerError as error:
@@ -207,7 +222,7 @@ class SlotTransfer:
             raise NeverWritten(str(error)) from error
 
     async def _take_paths(self, after: str) -> str | None:
-        """Copy the next paths, as far as all pages go; returns where that is, None at the end."""
+        """Copy the next page of paths, and return the path after which to continue, or None at the end."""
         async with self._throttle.batch():
             pages, failures = await outcomes(
                 {
@@ -228,7 +243,7 @@ class SlotTransfer:
         return until
 
     async def _take_failed(self) -> None:
-        """Try again what was skipped, so that one lost object does not block the others."""
+        """Retry the paths that were skipped so as not to block the others. Raises NotReady if any fails again."""
         paths, failures = sorted(self._failed), []
         for first in range(0, len(paths), self._advanced.read_concurrency):
             failures += await self._take_batch(paths[first : first + self._advanced.read_concurrency], self._slots_of)
@@ -237,7 +252,7 @@ class SlotTransfer:
             raise NotReady(f"{len(failures)} paths are not copied, such as {failures[0]}")
 
     async def _take_batch(self, paths: Sequence[str], fenced: Mapping[str, Collection[int]]) -> list[str]:
-        """Returns a line for each path that is not copied."""
+        """Copy a batch of paths, and return an error message for each path that could not be copied."""
         self._check_wanted()
         async with self._throttle.batch():
             heads = await self._copier.copy(paths, fenced)

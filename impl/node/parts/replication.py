@@ -1,7 +1,8 @@
-"""Sends a part to its replicas; done once a write quorum has it, regardless of the other replicas.
+"""Sends a part to its replicas, and returns once a write quorum has it, without waiting for the others.
 
-A replica that hangs or lags may have up to `replica_lag_bytes_max` in flight; what exceeds that is not sent to it. It
-gets the part when it has to accept a head that refers to it (`part_pinning.py`), or when it heals.
+A replica that hangs or lags may have up to `replica_lag_bytes_max` in flight, and further parts are not sent to it.
+That replica fetches such a part when it has to accept a head that refers to the part (`part_pinning.py`), or when it
+heals.
 """
 
 import asyncio
@@ -15,13 +16,13 @@ from impl.base.model import ReplicaSet
 from impl.config.limits import AdvancedSettings
 
 Send = Callable[[str, int, str, Sequence[bytes]], Awaitable[None]]
-"""Stores a part on a replica: node, slot, digest, chunks. Raises AmberioError."""
+"""A function of (node, slot, digest, chunks) that stores a part on one replica, or raises AmberioError."""
 Sending = tuple[str, int, Callable[[], Awaitable[None]]]
-"""A node, a number of bytes, and what sends them there."""
+"""A transfer: the destination node, the size in bytes, and the function that sends those bytes."""
 
 
 class _Lane:
-    """The parts in flight to one replica."""
+    """A first-in, first-out limit on the bytes of parts that are in flight to one node."""
 
     def __init__(self, advanced: AdvancedSettings) -> None:
         self._advanced = advanced
@@ -55,7 +56,10 @@ class _Lane:
 
 
 class Lanes:
-    """Bounds the bytes in flight to each node. `wait_s` is how long a part may wait to be sent."""
+    """Runs transfers of parts and shards, and limits the bytes that are in flight to each node.
+
+    A transfer that has waited for its turn for `wait_s` fails with PeerError.
+    """
 
     def __init__(self, wait_s: float, advanced: AdvancedSettings) -> None:
         self._advanced = advanced
@@ -65,12 +69,16 @@ class Lanes:
 
     @property
     def in_flight_bytes(self) -> int:
-        """The size of the parts that are being sent."""
+        """The total size of the transfers that are in progress to all nodes."""
         return sum(lane.size_bytes for lane in self._lanes.values())
 
     @contextmanager
     def sending(self, sends: Sequence[Sending]) -> Iterator[list[asyncio.Task[AmberioError | None]]]:
-        """Begin these; yields their tasks, which return any error. Those still waiting at the end are dropped."""
+        """Return a context that starts the transfers, and yields their tasks in the same order.
+
+        Each task returns None on success, or its AmberioError. On exit, transfers that still wait for their turn are
+        cancelled, and those under way continue.
+        """
         under_way: set[int] = set()
         tasks = [asyncio.create_task(self._send(*each, partial(under_way.add, at))) for at, each in enumerate(sends)]
         for task in tasks:
@@ -86,7 +94,10 @@ class Lanes:
     async def _send(
         self, node: str, size_bytes: int, send: Callable[[], Awaitable[None]], on_begun: Callable[[], None]
     ) -> AmberioError | None:
-        """Returns the error, if any. Once a part is being sent it must not be cancelled: that would close the link."""
+        """Wait for a turn to send to a node, run the transfer, and return its error or None.
+
+        After `on_begun` is called, the task must not be cancelled, because that would close the link.
+        """
         lane = self._lanes.setdefault(node, _Lane(self._advanced))
         try:
             async with asyncio.timeout(self._wait_s):
@@ -104,7 +115,7 @@ class Lanes:
 
 
 class PartReplicator(Lanes):
-    """Stores parts on replicas."""
+    """Sends a part to all replicas of its slot, and waits for a write quorum to store it."""
 
     def __init__(self, send: Send, wait_s: float, advanced: AdvancedSettings) -> None:
         super().__init__(wait_s, advanced)
@@ -119,7 +130,15 @@ class PartReplicator(Lanes):
         size_bytes: int,
         send: Send | None = None,
     ) -> None:
-        """Return once a write quorum has fsynced the part; `send` replaces the usual way. Raises DiskFull, NoQuorum."""
+        """Send a part to all nodes of `group`, and return once a write quorum has fsynced it.
+
+        While the slot moves, both replica sets need a quorum. `send`, if given, replaces the function that was passed
+        to the constructor.
+
+        Raises:
+            DiskFull: Too few replicas stored the part, and at least one lacked space.
+            NoQuorum: Too few replicas stored the part, for any other reason.
+        """
         sends = [(node, size_bytes, partial(send or self._put_at, node, slot, digest, chunks)) for node in group.nodes]
         with self.sending(sends) as tasks:
             sending = dict(zip(tasks, group.nodes, strict=True))

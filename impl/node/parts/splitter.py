@@ -17,23 +17,35 @@ from impl.node.limits import PARTS_IN_FLIGHT_MAX
 from impl.storage.parts import sha256
 
 CUT_BYTES_MIN: Final = 64 * 1024
-"""The smallest part that is sent early, as each part costs a file and an fsync on every replica. Even with the maximum
-number of requests, amounts below this do not fill the memory for uploads, so stalled clients cannot exhaust it."""
+"""The smallest part that is sent before it is full, in order to free memory.
+
+Each part costs a file and an fsync on every replica. Stalled clients still cannot exhaust the memory for uploads,
+because smaller amounts do not fill it even with the maximum number of requests.
+"""
 SMALL_BYTES: Final = 1024
 SMALL_MAX: Final = 256
-"""This many small chunks in a row are joined: a body may come byte by byte, and each chunk has 40 bytes of overhead."""
+"""The number of consecutive small chunks that are joined into one.
+
+A body may arrive byte by byte, and each chunk has 40 bytes of overhead.
+"""
 
 Put = Callable[[str, Sequence[bytes], int], Awaitable[Code | None]]
-"""Makes a part durable: digest, chunks, size in bytes. Returns its code, if it is stored as a stripe."""
+"""A function of (digest, chunks, size in bytes) that makes a part durable.
+
+The result is the erasure code of the part, or None if it was replicated.
+"""
 
 
 class _Block:
-    """`part_bytes` of a body, in one part or several; hashed only once if it is a single part."""
+    """A section of `part_bytes` of a body, whose digest goes into the ETag.
+
+    A block is stored as one part or as several. A block that is a single part is hashed only once.
+    """
 
     def __init__(self) -> None:
         self.size_bytes = 0
         self.known_digest = ""
-        """Set if it is a single part, and need not be hashed."""
+        """The digest that the caller has supplied for a block that is a single part, or "" if it must be computed."""
         self._hasher = hashlib.sha256()
         self._hashed_parts = 0
         self._turn = asyncio.Lock()
@@ -43,7 +55,7 @@ class _Block:
         return self.known_digest or self._hasher.hexdigest()
 
     async def part_digest(self, chunks: Sequence[bytes]) -> str:
-        """The digest of the next part. Must be called in the order of the parts."""
+        """Add the next part to the block's digest, and return the part's own digest. Call this in order."""
         async with self._turn:
             return self.known_digest or await asyncio.to_thread(self._hash, chunks)
 
@@ -55,7 +67,11 @@ class _Block:
 
 
 class PartSplitter:
-    """Takes the chunks of one body in order. A body of up to `inline_bytes_max` is kept whole, for the head."""
+    """Cuts one incoming body into parts, and stores each part with `put` while the rest arrives.
+
+    Pass the chunks to `add` in order. A body of up to `inline_bytes_max` is then available as `whole`, and a larger one
+    needs a call to `finish`. Always call `close`. Memory is borrowed from `budget`, waiting for up to `wait_s`.
+    """
 
     def __init__(
         self, budget: Budget, wait_s: float, put: Put, inline_bytes_max: int, advanced: AdvancedSettings
@@ -77,13 +93,14 @@ class PartSplitter:
 
     @property
     def whole(self) -> bytes | None:
-        """The body, if it is small enough for a head."""
+        """The bytes received so far if they are few enough to be stored inside a head, and otherwise None."""
         return None if self._sending or self._loan.size_bytes else b"".join(self._chunks)
 
     async def add(self, chunk: bytes, *, is_last: bool = False) -> None:
-        """Add more of the body. Raises Overloaded if there is no memory for it, and any error of an earlier part.
+        """Append a chunk to the body, and start to store each part that becomes full.
 
-        With `is_last`, the last part is left to `finish` even if it is full.
+        If `is_last` is true, the last part is left to `finish` even if it is full. Raises Overloaded if no memory
+        becomes available in time, and the error of any earlier part that could not be stored.
         """
         while chunk:
             fits = self._advanced.part_bytes - self._blocks[-1].size_bytes
@@ -98,9 +115,10 @@ class PartSplitter:
             self._raise_first()
 
     async def finish(self, body_digest: str = "") -> Stored:
-        """Wait until all parts are durable; for a body that is not `whole`. Raises any error of a part.
+        """Store the last part, wait until all parts are durable, and return them with the body's size and ETag.
 
-        `body_digest` is the SHA-256 of all chunks, if the caller has computed it.
+        Call this only if `whole` is None. `body_digest` is the hex SHA-256 of the whole body if the caller has computed
+        it, and otherwise "". Raises the error of any part that could not be stored.
         """
         if not self._sending:
             self._blocks[0].known_digest = body_digest
@@ -112,7 +130,7 @@ class PartSplitter:
         return Stored(None, refs, self.size_bytes, f"{whole}-{len(digests)}")
 
     def close(self) -> None:
-        """Cancel what is not finished, and release the memory."""
+        """Cancel the storing of unfinished parts, and release the body's memory."""
         self._chunks = []
         self._loan.give_back()
         for task in self._sending:
@@ -136,7 +154,7 @@ class PartSplitter:
             self._send()
 
     def _cut_early(self) -> bool:
-        """Others need the memory: send what is here, if it is worth a part."""
+        """Send the buffered bytes as a short part to free memory for other uploads, and return whether it was sent."""
         least_bytes = min(CUT_BYTES_MIN, self._advanced.piece_bytes)
         if self._chunks_bytes < least_bytes or self._in_flight >= PARTS_IN_FLIGHT_MAX:
             return False

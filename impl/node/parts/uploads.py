@@ -1,11 +1,12 @@
-"""Stores bodies too large for a head: cut into parts, each durable on a write quorum before any head refers to it.
+"""Stores and reads bodies that are too large for a head.
 
-Where the configuration says so, a part is stored as a stripe of shards instead (impl/node/erasure).
+A body is cut into parts, and each part is durable on a write quorum before any head refers to it. Where the
+configuration says so, a part is stored as a stripe of shards instead (impl/node/erasure).
 
-Memory is bounded, whatever the size and number of objects. An upload holds the part that is being filled and up to
-PARTS_IN_FLIGHT_MAX more, a download the part that is being sent and the next one. All together have a limit, which they
-share fairly (`impl/base/budget.py`). A download sends pieces that are objects of their own, never views of a part: a
-slow client would keep all of that in memory.
+Memory is bounded, whatever the size and number of objects. An upload holds the part that is being filled, and up to
+PARTS_IN_FLIGHT_MAX more. A download holds the part that is being sent, and the next one. Uploads and downloads each
+have a total limit, which they share fairly (`impl/base/budget.py`). A download sends copies of its pieces and never
+views of a part, because a slow client would otherwise keep the whole part in memory.
 """
 
 import asyncio
@@ -37,16 +38,22 @@ from impl.node.parts.splitter import PartSplitter
 from impl.storage.parts import sha256
 
 HEDGE_S: Final = 1.0
-"""How long to wait for a part from one replica before the next one is asked, too."""
+"""The time to wait for a part from one replica before the next replica is asked, too."""
 
 Fetched = bytes | dict[range, bytes]
-"""Some bytes of a part: together, or as the pieces in which they will be sent."""
+"""Some bytes of a part, either contiguous, or as the pieces to be sent, keyed by their offsets in the part."""
 MID_STREAM_WAIT_S: Final = 60.0
-"""How long a download that has begun may wait for memory: it is too late for a 503, it can only be cut off."""
+"""The time for which a download that has already sent bytes may wait for memory.
+
+The wait is long because it is too late for a 503, so that the download could only be cut off.
+"""
 
 
 class StripeAccess(Protocol):
-    """See impl/node/erasure/stripes.py."""
+    """The operations with which `Uploads` stores and reads erasure-coded parts.
+
+    `Stripes` in impl/node/erasure/stripes.py implements and documents them.
+    """
 
     def code_of(self, path: str, slot: int) -> Code | None: ...
     async def try_to_store(self, slot: int, stripe: PartRef, chunks: Sequence[bytes]) -> bool: ...
@@ -60,10 +67,13 @@ async def unless_replaced(
     body: AsyncGenerator[bytes | memoryview, None],
     read_head: Callable[[str], Awaitable[Head | None]],
 ) -> AsyncGenerator[bytes | memoryview, None]:
-    """Yield the body. If a part is missing only because the object was replaced meanwhile, raise ReplacedMeanwhile.
+    """Yield the pieces of `body`, and tell a lost part from one that is gone because the object was replaced.
 
-    That includes a write that keeps the body as an older version: an evicted part then moves from the origin to the
-    disks, and the read may have missed it in both places. It also includes a change of the body's code.
+    If `body` raises ChecksumMismatch, the head is read again with `read_head`. The error propagates if the head is
+    unchanged, and otherwise becomes ReplacedMeanwhile.
+
+    A write that keeps the body as an older version counts as a replacement: an evicted part then moves from the origin
+    to the disks, and the read may have missed it in both places. A change of the body's erasure code also counts.
     """
     async with contextlib.aclosing(body):
         try:
@@ -77,7 +87,7 @@ async def unless_replaced(
 
 
 class Uploads:
-    """Splits bodies into parts, and reads them back."""
+    """Stores large bodies in the cluster as parts, reads them back, and restores missing parts."""
 
     def __init__(
         self, context: NodeContext, stripes: StripeAccess, *, object_bytes_max: int, memory: MemoryLimits = USUAL_MEMORY
@@ -96,7 +106,7 @@ class Uploads:
         self.read_budget = Budget(memory.downloads_bytes_max, "bytes for downloads")
 
     def in_use(self) -> dict[str, int]:
-        """The resources that uploads and downloads share."""
+        """Return, by name, the bytes that uploads and downloads hold in memory, and those in flight to replicas."""
         return {
             "upload_bytes": self._write_budget.held_bytes,
             "download_bytes": self.read_budget.held_bytes,
@@ -111,10 +121,24 @@ class Uploads:
         inline_bytes_max: int = INLINE_BODY_BYTES_MAX,
         path: str = "",
     ) -> Stored:
-        """Read the body to its end and make it durable; with a `path`, in the code that is configured for that.
+        """Read a request's body to its end, and prepare it for a write.
 
-        A body above `inline_bytes_max` (at most INLINE_BODY_BYTES_MAX) is stored in parts, a smaller one in the head.
-        Raises NoQuorum, DiskFull, TooLarge, BodyCutShort, Overloaded.
+        A small body is returned inline, and becomes durable together with its head. A larger body is cut into parts,
+        which are durable before this method returns. Readers see nothing until the caller proposes a head that names
+        the result. Parts that no head names are collected later.
+
+        Args:
+            source: The body. If it declares a size, exactly that many bytes must arrive.
+            slot: The slot of the object's path. Parts go to its current replicas, whatever `group` says.
+            inline_bytes_max: The size of the largest inline body, at most INLINE_BODY_BYTES_MAX.
+            path: The path whose configured erasure code applies, or "" to replicate the parts.
+
+        Raises:
+            BodyCutShort: The body does not have its declared size.
+            TooLarge: The body exceeds `limits.object_bytes_max`.
+            NoQuorum: Too few replicas stored a part in time.
+            DiskFull: Too few replicas stored a part, and one of them lacked space.
+            Overloaded: No memory became available in time.
         """
 
         async def put(digest: str, chunks: Sequence[bytes], size_bytes: int) -> Code | None:
@@ -160,12 +184,17 @@ class Uploads:
     async def read(
         self, slot: int, group: ReplicaSet, head: Head, start: int, end: int, source: Source | None = None
     ) -> AsyncGenerator[bytes | memoryview, None]:
-        """The bytes [start, end) of a body in parts; each part is verified, and the next one read ahead.
+        """Yield the verified bytes [start, end) of a body that is stored in parts.
 
-        Hot pieces come from memory, and take none of `read_budget`. From the first other piece, the rest of its part is
-        read. A part that no replica has any more comes from `source`, and is stored here again. Raises Overloaded if
-        there is no memory for a part: soon for the first piece, later only after MID_STREAM_WAIT_S, when the client
-        would have given up.
+        Pieces that are cached in memory take none of `read_budget`. From the first other piece on, the rest of its part
+        is read, and the next part is read ahead. A part that no replica has is fetched from `source`, if that is given,
+        and stored again.
+
+        Raises:
+            ChecksumMismatch: No intact copy of a part exists.
+            NoQuorum: A part cannot be fetched now, but may still exist.
+            Overloaded: There is no memory for a part. The first piece waits for the request timeout, and later pieces
+                for MID_STREAM_WAIT_S, by which time the client would have given up.
         """
         wanted = overlapping(head.parts, start, end)
         wait_s, piece_bytes = self._timing.request_s, self._advanced.piece_bytes
@@ -212,9 +241,13 @@ class Uploads:
                     part.close()
 
     async def have(self, slot: int, group: ReplicaSet, refs: Sequence[PartRef], source: Source | None = None) -> None:
-        """Ensure that these parts are here and valid; fetch missing ones.
+        """Ensure that this node has an intact, durable copy of each part, fetching it from a replica or `source`.
 
-        Raises ChecksumMismatch, NoQuorum, DiskFull.
+        Raises:
+            ChecksumMismatch: No intact copy of a part exists.
+            NoQuorum: A part cannot be fetched now, but may still exist.
+            DiskFull: This node has no space for a part.
+            Overloaded: No memory became available in time.
         """
         loan = self.read_budget.loan(lambda: True)
         for ref in refs:
@@ -227,9 +260,18 @@ class Uploads:
     async def spread_again(
         self, slot: int, group: ReplicaSet, ref: PartRef, source: Source | None, is_of_upload: bool = False
     ) -> None:
-        """Store a part again in the form that `ref` names, from any verified copy; `source` is the last resort.
+        """Read a part from any intact copy, and store it again, so that it is as durable as after a write.
 
-        On return it is as durable as after a write. Raises ChecksumMismatch, NoQuorum, DiskFull, Overloaded.
+        Args:
+            ref: The part. Its code says whether it is replicated or stored as a stripe.
+            source: A function that fetches the part if no node has it, or None.
+            is_of_upload: If true, the replicas are told that the part belongs to a multipart upload.
+
+        Raises:
+            ChecksumMismatch: No intact copy exists.
+            NoQuorum: Too few nodes responded to fetch or to store the part.
+            DiskFull: Replicas lacked space.
+            Overloaded: No memory became available in time.
         """
         loan = self.read_budget.loan(lambda: True)
         try:
@@ -246,9 +288,14 @@ class Uploads:
             loan.give_back()
 
     async def recode(self, slot: int, group: ReplicaSet, ref: PartRef, code: Code | None) -> PartRef:
-        """Store a part again: as a whole stripe with this code, or replicated.
+        """Store a part again with all shards of `code`, or replicated if that is None, and return its reference.
 
-        Raises ChecksumMismatch, NoQuorum, DiskFull.
+        The old form of the part stays, and no head is changed.
+
+        Raises:
+            ChecksumMismatch: No intact copy exists.
+            NoQuorum: Too few nodes responded to fetch or to store the part.
+            DiskFull: Replicas lacked space.
         """
         if ref.code is None:
             part = await self._part(slot, group, ref, None)
@@ -266,7 +313,11 @@ class Uploads:
     async def _part(
         self, slot: int, group: ReplicaSet, ref: PartRef, source: Source | None, must_keep: bool = False
     ) -> bytes:
-        """One part, verified: from our own disk, else from a replica or `source`, and then stored here, too."""
+        """Return the verified bytes of a part from the local disk, or else from another replica or `source`.
+
+        A replica also stores a part that it has fetched. A failure to do so is ignored unless `must_keep` is true.
+        Raises ChecksumMismatch if the part is lost, and NoQuorum if it may still exist.
+        """
         group = self._groups[slot]
         reasons = []
         is_lost = True
@@ -307,7 +358,7 @@ class Uploads:
         raise ChecksumMismatch(message) if is_lost else NoQuorum(message)
 
     async def _fetch(self, slot: int, digest: str, node: str) -> list[bytes]:
-        """A part from another replica, verified."""
+        """Fetch a part from another node. Raises ChecksumMismatch if it does not match its digest."""
         chunks = await self._peers.get_part(node, slot, digest, self._timing.part_s)
         if await asyncio.to_thread(sha256, chunks) != digest:
             self._peers.distrust(node, f"part {digest} does not match its digest")
@@ -356,7 +407,7 @@ def _is_recoded(read: Head, now: Head) -> bool:
 
 
 def overlapping(parts: tuple[PartRef, ...], start: int, end: int) -> list[tuple[PartRef, range]]:
-    """The parts that contain [start, end), each with the range inside it."""
+    """Return the parts that overlap the bytes [start, end) of a body, each with the offsets inside that part."""
     found = []
     offset = 0
     for ref in parts:
@@ -368,17 +419,22 @@ def overlapping(parts: tuple[PartRef, ...], start: int, end: int) -> list[tuple[
 
 
 def split(span: range, piece_bytes: int) -> list[range]:
-    """Cut at multiples of `piece_bytes`, so that pieces consist of whole blocks, and all reads have the same ones."""
+    """Cut a range of offsets into pieces at the multiples of `piece_bytes`.
+
+    For example, `split(range(3, 10), 4)` is `[range(3, 4), range(4, 8), range(8, 10)]`. Pieces thus consist of whole
+    blocks, and different reads ask for the same pieces.
+    """
     cuts = range(span.start - span.start % piece_bytes + piece_bytes, span.stop, piece_bytes)
     return [range(start, stop) for start, stop in pairwise((span.start, *cuts, span.stop))]
 
 
 class LentPart:
-    """A part kept in memory for one download, until its client is slow and others need the memory.
+    """A part that one download holds in memory, and gives up if its client is slow and others need the memory.
 
-    `fetch` reads and verifies its bytes `span`, again if they were dropped meanwhile.
-
-    `size_bytes` is the memory that this takes, if that is more than the span.
+    Args:
+        span: The offsets in the part that are needed.
+        fetch: A function that reads and verifies those bytes. It is called again if they were dropped.
+        size_bytes: The memory to borrow from `budget`, or 0 for the length of `span`.
     """
 
     def __init__(
@@ -393,7 +449,11 @@ class LentPart:
         self._idle_since_s = 0.0
 
     async def piece(self, start: int, end: int, wait_s: float) -> bytes:
-        """The bytes [start, end), which do not keep the part in memory. Raises Overloaded, or as `fetch`."""
+        """Return the bytes [start, end) of the part, after fetching the part if it is not in memory.
+
+        The result does not keep the rest of the part in memory. Raises Overloaded if no memory is available within
+        `wait_s`, and any error of the fetch.
+        """
         if self._part is None and self._reading is None:
             await self._loan.take(self._size_bytes, wait_s)
             self._begin()
@@ -431,7 +491,7 @@ class LentPart:
         return part
 
     def _drop(self) -> bool:
-        """Others need the memory: release it, unless the client has read from the part just now."""
+        """Release the part's memory for other downloads unless it was just used, and return whether it was released."""
         if self._part is None or asyncio.get_running_loop().time() - self._idle_since_s < TIMEOUT_S:
             return False
         self._part = None

@@ -1,1 +1,1 @@
-"""How a node answers other nodes about the registers that it holds."""
+"""The acceptor side of a node, which responds to coordinators about the registers that the node holds."""

@@ -19,11 +19,15 @@ EVERY_S: Final = 1.0
 PAUSE_S: Final = 0.01
 """The pause after each page, so that others can use the disk."""
 GATHER_S: Final = 0.05
-"""How long to collect chosen deletions into a batch; meanwhile, the last replicas accept them."""
+"""The time for which chosen deletions are collected into a batch. Meanwhile, the last replicas accept them."""
 
 
 class DeletionAgreement(Job):
-    """Reports chosen deletions to their replicas, and finds out which of this node's own are."""
+    """The background job that tells replicas which deletions are on a write quorum, so that lists skip them.
+
+    The job reports the deletions that this node has coordinated, and asks other replicas about the local deletions for
+    which no report has arrived.
+    """
 
     def __init__(self, context: NodeContext) -> None:
         self._advanced = context.settings.advanced
@@ -54,7 +58,10 @@ class DeletionAgreement(Job):
         await self._clock.sleep(GATHER_S)
 
     async def send(self) -> None:
-        """Send all chosen deletions to their replicas, this node included. Raises DiskFull, InternalError."""
+        """Report all queued chosen deletions to their replicas, including this node, and empty the queue.
+
+        Raises DiskFull or InternalError if this node cannot record them.
+        """
         chosen, self._chosen = self._chosen, []
         self._has_chosen.clear()
         await self._send(chosen)
@@ -71,9 +78,10 @@ class DeletionAgreement(Job):
             await self._queries.agree_on_deletions(own)
 
     async def run_pass(self) -> None:
-        """Ask the other replicas about each deletion not known to be on a quorum. Raises DiskFull, InternalError.
+        """Find out which of this node's unconfirmed deletions are on a write quorum, and tell their replicas.
 
-        Those of which this node is the preferred replica come first; others may report the rest in the meantime.
+        The paths of which this node is the preferred replica come first, because other nodes may report the rest in the
+        meantime. Raises DiskFull or InternalError if this node's disk is full or fails.
         """
         for is_for_all in (False, True):
             after = ""
@@ -86,7 +94,7 @@ class DeletionAgreement(Job):
                 await self._clock.sleep(PAUSE_S)
 
     async def _agreed(self, page: Sequence[tuple[str, Ballot]]) -> list[tuple[str, Ballot]]:
-        """Those deletions that a write quorum has accepted at the same ballot."""
+        """Return the deletions in `page` that a write quorum has accepted at the same ballot."""
         page = [row for row in page if not self._is_foreign(row[0])]
         epoch = self._fence.epoch
         needed = {path: self._locate(path)[1].write_quorum - 1 for path, _ in page}
@@ -103,7 +111,7 @@ class DeletionAgreement(Job):
         return [(path, ballot) for path, ballot in page if needed[path] <= 0]
 
     async def _having(self, node: str, deletions: list[tuple[str, Ballot]]) -> set[str]:
-        """The paths whose deletion another replica has accepted, too."""
+        """Return the paths whose deletions another replica has also accepted, or none if it does not respond."""
         try:
             lacking = await self._peers.lacking(node, deletions, self._timing.step_s)
         except AmberioError:

@@ -20,11 +20,14 @@ from impl.tracing.tracer import Tracer
 ASK_AGAIN_S: Final = 0.05
 
 Release = Callable[[str, str, float], Awaitable[None]]
-"""Makes a node give up its lease of a path, within this many seconds; raises AmberioError."""
+"""A function of (node, path, timeout in seconds) that makes a node give up a lease, or raises AmberioError."""
 
 
 class Grants:
-    """The grants of one node to `nodes`, which include itself."""
+    """Tracks the read leases that this replica has granted, and recalls them before a register changes.
+
+    `nodes` are the nodes that may hold leases, including this one.
+    """
 
     def __init__(
         self, nodes: Collection[str], release: Release, tracer: Tracer, clock: Clock, advanced: AdvancedSettings
@@ -39,11 +42,17 @@ class Grants:
         self._changes: Counter[str] = Counter()
 
     def admit(self, nodes: Collection[str]) -> None:
-        """Grant leases to these nodes, too; like all, they are assumed to have had them at the start."""
+        """Allow these nodes to get read leases.
+
+        Like all nodes, they are assumed to have held every lease at startup.
+        """
         self._assumed_s |= dict.fromkeys(nodes, min(self._assumed_s.values(), default=0.0))
 
     def grant(self, path: str, holder: str) -> bool:
-        """Grant a lease of the register as it is now, unless it is about to change (spec: Grant)."""
+        """Grant the node `holder` a read lease of a path, and return whether it was granted (spec: Grant).
+
+        The lease is refused if the register is about to change, the node is unknown, or too many paths have leases.
+        """
         self._forget_expired()
         if path in self._changes or holder not in self._assumed_s:
             return False
@@ -56,7 +65,11 @@ class Grants:
 
     @asynccontextmanager
     async def recalled(self, path: str) -> AsyncIterator[None]:
-        """A context in which no node relies on this replica's register, so that it may change (spec: MayChange)."""
+        """Return a context in which no node holds this replica's read lease of a path (spec: MayChange).
+
+        Entering waits until each lease is released or has expired. No new lease is granted inside the context, so the
+        register may change there.
+        """
         self._changes[path] += 1
         try:
             await self._recall(path)

@@ -64,22 +64,26 @@ from impl.protocol.striping import stripes_of
 from impl.protocol.tiering import may_evict
 
 RECHECK_S: Final = 0.05
+"""The interval at which a replica looks again for a missing part that may be on its way."""
 RECHECKS: Final = 8
-"""How often, and at which interval, a replica checks for parts that are on their way to it before it asks for them."""
+"""The number of times that a replica looks again for a missing part before it asks another replica."""
 
 
 log = structlog.get_logger(__name__)
 
 
 def names_parts(path: str, head: Head | None) -> bool:
-    """Does a head refer to parts that its own replicas must have?"""
+    """Return whether a head refers to parts that a replica must check for before it accepts the head.
+
+    The result is False for the register of an upload's part, whose bytes are in the slot of the object.
+    """
     if head is None or path.startswith(UPLOAD_PARTS_START):
         return False
     return bool(head.parts) or any(version.parts for version in head.older)
 
 
 class PartPinning:
-    """Ensures that parts are here before heads that refer to them."""
+    """Ensures that this replica has all parts of a head, safe from collection, while it accepts that head."""
 
     def __init__(
         self,
@@ -91,7 +95,12 @@ class PartPinning:
         at_origin: Callable[[str, Head], Source | None],
         on_accepted: Callable[[str, Head], None],
     ) -> None:
-        """`at_origin` finds the origin's copy of a body. `on_accepted` gets each accepted head that has parts."""
+        """Create the part pinning of a node.
+
+        Args:
+            at_origin: A function that returns a way to fetch a head's parts from its origin, or None.
+            on_accepted: A callback that gets the path and the head after a head with parts was accepted.
+        """
         self._registers = context.store.registers
         self._parts = context.parts
         self._uploads = uploads
@@ -106,11 +115,19 @@ class PartPinning:
     def held(
         self, path: str, head: Head | None, rechecks: int = 0, *, may_be_lost: bool = False
     ) -> AbstractAsyncContextManager[None]:
-        """A context in which a head may be accepted: every part of it is here and stays, and nobody holds a lease.
+        """Return a context in which this replica may accept a head.
 
-        A missing part may be on its way, so it is looked for `rechecks` more times before another replica is asked.
-        With `may_be_lost`, a part that exists nowhere any more is not required. Raises NotReady if a part cannot be
-        fetched, DiskFull, InternalError if the disk fails.
+        Entering fetches the missing parts of the head, and recalls the path's read leases. Until the context ends, no
+        part of the head is collected, and no lease is granted.
+
+        Args:
+            rechecks: The number of times to look again for a part that may be on its way, before fetching it.
+            may_be_lost: If true, a part that no longer exists anywhere is not required.
+
+        Raises:
+            NotReady: A part cannot be fetched, or the membership changed during the wait.
+            DiskFull: There is no space for a part.
+            InternalError: The disk failed.
         """
         parts: AbstractAsyncContextManager[None] = nullcontext()
         may_be_lost = may_be_lost or path.startswith(VERSIONS_START)
@@ -123,7 +140,7 @@ class PartPinning:
 
     @asynccontextmanager
     async def _in_one_epoch(self, waits: AbstractAsyncContextManager[None]) -> AsyncIterator[None]:
-        """While a head waits, its slot may move away."""
+        """Enter `waits`, and raise NotReady if the membership changed meanwhile, as the slot may have moved away."""
         epoch = self._topology.epoch
         async with waits:
             if epoch != self._topology.epoch:
@@ -171,16 +188,17 @@ class PartPinning:
                 yield
 
     async def _own(self, path: str) -> Register:
-        """This replica's register; an empty one if it is lost."""
+        """Return this replica's register of a path, or an empty register if its row is corrupt."""
         try:
             return await self._registers.read(path)
         except RegisterLost:
             return UNPROMISED
 
     def _source(self, path: str, head: Head, own: Head | None) -> Source | None:
-        """The origin, which may have the body of `head` by now, or still that of `own`.
+        """Return a function that fetches a part which no replica has, or None if there is nowhere else to look.
 
-        An inline body that other replicas have evicted may still be in `own`.
+        The origin may have the body of `head` by now, or still that of this replica's current head, `own`. An inline
+        body that other replicas have evicted may also still be in `own`.
         """
         if own is not None and (body := own.body) and head.parts == (inline_part(body),) and not head.older:
             return lambda _: asyncio.sleep(0, body)
@@ -225,7 +243,7 @@ class PartPinning:
 
 
 def _relied_on(own: Register, head: Head) -> set[str]:
-    """The parts that need not be here for `head` to be accepted, as the replica's own head names them already."""
+    """Return the digests of the parts that `head` does not need here, because the replica's head names them."""
     if own.head is None:
         return set()
     older = {ref.digest for version in own.head.older for ref in replicated(version.parts)}
@@ -238,9 +256,9 @@ def _relied_on(own: Register, head: Head) -> set[str]:
 
 
 def _invalidated(own: Register, head: Head) -> list[PartRef]:
-    """The parts that `head` takes over, and that may have been evicted before the origin's record was dropped.
+    """Return the parts that `head` keeps, and that may have been evicted before the origin's record was dropped.
 
-    Such a register (spec: Invalidate) looks like one that was never shipped.
+    A register whose record was dropped (spec: Invalidate) looks like one that was never shipped.
     """
     if own.head is None or own.archived or own.head.version != NULL_VERSION or _keeps_body(own.head, head):
         return []
@@ -249,10 +267,10 @@ def _invalidated(own: Register, head: Head) -> list[PartRef]:
 
 
 def _keeps_body(own: Head, head: Head) -> bool:
-    """Is `head` the replica's own head or the one right after it, with the same body as its null version?
+    """Return whether `head` is `own` or its direct successor, with the same origin and the same null version body.
 
-    After a gap, the origin may have had another body in between, and no longer have this one. Another
-    origin does not have it yet.
+    After a gap, the origin may have had another body in between, and no longer have this one. A different origin does
+    not have the body yet.
     """
     if head.origin != own.origin:
         return False

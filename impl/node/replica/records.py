@@ -16,7 +16,10 @@ from impl.storage.registers import Registers
 
 
 def take_over(registers: Registers, path: str, slot: int, states: Iterable[State]) -> None:
-    """Record what other replicas report with their states; a report is dropped if the disk does not accept it."""
+    """Record locally which generation of a path other replicas report as shipped to, or refused by, its origin.
+
+    The function does not wait for the disk, and a report that cannot be written is dropped.
+    """
     for state in states:
         if state.archived:
             decide = partial(
@@ -34,7 +37,10 @@ def take_over(registers: Registers, path: str, slot: int, states: Iterable[State
 
 
 class OriginRecords:
-    """Asks other replicas for their records. `name` keeps its reads apart from others in the trace."""
+    """Asks other replicas which generation of a path they have recorded as shipped to its origin.
+
+    `name` goes into the ids of these reads in the trace, and must differ from that of the node's other readers.
+    """
 
     def __init__(self, context: NodeContext, name: str = "a") -> None:
         self._node_id = context.topology.node_id
@@ -45,13 +51,19 @@ class OriginRecords:
         self._timing = context.timing
 
     async def ask(self, path: str, node: str) -> None:
-        """Copy a node's record of a path, if it answers."""
+        """Copy to this node what `node` has recorded about the shipping of a path.
+
+        Do nothing if it does not respond.
+        """
         response = await self._peers.ask(node, Read(path, next(self._reads)), self._timing.step_s)
         if isinstance(response, State):
             take_over(self._registers, path, self._locate(path)[0], (response,))
 
     async def is_finalized(self, path: str, generation: int) -> bool:
-        """Whether a replica that answers has recorded this generation, or a newer one, as finalized."""
+        """Return whether any responding replica has recorded this generation, or a newer one, as finalized.
+
+        A shipped generation is finalized when no older request to the origin can still arrive.
+        """
         for node in self._locate(path)[1].nodes:
             record: object
             if node == self._node_id:

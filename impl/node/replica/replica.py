@@ -47,7 +47,7 @@ Respond = Callable[[Reply], None]
 
 
 class Replica(Job):
-    """This node's acceptors."""
+    """The Paxos acceptor of a node, which serves prepares, accepts, reads and scans from the node's own disks."""
 
     def __init__(self, context: NodeContext, pinning: PartPinning, grants: Grants) -> None:
         self._advanced = context.settings.advanced
@@ -64,7 +64,11 @@ class Replica(Job):
         return slot_of(path, self._total_slots)
 
     def handle(self, request: Request, respond: Respond) -> None:
-        """Answer one request of a coordinator, this node's or another's; `respond` is called exactly once."""
+        """Start to execute a prepare, an accept or a read for a coordinator on this node or another.
+
+        `respond` is called once with the reply, either immediately or later. A change is durable before it is reported.
+        Errors arrive as a `Failure` reply, and are not raised.
+        """
         if self._is_behind(request.path):
             respond(Failure("behind", "this node does not hold the slot, or lost its disk and has not caught up"))
             return
@@ -103,30 +107,40 @@ class Replica(Job):
         _respond_with(respond, False, committed)
 
     async def close(self) -> None:
-        """Cancel heads that wait for their parts; this is as harmless as a crash there."""
+        """Cancel the accept requests that still wait for parts or leases. This is as safe as a crash at that point."""
         for task in tuple(self._accepting):
             task.cancel()
         await asyncio.gather(*self._accepting, return_exceptions=True)
 
     async def scan(self, scan: wire.Scan) -> Rows:
-        """This node's registers in a range of paths, without bodies."""
+        """Return this node's registers in a range of paths, without bodies.
+
+        Raises NotReady while the node is recovering a lost disk.
+        """
         return await respond_to_scan(self._store.queries, self._tracer, scan)
 
     async def at(self, paths: Sequence[str]) -> Rows:
-        """This node's registers of these paths, without bodies; only the ballots of tombstones."""
+        """Return this node's registers of these paths, without bodies. A tombstone has only its ballots.
+
+        Raises NotReady while the node is recovering a lost disk.
+        """
         refuse_if_behind(self._store.queries)
         return await self._store.queries.at(paths)
 
     def digests(self) -> Mapping[int, int]:
-        """A digest for each slot in which this replica has accepted something."""
+        """Return, by slot, a digest of what this replica has accepted, omitting slots in which it has nothing."""
         return self._store.registers.digests.all()
 
     async def accepted_page(self, slots: Collection[int], after: str | None, limit: int) -> AcceptedPage:
-        """What this replica has accepted in these slots: its next `limit` registers after a path."""
+        """Return the paths and accepted ballots of up to `limit` local registers in these slots, after `after`."""
         return await self._store.queries.accepted_page(slots, after, limit)
 
     def archived(self, archived: Archived) -> None:
-        """Record what another replica reports about the origin, if the disk accepts it."""
+        """Record another replica's notice that a generation of a path has been shipped to its origin.
+
+        The method does not wait for the disk. The notice is dropped if it cannot be written, or if this node does not
+        serve the slot.
+        """
         if self._is_behind(archived.path):
             return
         decide = partial(
@@ -140,28 +154,38 @@ class Replica(Job):
         self._store.registers.apply_then(archived.path, self._slot_of(archived.path), decide, lambda _: None)
 
     def refused(self, refused: Refused) -> None:
-        """The origin refuses a head: stop waiting for it to be shipped, as the reporting replica did."""
+        """Record another replica's notice that the origin refuses a head, so that this node stops waiting for it.
+
+        The method does not wait for the disk. The notice is dropped if it cannot be written, or if this node does not
+        serve the slot.
+        """
         if self._is_behind(refused.path):
             return
         decide = partial(on_quarantine, generation=refused.generation, why=refused.why)
         self._store.registers.apply_then(refused.path, self._slot_of(refused.path), decide, lambda _: None)
 
     async def chosen(self, deletions: Sequence[tuple[str, Ballot]]) -> None:
-        """Mark deletions that a write quorum has accepted, so that lists can skip them; dropped if the disk fails."""
+        """Record that a write quorum has accepted these (path, ballot) deletions, so that lists can skip them.
+
+        An error of the disk is ignored.
+        """
         try:
             await self._store.queries.agree_on_deletions(deletions)
         except AmberioError as error:
             log.debug("could not record chosen deletions", reason=str(error))  # the next pass finds them again
 
     async def lacking(self, deletions: Sequence[tuple[str, Ballot]]) -> list[str]:
-        """The paths among these deletions that this replica has not accepted at the given ballots."""
+        """Return the paths of those (path, ballot) deletions that this replica has not accepted at that ballot.
+
+        Raises NotReady while the node is recovering a lost disk.
+        """
         refuse_if_behind(self._store.queries)
         return await self._store.queries.lacking(deletions)
 
     async def known(self, request: wire.AskKnown) -> wire.KnownPage:
-        """A page of the paths that this node knows in some slots, for a node that lost its disk (spec: Notify).
+        """Return a page of this node's paths and floors in some slots, for a node that lost its disk (spec: Notify).
 
-        Raises NotReady if this node is behind in one of them itself.
+        Raises NotReady if this node has itself lost one of those slots, and has not recovered it.
         """
         if not self._store.disks.behind.isdisjoint(request.slots):
             raise NotReady("this node lost its disk, too, and has not caught up")
@@ -182,7 +206,7 @@ class Replica(Job):
         return bool(behind) and self._slot_of(path) in behind
 
     def failure(self, error: AmberioError) -> Failure:
-        """The response that reports an error to another node."""
+        """Return the reply that reports an error to another node."""
         return failure(error)
 
     def _read(self, request: Read, respond: Respond) -> None:
@@ -215,13 +239,16 @@ class Replica(Job):
 
 
 def refuse_if_behind(queries: Queries) -> None:
-    """Raises NotReady on a node that has lost registers, as its lists would be incomplete."""
+    """Raise NotReady if this node has yet to recover slots of a lost disk, as its lists would be incomplete."""
     if queries.behind:
         raise NotReady(f"this node lost its disk, and has {len(queries.behind)} slots to catch up")
 
 
 async def respond_to_scan(queries: Queries, tracer: Tracer, scan: wire.Scan) -> Rows:
-    """This node's part of a list, for itself or another node; raises NotReady (spec/register/Lists.tla, Show)."""
+    """Return this node's rows for a list, and trace them (Show in spec/register/Lists.tla).
+
+    Raises NotReady while the node is recovering a lost disk.
+    """
     refuse_if_behind(queries)
     if scan.may_pack:
         rows = await queries.scan_objects(
@@ -255,7 +282,7 @@ async def respond_to_scan(queries: Queries, tracer: Tracer, scan: wire.Scan) -> 
 
 
 def failure(error: AmberioError) -> Failure:
-    """The response that reports an error to another node."""
+    """Return the reply that reports an error to another node, with a reason code and the error's message."""
     reasons = {DiskFull: "disk_full", Overloaded: "overloaded", NotReady: "draining", NeverWritten: "not_found"}
     return Failure(reasons.get(type(error), "io_error"), str(error))
 
@@ -279,7 +306,7 @@ def _respond_with(respond: Respond, with_head: bool, committed: Committed | Ambe
 
 
 def _state(register: Register, head: Head | None, event: str) -> State:
-    """All that this replica knows of a path, so that the receiver can take it over."""
+    """Return a reply with a register's ballots and shipping state, so that the receiver can take it over."""
     return State(
         register.promised,
         register.accepted,

@@ -1,1 +1,1 @@
-"""How a node opens its disks, and finds out from its peers whether they are new, lost or rolled back."""
+"""Opens a node's disks, and finds out from other nodes whether those disks are new, lost or rolled back."""

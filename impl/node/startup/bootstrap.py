@@ -49,16 +49,19 @@ RESPONSE_S: Final = 1.0
 AGAIN_S: Final = 0.1
 SOON_S: Final = 0.01
 LOG_EVERY_S: Final = 10.0
-"""How often to log which nodes this one is waiting for."""
+"""The interval at which a starting node logs the nodes that it is waiting for."""
 FIRST_START_S: Final = 300.0
-"""How long it is normal for a new node to wait, because an operator starts the nodes one after another."""
+"""The time for which a new node waits for others without a warning, as operators start nodes one by one."""
 CLOSE_REASON: Final = "bootstrap is complete; this node reconnects to serve"
 
 log = structlog.get_logger(__name__)
 
 
 def begin_first_disk_generation(store: Store, node_id: str) -> None:
-    """Begin the first disk generation, as the operator asks. Raises ConfigError if a disk was used, DiskFull."""
+    """Initialise a node's disks as never used before, on the word of the operator (`--init`).
+
+    Raises ConfigError if one of the disks has been used, and DiskFull if the record cannot be written.
+    """
     if store.records.disk_generation:
         raise ConfigError(
             f"a disk of {node_id} is empty, but another one is not, so the node is not new; start without --init"
@@ -67,7 +70,11 @@ def begin_first_disk_generation(store: Store, node_id: str) -> None:
 
 
 def begin_disk_generation(store: Store, topology: Topology, reported: Collection[int]) -> None:
-    """Begin the disk generation after the highest that this node or any other knows of. Raises DiskFull."""
+    """Initialise a node's empty disks with a disk generation above all that this node or any other knows of.
+
+    `reported` has the disk generations of this node that other nodes remember. Unless the new generation is the first,
+    the slots of the empty disks are marked for recovery. Raises DiskFull if the record cannot be written.
+    """
     disk_generation = 1 + max((store.records.disk_generation, *reported))
     lost: list[int] = []
     if disk_generation > FIRST:
@@ -82,7 +89,10 @@ def begin_disk_generation(store: Store, topology: Topology, reported: Collection
 
 
 class Uninitialised:
-    """A node that does not know yet which disk generation it is in, or whether its disks were rolled back."""
+    """A starting node that asks its peers whether its disks are new, lost or rolled back.
+
+    The node serves no requests and does not vote, but it answers the same questions from other starting nodes.
+    """
 
     def __init__(
         self,
@@ -131,7 +141,10 @@ class Uninitialised:
         self.epochs.follow(lambda _: self._peers.follow(self._addresses()))
 
     def _addresses(self) -> Mapping[str, tuple[str, int]]:
-        """The members, and the nodes of the configuration, which may be all that are left of a later epoch."""
+        """Return the host and port of each other member and each other configured node, by node id.
+
+        The configured nodes are included because they may be the only members left in a later epoch.
+        """
         nodes = dict.fromkeys((*(node.node_id for node in self._settings.nodes), *self.topology.others))
         return addresses(self._settings, self.epochs.current, (node for node in nodes if node != self.topology.node_id))
 
@@ -140,12 +153,12 @@ class Uninitialised:
         self._listener.upgrade(request, transport, leftover)
 
     def open(self) -> None:
-        """Start connecting to the others."""
+        """Start to connect to the other nodes in the background."""
         self._peers.open()
 
     @property
     def why(self) -> str:
-        """For operators: why the node does not serve, and which nodes it waits for."""
+        """A message that tells operators why the node does not serve yet, and which nodes it is waiting for."""
         heard = self._responses if self.has_agreed_settings else self._agreeing
         silent = [node for node in self._others if node not in heard]
         faults = "; ".join(f"{node}: {fault}" for node, fault in self._peers.unreachable().items() if node in silent)
@@ -172,7 +185,10 @@ class Uninitialised:
 
     @property
     def has_agreed_settings(self) -> bool:
-        """Is it known that the cluster has this node's settings? A peer answers only if it has the same."""
+        """True if the cluster is known to have this node's values of the settings on which all nodes must agree.
+
+        A response from a peer is evidence, because a peer responds only if it has the same values.
+        """
         return self._agreed.may_serve(self._others, self._agreeing, self._counters.refused["settings"] > 0)
 
     @property
@@ -182,11 +198,15 @@ class Uninitialised:
         return {node: response.is_serving for node, response in self._responses.items()}
 
     async def agree_on_settings(self) -> None:
-        """Wait until `has_agreed_settings`, however long that takes."""
+        """Ask the other nodes, without a time limit, until the cluster is known to have this node's agreed settings."""
         await self._ask_until(lambda: self.has_agreed_settings)
 
     async def has_compared(self, within_s: float) -> bool:
-        """Ask the others for the watermarks of this node's disks; False if some still may answer after `within_s`."""
+        """Ask the other nodes for the watermarks that would reveal a rolled-back disk of this node.
+
+        Return True once all nodes have responded, or enough have and the rest refuse connections. Return False if that
+        has not happened after `within_s`. `rolled_back_disks` has the findings.
+        """
         end_s = self._clock.monotonic_s() + within_s
         while not self._have_all_responded:
             left_s = end_s - self._clock.monotonic_s()
@@ -198,7 +218,10 @@ class Uninitialised:
 
     @property
     def rolled_back_disks(self) -> Collection[int]:
-        """This node's disks that peers report as rolled back; all of them if it has begun a later disk generation."""
+        """The numbers of this node's disks that the responses so far show to have been rolled back.
+
+        All disks are included if a peer knows a later disk generation of this node.
+        """
         if any(response.disk_generation > self._store.records.disk_generation for response in self._responses.values()):
             return tuple(self._store.watermarks.own)
         found = (
@@ -224,7 +247,10 @@ class Uninitialised:
         )
 
     async def reported_disk_generations(self) -> Collection[int]:
-        """The disk generations of this node that the others know of, once enough of them have answered."""
+        """Return the latest disk generation of this node that each responding peer knows.
+
+        The call waits without a time limit until enough peers have responded, and the settings are agreed.
+        """
         await self._ask_until(lambda: self._may_decide and self.has_agreed_settings)
         return [response.disk_generation for response in self._responses.values()]
 
@@ -244,7 +270,7 @@ class Uninitialised:
                     )
 
     async def close(self) -> None:
-        """Close all links."""
+        """Close all connections to and from other nodes."""
         self._listener.close(CLOSE_REASON)
         await self._peers.close(CLOSE_REASON)
 

@@ -25,7 +25,10 @@ log = structlog.get_logger(__name__)
 def directories_of(
     node: NodeSettings, found: FoundDisks, disk_at: Callable[[Path], Disk], space_at: Callable[[Path], Space]
 ) -> Directories:
-    """The directories of a node. Without a table, their numbers are provisional until the databases are open."""
+    """Build the set of a node's data directories from the disks that were found, with missing ones as failed.
+
+    If no disk table was found, the disk numbers are provisional until the databases are open.
+    """
     records = (DiskRecord(at, str(disk.path), disk.weight, (at,)) for at, disk in enumerate(node.disks, 1))
     table = found.table or DiskTable(node.node_id, tuple(records), ())
     paths = {**found.usable, **{number: Path(table.disk(number).path) for number in found.missing}}
@@ -44,7 +47,7 @@ def directories_of(
 
 
 def table_of(node_id: str, disks: DiskSet) -> DiskTable:
-    """The first table of a node, which is not written yet."""
+    """Return the first disk table of a node, derived from its open databases. The table is not written."""
     listed = {entry.disk: entry for entry in disks.numbers.listed}
     records = tuple(
         DiskRecord(
@@ -60,7 +63,10 @@ def table_of(node_id: str, disks: DiskSet) -> DiskTable:
 
 
 def may_do_without(directories: Directories, directory: DataDirectory) -> bool:
-    """Could the node start without this disk? Only a table says which slots would be missing."""
+    """Return whether the node could start without this disk.
+
+    That takes another disk in service, and a written disk table, because only a table says which slots are missing.
+    """
     return directories.table.sequence > 0 and any(each is not directory for each in directories.serving.values())
 
 
@@ -71,7 +77,18 @@ def open_by_table(
     open_alone: Callable[[DataDirectory], DataDisk],
     undo: ExitStack,
 ) -> list[DataDisk]:
-    """The databases, in the order of the table. `open_alone` opens one without copies. Raises ConfigError, DiskFull."""
+    """Open the database of each disk in the disk table, and return the databases in the table's order.
+
+    A database that cannot be opened is represented by a failed `DataDisk`.
+
+    Args:
+        open_alone: A function that opens a database which has no mirror on another disk.
+        undo: The stack to which the closing of each database is added.
+
+    Raises:
+        ConfigError: No disk can be used, or a directory holds foreign data.
+        DiskFull: There is no space to update the table or a database.
+    """
     directories.complete()
     _admit_empty(directories, databases, options)
     disks, errors = [], []
@@ -136,7 +153,10 @@ def _survives(table: DiskTable, gone: Collection[int]) -> bool:
 
 
 def _is_empty(directory: DataDirectory, table: DiskTable, databases: Databases, options: StoreOptions) -> bool:
-    """For a directory without a label. If it has data, that must be the disk's own; else raises ConfigError."""
+    """Return whether a directory without a label has no used database.
+
+    Raises ConfigError if the directory cannot be read, or holds the data of a different disk.
+    """
     number = directory.number
     try:
         if (label := read_label(directory.path, directory.disk)) is not None and label.number == NO_MEMBER:

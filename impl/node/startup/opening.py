@@ -38,18 +38,21 @@ from impl.tracing.segments import delete_all, segments_of
 from impl.tracing.tracer import FileTrace, NoTrace, Tracer, complete
 
 QUICK_COMPARE_S: Final = 0.1
+"""The time for which a starting node waits for its disks' watermarks before it also accepts links from peers."""
 COMPARE_S: Final = 1.0
-"""How long a starting node waits for others to report the watermarks of its disks. After `QUICK_COMPARE_S` it
-also accepts links from them. The nodes that it needs for a quorum answer sooner, or it could not serve anyway."""
+"""The further time for which a starting node waits for other nodes to report the watermarks of its disks.
+
+The nodes that it needs for a quorum respond sooner, or it could not serve anyway.
+"""
 
 log = structlog.get_logger(__name__)
 Receive = Callable[[Uninitialised], AbstractAsyncContextManager[object]]
-"""Makes a context in which other nodes can reach an uninitialised node."""
+"""A function that returns a context in which other nodes can connect to an uninitialised node."""
 
 
 @dataclass(frozen=True)
 class _Startup:
-    """The node to start, and its inputs."""
+    """The inputs of one start of a node, and the resources that are derived from them on first use."""
 
     settings: Settings
     cluster: Cluster
@@ -106,9 +109,18 @@ async def open_node(
     receive: Receive,
     may_migrate: bool,
 ) -> NodeContext:
-    """Open the disks of a node and complete its last trace; on an error, everything is closed again.
+    """Lock and open a node's disks, complete its previous trace, begin a new one, and return its context.
 
-    Raises ConfigError if a disk cannot be used, DiskFull.
+    The node asks its peers whether its disks are new, lost or rolled back. If a disk is empty, or the agreed settings
+    have changed, it waits for them without a time limit. After an error, everything is closed again.
+
+    Args:
+        receive: A function that lets other nodes connect while this node waits.
+        may_migrate: If false, data of an older format is refused instead of being migrated.
+
+    Raises:
+        ConfigError: A disk or the trace directory cannot be used, or the settings do not fit the cluster.
+        DiskFull: There is no space to record the start.
     """
     start = _Startup(settings, cluster, node_id, environment, may_migrate, receive)
     with ExitStack() as undo:
@@ -170,9 +182,9 @@ def _lock(start: _Startup) -> ExitStack:
 
 
 def _open_disks(start: _Startup, undo: ExitStack, *, may_lose: bool = False) -> Store:
-    """Open the databases of this node; `undo` closes them.
+    """Open the databases of this node, and add their closing to `undo`.
 
-    With `may_lose`, a database that is damaged beyond repair is quarantined, provided that other nodes have replicas.
+    If `may_lose` is true and other nodes have replicas, a database that is damaged beyond repair is quarantined.
     """
     settings = start.settings
     options = StoreOptions(
@@ -224,7 +236,7 @@ async def _open_current_disks(start: _Startup, undo: ExitStack) -> Store:
 
 
 def _may_lack_records(start: _Startup, store: Store) -> bool:
-    """Is a disk missing that was in service until now? It may have the only record of a ballot round or an epoch."""
+    """Return whether a disk is newly missing that may have the only record of a ballot round or an epoch."""
     table = start.found.table
     if table is None or start.record.epochs.current.serving == (start.node_id,):
         return False
@@ -232,7 +244,7 @@ def _may_lack_records(start: _Startup, store: Store) -> bool:
 
 
 async def _rolled_back_disks(start: _Startup, store: Store) -> Collection[int]:
-    """The disks of this node whose watermarks are below those that other nodes last saw."""
+    """Return the numbers of this node's disks whose watermarks are below those that other nodes last saw."""
     node_id = start.node_id
     if start.record.epochs.current.serving == (node_id,):
         if not store.records.has_served:
@@ -279,7 +291,10 @@ def _quarantine_database(start: _Startup, directory: DataDirectory, number: int,
 
 
 async def _bootstrap(start: _Startup, store: Store) -> Collection[int]:
-    """Begin a disk generation on a node with an empty disk, unless other disks were rolled back; returns those."""
+    """Begin a disk generation on a node with an empty or missing disk, and return an empty collection.
+
+    If other disks turn out to be rolled back, begin nothing, and return their numbers.
+    """
     if start.environment.is_new:
         begin_first_disk_generation(store, start.node_id)
         start.versions.append(start.settings.initial_cluster_version)
@@ -323,7 +338,14 @@ def initialise(
     environment: NodeEnvironment,
     may_migrate: bool = True,
 ) -> None:
-    """Declare the disks of a node new, unless it is initialised; raises ConfigError if one was used, DiskFull."""
+    """Record that the empty disks of a stopped node are new, so that it can start without asking (`--init`).
+
+    Nothing changes if the node is already initialised.
+
+    Raises:
+        ConfigError: Only some disks are empty, the node is running, or its storage engine is not durable.
+        DiskFull: The record cannot be written.
+    """
     start = _Startup(settings, cluster, node_id, environment, may_migrate)
     if not start.is_durable:
         raise ConfigError(
@@ -340,7 +362,14 @@ def initialise(
 def accept_copies(
     settings: Settings, cluster: Cluster, node_id: str, environment: NodeEnvironment, may_migrate: bool = True
 ) -> None:
-    """Declare that all nodes were restored from copies of their disks; raises ConfigError if one is empty, DiskFull."""
+    """Record on a stopped node that all nodes were restored from copies of their disks (`--restored`).
+
+    The node then keeps its restored data, instead of treating its disks as rolled back.
+
+    Raises:
+        ConfigError: A disk is empty or missing, or the node is running.
+        DiskFull: The record cannot be written.
+    """
     start = _Startup(settings, cluster, node_id, environment, may_migrate)
     with ExitStack() as undo:
         undo.callback(_lock(start).close)
@@ -351,7 +380,10 @@ def accept_copies(
 
 
 def accept_settings(settings: Settings, cluster: Cluster, node_id: str, environment: NodeEnvironment) -> None:
-    """Declare that no node serves with other agreed settings than these. Raises ConfigError if this node is running."""
+    """Record on a stopped node that the cluster uses these agreed settings, without asking other nodes.
+
+    The caller guarantees that no node serves with different values. Raises ConfigError if this node is running.
+    """
     start = _Startup(settings, cluster, node_id, environment)
     with _lock(start):
         start.agreed.confirm()

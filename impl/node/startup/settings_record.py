@@ -27,16 +27,24 @@ log = structlog.get_logger(__name__)
 
 
 class _Content(msgspec.Struct, frozen=True):
-    """The values that were last confirmed; `is_withdrawn` if the node has been started with others since."""
+    """The stored record: the last confirmed values, and whether the node has since been started with others."""
 
     values: dict[str, str]
     is_withdrawn: bool = False
 
 
 class SettingsRecord:
-    """The record on `disks`, by directory, of a node that starts with `values`. It is withdrawn if they differ.
+    """A node's durable record of the confirmed values of the settings on which all nodes must agree.
 
-    Raises ConfigError if that cannot be written.
+    If the stored values differ from `values`, the constructor marks the record as withdrawn. The node must then not
+    serve until the cluster confirms the new values.
+
+    Args:
+        disks: The file system of each data directory. Each directory has a copy of the record.
+        values: The values with which the node is starting, by setting.
+
+    Raises:
+        ConfigError: The withdrawal cannot be written.
     """
 
     def __init__(self, disks: Mapping[Path, Disk], values: dict[str, str]) -> None:
@@ -53,10 +61,15 @@ class SettingsRecord:
                 raise ConfigError(f"the change of {', '.join(self.changed)} cannot be recorded: {errors}")
 
     def may_serve(self, others: Collection[str], agreeing: Mapping[str, bool], is_disputed: bool) -> bool:
-        """Does the cluster have this node's values?
+        """Return whether the cluster is known to have this node's agreed settings, so that the node may serve.
 
-        `others` are the other members. `agreeing` are the peers that have presented equal values, each with whether it
-        serves. `is_disputed`: a peer has presented different ones, so the record may be from an old backup.
+        An agreeing peer that already serves is enough. Otherwise, a node with a withdrawn record needs all members to
+        agree, and a node with a missing or disputed record needs a majority.
+
+        Args:
+            others: The other members.
+            agreeing: The peers that have presented equal values, each with whether it is serving.
+            is_disputed: True if a peer has presented different values, so that the record may be from an old backup.
         """
         if any(agreeing.values()):
             return True
@@ -72,7 +85,7 @@ class SettingsRecord:
             log.warning("the agreed settings are not recorded", reason=errors)
 
     def _write(self, content: _Content) -> str:
-        """Returns the errors; "" if every disk has the content."""
+        """Write the record to each disk that lacks it, and return the error messages, or "" if there were none."""
         errors = []
         for directory, disk in self._disks.items():
             try:
@@ -85,19 +98,20 @@ class SettingsRecord:
 
 
 class Presenting:
-    """The peers that present this node's values at the same time, found by a double collect.
+    """Finds the peers that all run with this node's agreed settings at one moment, by polling them twice.
 
-    A link ends with either process. So peers that answer two consecutive polls, each over one link, all ran with these
-    values between the polls. A peer that serves counts immediately: its values cannot be changed without this node.
+    A link ends when either process ends. Peers that answer two consecutive polls, each over an unchanged link,
+    therefore all ran with these values between the polls. A peer that serves counts immediately, because its values
+    cannot be changed without this node.
     """
 
     def __init__(self) -> None:
         self.agreeing: dict[str, bool] = {}
-        """As for `SettingsRecord.may_serve`."""
+        """The peers that the last poll has confirmed to have this node's values, each with whether it is serving."""
         self._links: dict[str, object] = {}
 
     async def poll(self, peers: Peers, nodes: Collection[str], timeout_s: float) -> None:
-        """Ask all these nodes, and replace `agreeing`."""
+        """Poll the nodes, and set `agreeing` to those that serve, or that responded over the same link last time."""
         links: dict[str, object] = {}
         agreeing = {}
 

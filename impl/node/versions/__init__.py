@@ -1,1 +1,4 @@
-"""Any number of versions of a path: the registers of those that have left its head (impl/protocol/versions.py)."""
+"""Keeps the older versions of a path in registers of their own, so that there can be any number of them.
+
+The rules are in impl/protocol/versions.py.
+"""

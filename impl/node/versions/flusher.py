@@ -22,12 +22,16 @@ from impl.protocol.operations import Amend, Change, Condition, Delete, Mark, Put
 from impl.protocol.origin_fields import OriginTerms
 
 ROUNDS_MAX: Final = 4
-"""How many batches a write flushes before it is answered. A later write or pass does the rest."""
+"""The maximum number of batches that a write flushes before it returns. A later write or pass does the rest."""
 WRITES_MAX: Final = 8
-"""How often one register is tried while other nodes flush it, too."""
+"""The maximum number of attempts to update a version's register while other nodes flush it, too."""
 
 Propose = Callable[[str, Change, Confirm | None], Coroutine[None, None, Result]]
-"""Makes a change. If its register may have been forgotten, `Confirm` is called at a time since which it was not."""
+"""A function that applies a change to the register of a path, and returns the result.
+
+If the register may have been forgotten, the function first awaits the `Confirm` check, and guarantees that the register
+has not been forgotten since that check began.
+"""
 
 log = structlog.get_logger(__name__)
 
@@ -45,7 +49,7 @@ class HeadReader(Protocol):
 
 
 class Flusher:
-    """Flushes for one node."""
+    """Moves the versions of a path from its head to registers of their own, and keeps those up to date."""
 
     def __init__(self, node: HeadReader, propose: Propose) -> None:
         self.node = node
@@ -54,14 +58,18 @@ class Flusher:
         self._running: set[str] = set()
 
     def is_due(self, head: Head | None) -> bool:
-        """Is this head too large, or is the register of one of its versions out of date?"""
+        """Return whether a head needs a flush, because it is too large or a version's register is out of date."""
         if head is None or not (head.older or head.index):
             return False
         most = self._advanced.head_versions_max
         return versions.is_too_large(head, most) or bool(versions.due(head, most))
 
     async def after_write(self, path: str, head: Head | None) -> None:
-        """Flush what is due, unless this node is doing so. The write has taken effect, so a failure is only logged."""
+        """Flush up to ROUNDS_MAX batches of due versions from the head that a write has just produced.
+
+        Nothing happens if another write on this node is already flushing the path. A failure is only logged, because
+        the write has taken effect.
+        """
         if path in self._running:
             return
         self._running.add(path)
@@ -76,9 +84,14 @@ class Flusher:
             self._running.remove(path)
 
     async def flush(self, path: str, head: Head, *, everything: bool = False) -> Head | None:
-        """Flush and release a batch of what is due in a chosen head, or of `everything` that is pending in it.
+        """Write one batch of versions to their own registers, release them from the head, and return the new head.
 
-        The head must not come from a list. Returns the head afterwards. Raises what reads and writes do.
+        Args:
+            head: A chosen head of the path. It must come from a read or a write, and not from a list.
+            everything: If true, the batch is taken from all pending versions, and not only from those that are due.
+
+        Raises:
+            AmberioError: A read or a write failed. The flush can safely be repeated.
         """
         chosen = head if head.index else await self._release(path, ())  # others must know that flushes may arrive
         if chosen is None or chosen.index is None:
@@ -98,7 +111,10 @@ class Flusher:
         return after
 
     async def flush_all(self, path: str, head: Head) -> None:
-        """Bring the registers of all versions up to a chosen head with a history. Raises what `flush` does."""
+        """Bring the registers of all versions up to date with a chosen head that has a version history.
+
+        Raises AmberioError if a read or a write fails.
+        """
         if versions.is_flushed(head):
             return
         after = await self.flush(path, head, everything=True)
@@ -106,9 +122,10 @@ class Flusher:
             after = after and await self.flush(path, after, everything=True)
 
     async def sweep(self, name: str, marker: Head) -> None:
-        """Finish the removal that has left this delete marker in a version's register (spec: Sweep).
+        """Finish the removal of a version, by deleting the marker that was left in its register (spec: Sweep).
 
-        A late flush may write one after its entry was released, and then stop. Raises what writes do.
+        A late flush may write such a delete marker after its entry was released, and then stop. `name` is the path of
+        the version's register, and `marker` is its head. Raises AmberioError if the write fails.
         """
         unchanged, write_id = (
             Condition("generation_is", generation=marker.generation),
@@ -141,7 +158,10 @@ class Flusher:
 
 
 def _next_change(head: Head, entry: Pending, register: Head | None) -> Write | None:
-    """The next step to bring a register up to an entry of the head; None if neither has the version's body."""
+    """Return the next write that brings a version's register up to date with a pending entry of the head.
+
+    Return None if neither the head nor the register has the version's body.
+    """
     if (change := _missing_write(head, entry, register)) is None:
         return None
     generation = 0 if register is None or register.is_vacant else register.generation

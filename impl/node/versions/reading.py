@@ -1,6 +1,7 @@
 """Reads the versions of a path, whether its head has them or their own registers do. Spec: Read of Versions.tla.
 
-All functions raise what reads and lists do.
+Versions are ordered by *position*, which is the version id except for the null version. All functions pass on the
+errors of reads and lists, such as NoQuorum.
 """
 
 from collections.abc import AsyncGenerator, AsyncIterator
@@ -27,11 +28,15 @@ from impl.protocol.versions import (
 )
 
 READS_MAX: Final = 16
-"""How often a version is read while others keep changing it."""
+"""The maximum number of attempts to read a version that other requests keep changing."""
 
 
 async def head_with(node: ObjectWriter, path: str, version_id: int | None) -> Head | None:
-    """The head of a path, in which `Head.at` finds this version if it existed at the head's generation."""
+    """Return the head of a path with one version loaded into it, or None if the path has no head.
+
+    `Head.at(version_id)` finds the version in the result if it existed at the head's generation, even if it had moved
+    to its own register. If `version_id` is None, nothing is loaded. Raises Overloaded if the version keeps changing.
+    """
     head = await node.head(path)
     for _ in range(READS_MAX):
         if head is None or head.index is None or version_id is None or not is_in_register(head, version_id):
@@ -47,15 +52,16 @@ async def head_with(node: ObjectWriter, path: str, version_id: int | None) -> He
 
 
 async def version_of(node: ObjectWriter, path: str, version_id: int) -> Head | None:
-    """A version, as `Head.at` returns it; None if there is none."""
+    """Return a version of a path as a head in which it is the only version, or None if it does not exist."""
     head = await head_with(node, path, version_id)
     return None if head is None else head.at(version_id)
 
 
 async def resuming_position(node: Node, path: str, head: Head, last_id: int) -> int:
-    """The position below which a list continues after a version, which may have been deleted since.
+    """Return the `below` argument of `versions_of` that continues a list after the version `last_id`.
 
-    Nothing is missed, and only the null version may be repeated; or all, if the one that is gone was the null version.
+    That version may have been deleted since. The continued list misses no version, but may repeat the null version. If
+    the deleted version was the null version itself, the list starts again from the newest.
     """
     null_position = position_of(head, NULL_VERSION)
     if last_id == NULL_VERSION:
@@ -70,9 +76,13 @@ async def resuming_position(node: Node, path: str, head: Head, last_id: int) -> 
 async def versions_of(
     node: Node, path: str, head: Head, below: int = VERSION_ID_MAX, wanted: int | None = None
 ) -> AsyncGenerator[Version, None]:
-    """The versions of a head below a position, newest first; `wanted` is how many will probably be consumed.
+    """Yield the versions of a path, newest first, from its head and from their own registers.
 
-    One that is amended or removed meanwhile may appear in either state.
+    A version that is amended or removed meanwhile may appear in either state.
+
+    Args:
+        below: The position below which to begin. A position is the version id, except for the null version.
+        wanted: The number of versions that the caller expects to consume. It sizes the first page, and is no limit.
     """
     boundary = min(below, head.index.boundary if head.index else 0)
     known = [version for version in head.versions if position_of(head, version.id) < below]
@@ -95,7 +105,10 @@ async def versions_of(
 
 
 async def load_for(node: Node, path: str, change: Write) -> Load | None:
-    """The versions that a change needs, and that the path's head does not have now."""
+    """Read from their own registers the versions that a change needs, and that the path's head lacks.
+
+    Return the value for the change's `load` field, or None if nothing has to be loaded.
+    """
     if (head := await node.head(path)) is None or head.index is None:
         return None
     change, load = resolved(change, head), Load(head.index.stamp)
@@ -110,7 +123,12 @@ async def load_for(node: Node, path: str, change: Write) -> Load | None:
 
 
 async def register_of(node: ObjectWriter, path: str, version: Head) -> Head:
-    """The register with the body of a version that `is_indexed`. Raises ReplacedMeanwhile, ChecksumMismatch."""
+    """Return the head of a version's own register, which has the body if `version.is_indexed` is true.
+
+    Raises:
+        ReplacedMeanwhile: The register no longer has the version, and the path has changed since it was read.
+        ChecksumMismatch: The register is lost.
+    """
     register = await node.head(version_path(path, version.version))
     if register is not None and position_in(register) == position_of(version, version.version):
         return register
@@ -120,7 +138,10 @@ async def register_of(node: ObjectWriter, path: str, version: Head) -> Head:
 
 
 async def indexed_body(node: Node, path: str, version: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]:
-    """The bytes [start, end) of such a version. Raises what `register_of` and `Node.body` do."""
+    """Yield the bytes [start, end) of a version whose body has moved from the head to its own register.
+
+    Raises ReplacedMeanwhile if the version was replaced during the read, and ChecksumMismatch if its body is lost.
+    """
     register = await register_of(node, path, version)
     if register.body is not None:
         yield register.body[start:end]
@@ -133,7 +154,7 @@ async def indexed_body(node: Node, path: str, version: Head, start: int, end: in
 
 
 async def _read(node: ObjectWriter, path: str, head: Head, version_id: int) -> tuple[Version, ...]:
-    """Nothing if the version is gone, or if a later null version has taken its register."""
+    """Read a version from its register, as a 1-tuple. Return () if it is gone, or a later null version is there."""
     register = await node.head(version_path(path, version_id))
     if register is None or position_in(register) != position_of(head, version_id):
         return ()

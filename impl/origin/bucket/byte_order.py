@@ -1,8 +1,8 @@
-"""Pages in the byte order of their keys, from a store that may list them as it walks a tree, like SeaweedFS.
+"""Lists objects in the byte order of their keys, even at a store that lists by walking a directory tree.
 
-Such a store lists `a/1` before `a.txt`: to it, a slash sorts before all other characters. Merged lists and transfers
-continue after a key, and so would pass over objects. The two orders differ only around the ends of a page, where
-further lists fill the gaps. At a store that has S3's order, these add nothing.
+Such a store, for example SeaweedFS, lists `a/1` before `a.txt`, because it sorts a slash before all other characters.
+Merged lists and transfers continue after a key, and so would skip objects. The two orders differ only around the ends
+of a page, where further list requests fill the gaps. At a store that has S3's order, those requests find nothing new.
 """
 
 from collections.abc import Awaitable, Callable
@@ -19,13 +19,24 @@ ListObjects = Callable[[str, str | None, int], Awaitable[OriginPage]]
 
 
 def check_advances(after: str, last_key: str) -> None:
-    """Raise OriginUnavailable unless a page that is not the last ends beyond its start, in either order."""
+    """Raise OriginUnavailable unless a truncated page of a list ends beyond the key after which it began.
+
+    Progress in either byte order or directory order is accepted. The check prevents endless lists.
+    """
     if last_key <= after and last_key.split("/") <= after.split("/"):
         raise OriginUnavailable("the origin returns a page that does not advance its list; try again")
 
 
 async def page_in_byte_order(list_objects: ListObjects, prefix: str, after: str, limit: int) -> OriginPage:
-    """The next objects after a key, or after "" the first ones. Raises what `list_objects` does."""
+    """Return the next page of objects in the byte order of their keys, even if the store lists in tree order.
+
+    Args:
+        list_objects: Sends one list request, like `BucketBackend.list_objects`. Its errors propagate.
+        after: The key after which the page begins, or "" for the first page.
+
+    Raises:
+        OriginUnavailable: REQUESTS_PER_PAGE_MAX requests have not filled the page.
+    """
     found: dict[str, OriginEntry] = {}
     ends: list[str] = []
     scans, requests = [(prefix, after)], 0
@@ -53,7 +64,11 @@ async def page_in_byte_order(list_objects: ListObjects, prefix: str, after: str,
 
 
 async def _page(list_objects: ListObjects, prefix: str, after: str, limit: int) -> OriginPage:
-    """Asked for the prefix `a` after `a/1`, SeaweedFS stops at the end of that folder. So it gets a shorter prefix."""
+    """Send one list request, and return the objects that have the prefix.
+
+    If SeaweedFS is asked for the prefix `a` after `a/1`, it stops at the end of that folder. Such a request is
+    therefore sent with a shorter prefix.
+    """
     is_in_folder = after.startswith(f"{prefix}/") and not prefix.endswith("/")
     page = await list_objects(prefix[:-1] if is_in_folder else prefix, after or None, limit)
     objects = tuple(each for each in page.objects if each.key.startswith(prefix))

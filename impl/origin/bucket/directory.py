@@ -28,15 +28,16 @@ BY_ERRNO: Final[Mapping[int, type[OriginError]]] = {
     **dict.fromkeys((errno.ENAMETOOLONG, errno.EILSEQ, errno.EINVAL, errno.EFBIG, errno.EISDIR), ObjectRefused),
     **dict.fromkeys((errno.ENOSPC, errno.EDQUOT, errno.EACCES, errno.EPERM, errno.EROFS, errno.ENOTDIR), OriginRefused),
 }
-"""Any other error may be transient, such as those of a network file system."""
+"""The errors to raise for lasting file system errors. Any other may be transient, as on a network file system."""
 
 T = TypeVar("T")
 
 
 class DirectoryBucket:
-    """See `BucketBackend`. Multipart uploads do not survive the process.
+    """The `BucketBackend` that stores objects in a directory.
 
-    Each request opens the directory if need be, so one that is missing or broken now is used once it is back.
+    Each request opens the directory if necessary, so a missing or broken directory is used as soon as it is back.
+    Unfinished multipart uploads do not survive the process.
     """
 
     def __init__(self, tree: DirectoryTree, link: OriginLink, clock: Clock) -> None:

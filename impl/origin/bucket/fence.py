@@ -43,7 +43,10 @@ from impl.tracing.tracer import NoTrace, Tracer
 FENCE_KEY: Final = SITE_START + "fence"
 FENCE_BYTES_MAX: Final = 4096
 WAIT_LEASES: Final = 1.5
-"""The half allows for the rates of clocks, and lets the last requests of the former owner arrive."""
+"""The number of lease periods for which a site waits when it takes an origin over.
+
+The extra half allows for different clock rates, and lets the last requests of the former owner arrive.
+"""
 ATTEMPTS_MAX: Final = 8
 CHECK_S: Final = 1.0
 FOLDERS_MAX: Final = 8
@@ -60,19 +63,27 @@ log = structlog.get_logger(__name__)
 
 
 class SiteIdentity(msgspec.Struct, frozen=True):
-    """`id` is random, and `lineage` is the id of the site with epoch 0."""
+    """The identity of a site (the disks of one cluster), by which a fence names its owner.
+
+    `id` is random. `epoch` is 0 for a new cluster, and rises with each recovery. `lineage` is the id of the site with
+    epoch 0 from which this site descends.
+    """
 
     id: str
     lineage: str
     epoch: int = 0
 
     def replaces(self, other: "SiteIdentity") -> bool:
-        """Was this site recovered from the other one, directly or not?"""
+        """Return whether this site was recovered from the other site, directly or indirectly."""
         return self.lineage == other.lineage and self.epoch > other.epoch
 
 
 class FenceRecord(msgspec.Struct, frozen=True):
-    """The content of a fence. While it is `taking`, leases of the former owner may be valid for `lease_s`."""
+    """The content of a fence, which is the object that names the one site that may write to an origin.
+
+    In the state `held`, the owner may write for `lease_s` after each read of the fence. In `taking`, a new owner is
+    waiting for the leases of the former owner to expire. In `released`, the origin has been detached.
+    """
 
     owner: SiteIdentity
     state: Literal["taking", "held", "released"]
@@ -80,7 +91,10 @@ class FenceRecord(msgspec.Struct, frozen=True):
 
 
 async def read_fence(origin_bucket: OriginBucket, prefix: str) -> tuple[FenceRecord, str] | tuple[None, None]:
-    """The fence below a prefix, and its etag. Raises OriginError."""
+    """Return the content and the ETag of the fence below a prefix, or (None, None) if there is no fence.
+
+    Raises OriginCorrupted if the fence is damaged, and another OriginError if the request fails.
+    """
     try:
         fetched = await origin_bucket.get(prefix + FENCE_KEY, 0, FENCE_BYTES_MAX)
         body = b"".join([chunk async for chunk in fetched.chunks])
@@ -93,9 +107,10 @@ async def read_fence(origin_bucket: OriginBucket, prefix: str) -> tuple[FenceRec
 
 
 async def find_owner(origin_bucket: OriginBucket, prefix: str) -> tuple[str, SiteIdentity] | None:
-    """Return the nearest prefix, at or above this one, whose fence a site holds, and that site. Raises OriginError.
+    """Return the nearest prefix, at or above `prefix`, whose fence a site holds, together with that site.
 
-    A fence that the cluster's key may not read counts as absent.
+    Returns None if there is no such fence. A fence that the cluster's key may not read counts as absent. Raises
+    OriginError if a read fails for another reason.
     """
     above = ["", *(prefix[: at + 1] for at, character in enumerate(prefix) if character == "/")]
     for each in reversed(above[-FOLDERS_MAX:]):
@@ -111,7 +126,15 @@ async def find_owner(origin_bucket: OriginBucket, prefix: str) -> tuple[str, Sit
 
 
 def next_record(found: FenceRecord | None, held: FenceRecord, may_claim: bool) -> FenceRecord | None:
-    """What a site writes on its way to `held`; None if the origin is not for it (spec: MayWrite)."""
+    """Return the record that a site writes next to acquire a fence, or None if the site may not have the origin.
+
+    A site that replaces the current owner first writes the state `taking`. Spec: MayWrite in Fence.tla.
+
+    Args:
+        found: The current content of the fence, or None if there is no fence.
+        held: The record that the site wants the fence to have in the end.
+        may_claim: Whether the site may claim a fence that has been released.
+    """
     if found is None:
         return held
     if found.state == "released":
@@ -122,7 +145,10 @@ def next_record(found: FenceRecord | None, held: FenceRecord, may_claim: bool) -
 
 
 class Inspection(NamedTuple):
-    """What a node needs to inspect a fence. The counter `key` of its `records` is 1 while the fence refuses it."""
+    """The means by which a node reads a fence after its start, to find out whether its site has been replaced.
+
+    The result is kept on disk: the counter named `key` in `records` is 1 while the fence refuses the site.
+    """
 
     records: NodeRecords
     key: str
@@ -135,9 +161,10 @@ class Inspection(NamedTuple):
 
 
 class OriginFence:
-    """One node's lease on the fence of one origin. Without `identify`, there is no fence, and all writes pass.
+    """A node's lease on an origin's fence, which is the object that names the one site that may write there.
 
-    `origin_bucket` is not guarded. `refusal` is why this site may not write, as last read, or "".
+    The attribute `refusal` says why this site may not write, according to the last read of the fence. It is "" if no
+    refusal is known.
     """
 
     def __init__(
@@ -154,9 +181,17 @@ class OriginFence:
         tracer: Tracer,
         traced_as: str = "",
     ) -> None:
-        """`may_claim` a released origin: not for a node that may only have missed the detachment.
+        """Create the lease without reading the fence yet.
 
-        `traced_as` names the behaviour to which the events belong. The default is the fence's key.
+        Args:
+            origin_bucket: The origin, without a guard, because the fence's own requests cannot wait for a lease.
+            identify: Returns this site's identity. If it is None, there is no fence and all writes are allowed.
+            lease_s: The duration of leases that this site writes into the fence.
+            is_recovered: Whether this site was made by a recovery, and so must take the origin before reading it.
+            may_claim: Whether a released origin may be claimed. It must be false for a node that may merely have missed
+                the detachment.
+            inspection: The settings for `inspect`, or None if the fence is never inspected.
+            traced_as: The name of the behaviour to which the trace events belong. The default is the fence's key.
         """
         key, disk = prefix + FENCE_KEY, f"{inspection.disk} {inspection.key}" if inspection else ""
         process = events.Process(tracer.new_id(), disk, may_claim)
@@ -178,15 +213,18 @@ class OriginFence:
         self.is_unchecked = identify is not None
         """Whether this node has yet to read the fence since its start."""
         self.read_failure = ""
-        """Why the fence is unchecked although the origin is reachable, or "". No write is acknowledged meanwhile."""
+        """The reason why a reachable origin's fence cannot be read, or "". No write is acknowledged meanwhile."""
 
     @property
     def may_inspect(self) -> bool:
-        """Whether this node inspects the fence. That of a recovered site does not until its registers are restored."""
+        """Whether `inspect` may read the fence now. A recovered site must first restore its registers."""
         return self._inspection is not None and self._inspection.may_begin()
 
     def inspect(self) -> asyncio.Task[None] | None:
-        """Read the fence in the background if it is unchecked or has refused, and return the task."""
+        """Read the fence in the background if this node has not read it yet, or if it has refused this site.
+
+        Returns the task that reads the fence, or None if no read is needed or allowed.
+        """
         inspection = self._inspection
         if not (self._identify and inspection and inspection.may_begin() and (self.is_unchecked or self.refusal)):
             return None
@@ -213,7 +251,12 @@ class OriginFence:
         self._is_unreachable = self.is_unchecked
 
     async def hold(self) -> None:
-        """Return under a lease, after claiming or taking the origin if need be. Raises Fenced, OriginError."""
+        """Wait until this node has a lease to write, claiming or taking over the origin first if necessary.
+
+        Raises:
+            Fenced: The origin belongs to another site, or has been detached.
+            OriginError: The fence cannot be read or written, or keeps changing.
+        """
         for _ in range(ATTEMPTS_MAX):
             if self._identify is None or self._is_fresh():
                 if self.refusal:
@@ -226,9 +269,11 @@ class OriginFence:
         raise OriginUnavailable(f"{self._prefix}{FENCE_KEY} keeps changing, or takes longer to read than its lease")
 
     async def check(self, *, renews: bool) -> None:
-        """Raises Fenced if the origin is another site's. This only fails early, so it does not wait out an outage.
+        """Raise Fenced if the origin is known to belong to another site.
 
-        Unless it `renews`, the fence is read only if it never was, or has refused.
+        The check only lets a write fail early, so it ignores outages and waits for at most CHECK_S. If `renews` is
+        true, an expired lease is renewed first. Otherwise the fence is read only if this node has never tried to get a
+        lease, or was refused.
         """
         if self._identify and not self._is_fresh() and (renews or self.refusal or self._renewal is None):
             with suppress(OriginError, TimeoutError):
@@ -238,7 +283,11 @@ class OriginFence:
             raise Fenced(self.refusal)
 
     async def guard(self, is_write: bool) -> None:
-        """For `OriginBucket.guarded`. A recovered site does not read, either, while the former one may still write."""
+        """Wait until a request may be sent to the origin. This is the `Guard` for `OriginBucket.guarded`.
+
+        A write needs a lease, and raises the errors of `hold`. A read waits only at a recovered site, for as long as
+        the former site may still write.
+        """
         if is_write:
             needed_s = self.trace.now_s()
             await self.hold()
@@ -248,7 +297,10 @@ class OriginFence:
                 await self.hold()
 
     async def release(self) -> None:
-        """Let any cluster attach the origin, if it is this site's. Raises OriginError."""
+        """Mark the fence as released if this site holds it, so that any cluster can attach the origin.
+
+        Raises OriginError if the fence cannot be read or written.
+        """
         if self._identify is not None:
             exchange, asked_s = self.trace.new_exchange(), self.trace.now_s()
             found, etag = await self._read(exchange)
@@ -262,7 +314,10 @@ class OriginFence:
             task.cancel()
 
     def _is_fresh(self) -> bool:
-        """By both clocks: the monotonic one stands still while a machine is suspended."""
+        """Return whether the last renewal is still valid, by both the monotonic clock and the wall clock.
+
+        The monotonic clock alone is not enough, because it stands still while a machine is suspended.
+        """
         return self._clock.monotonic_s() < self._until_s and self._clock.now_ms() < self._until_ms
 
     async def _renew(self, identify: Callable[[], Awaitable[SiteIdentity]]) -> None:
@@ -329,7 +384,7 @@ class OriginFence:
         self.refusal = refusal
 
     async def _note(self, refusal: str) -> None:
-        """Take over the result of a read at once, and then record it on the disks."""
+        """Apply the result of a read of the fence at once, and then record on the disks whether it was a refusal."""
         self._set_refusal(refusal)
         self.read_failure = ""
         self.is_unchecked, is_refused = False, bool(refusal)

@@ -34,7 +34,10 @@ class _Record(Protocol):
 
 
 class FenceTrace:
-    """The trace of one `OriginFence`, whose object has this `key`. Its events belong to the behaviour `name`."""
+    """The writer of the trace events of one `OriginFence`.
+
+    `key` is the fence's key at the origin. `name` identifies the behaviour of Fence.tla to which the events belong.
+    """
 
     def __init__(self, tracer: Tracer, clock: Clock, key: str, name: str, process: events.Process) -> None:
         self._tracer = tracer
@@ -53,7 +56,7 @@ class FenceTrace:
         return self._tracer.new_id()
 
     def read(self, exchange: str, asked_s: float, site: _Identity, found: _Record | None, etag: str | None) -> None:
-        """Record the read of a renewal, whose request began at `asked_s`."""
+        """Emit ReadFence for a read that renews or releases a lease, and that began at the monotonic `asked_s`."""
         if self._is_on:
             self._read_s = self.now_s()
             if found is not None and (found.owner, found.state) == (site, "held"):
@@ -63,14 +66,21 @@ class FenceTrace:
             self._tracer.flush()  # before the disks forget a refusal
 
     def inspect(self, exchange: str, site: _Identity | None, found: _Record | None, etag: str | None) -> None:
-        """Record the read of an inspection. `site` is None if the node has not needed its identity, or has none."""
+        """Emit InspectFence for a read that only checks whether this site has been replaced.
+
+        `site` is None if the node has not needed its identity, or has none. `found` is None if there is no fence.
+        """
         if self._is_on:
             at_origin = events.Exchange(exchange, self._key, etag, None)
             self._tracer.emit(events.InspectFence(*self._subject, _site(site), _content(found), at_origin))
             self._tracer.flush()
 
     def write(self, exchange: str, sent_s: float, new: _Record, replaced: str | None, etag: str | None) -> None:
-        """Record an attempt to replace the fence with the ETag `replaced`. `etag` is None unless it has succeeded."""
+        """Emit WriteFence for an attempt to write the record `new`, sent at the monotonic time `sent_s`.
+
+        `replaced` is the ETag that the write expected, or None if it expected no fence. `etag` is the fence's new ETag,
+        or None if the write is not known to have succeeded.
+        """
         if self._is_on:
             at_origin = events.Exchange(exchange, self._key, etag, replaced or "*") if etag else None
             self._tracer.emit(events.WriteFence(*self._subject, _content(new), _ms(sent_s - self._read_s), at_origin))
@@ -81,9 +91,9 @@ class FenceTrace:
             self._tracer.emit(kind(*self._subject))
 
     def use_lease(self, kind: type[events.SendWrite | events.AcknowledgeWrite], needed_s: float) -> None:
-        """Record a step that needs a lease.
+        """Emit the event for a step that needs a lease, with the age of the lease at the monotonic `needed_s`.
 
-        `needed_s` must be from before the lease was checked, because a process may pause right after any check.
+        `needed_s` must be taken before the lease is checked, because a process may pause right after any check.
         """
         if self._is_on:
             self._tracer.emit(kind(*self._subject, _ms(needed_s - self._granted_s)))

@@ -22,25 +22,28 @@ from impl.origin.bucket.native import NativeRequests
 from impl.protocol.retention import NO_LOCK, ObjectLock
 
 PAGE_MAX: Final = 1000
-"""The most objects in one page of a list."""
+"""The maximum number of objects in one page of a list."""
 DIGEST_NAME: Final = "amberio-sha256"
 """The metadata name under which a bucket stores an object's SHA-256. Reserved: callers cannot use it."""
 MD5_NAME: Final = "amberio-md5"
-"""The same for the first MD5_CHARS of its MD5, at an origin whose ETags are MD5s."""
+"""The reserved metadata name for the first MD5_CHARS digits of an object's MD5, at origins with MD5s as ETags."""
 MD5_CHARS: Final = 12
 PUTS_MAX: Final = 2
-"""How often an object is sent if the origin stores other bytes."""
+"""The maximum number of times that an object is sent if the origin stores other bytes than it receives."""
 METADATA_BYTES_MAX: Final = 2048 - len(DIGEST_NAME) - 64 - len(MD5_NAME) - MD5_CHARS
-"""Names and values together; S3 has space for 2048 bytes."""
+"""The maximum total size of a caller's metadata names and values: S3's 2048 bytes, less the reserved digests."""
 CONTENT_TYPE: Final = "application/octet-stream"
 HEADERS: Final = ("content-encoding", "content-disposition", "content-language", "cache-control", "expires")
 """The headers that an object may have besides its content type; S3 has a field for each."""
 HEADERS_BYTES_MAX: Final = 4096
-"""Their names and values together; S3 has space for 8 KiB of headers in a request."""
+"""The maximum total size of the names and values of an object's headers. S3 allows 8 KiB in a request."""
 
 Body = bytes | AsyncIterable[bytes]
 Guard = Callable[[bool], Awaitable[None]]
-"""Called before each attempt of a request, with whether that changes anything. Raises OriginError to prevent it."""
+"""A function that is awaited before each attempt of a request, and raises OriginError to prevent the attempt.
+
+Its argument is true if the request changes anything at the origin.
+"""
 NO_METADATA: Final[Mapping[str, str]] = {}
 
 # stricter than HTTP: what every client and every store reads alike
@@ -50,10 +53,11 @@ _DIGEST: Final = re.compile(r"[0-9a-f]{64}")
 
 
 class OriginEntry(msgspec.Struct, frozen=True):
-    """An object in a list. `etag` is opaque and without quotes; the same bytes may have the same etag again.
+    """An object as an origin lists it.
 
-    `modified_at_ms` is from the origin's clock; some origins only have whole seconds. `version` may name a
-    native version.
+    `etag` is opaque and has no quotes. The same bytes may get the same ETag again. `modified_at_ms` is from the
+    origin's clock, and some origins have only whole seconds. `version` is the id of a version in the origin's own
+    versioning, or "".
     """
 
     key: str
@@ -66,17 +70,18 @@ class OriginEntry(msgspec.Struct, frozen=True):
 
 
 class OriginPage(msgspec.Struct, frozen=True):
-    """Objects in the byte order of their keys. `next_token` fetches the next page; None on the last one."""
+    """A page of listed objects, in the byte order of their keys. `next_token` is None on the last page."""
 
     objects: tuple[OriginEntry, ...]
     next_token: str | None
 
 
 class OriginObject(msgspec.Struct, frozen=True):
-    """What an origin knows about an object besides its bytes.
+    """The properties of an object at an origin, without its body.
 
     `sha256` is the lower-case hex digest of the whole body. It is None for objects that others wrote, and for large
-    ones that were written without a digest. `version` is its id in a bucket with versioning, and `lock` its own.
+    objects that were written without a digest. `version` is the object's id if the origin's bucket has versioning, and
+    otherwise "". `lock` is the retention and legal hold that the origin itself enforces.
     """
 
     key: str
@@ -93,19 +98,19 @@ class OriginObject(msgspec.Struct, frozen=True):
     storage_class: str = ""
     """The origin's storage class, or "" for STANDARD."""
     encryption: str = ""
-    """The origin's own encryption, as in the attribute ORIGIN_ENCRYPTION."""
+    """The origin's server-side encryption and any KMS key id after a space, as in ORIGIN_ENCRYPTION, or ""."""
     unread: tuple[str, ...] = ()
     """The names, for messages, of properties that the origin reports and that no other field holds."""
 
 
 @dataclass(frozen=True)
 class Fetched:
-    """An object, or its bytes from `start` to `stop` (exclusive). `chunks` can be iterated once; no connection is held
-    between chunks.
+    """The result of `OriginBucket.get`: an object's properties, and its bytes from `start` to `stop` (exclusive).
 
-    Iterating raises the errors of `OriginBucket.get`, OriginChanged if the object was replaced or deleted, and
-    OriginCorrupted in place of the last chunk if a whole body does not match its digest. So the bytes are only
-    verified once the iteration has ended.
+    `chunks` can be iterated once, and holds no connection between chunks. Iterating raises the errors of
+    `OriginBucket.get`, and OriginChanged if the object has been replaced or deleted. If a whole body does not match its
+    digest, OriginCorrupted is raised in place of the last chunk. The bytes are therefore verified only once the
+    iteration has ended.
     """
 
     about: OriginObject
@@ -114,21 +119,25 @@ class Fetched:
     chunks: AsyncIterator[bytes]
 
     async def read(self, bytes_max: int) -> bytes:
-        """Return all of the bytes. The origin decides their number, so more than `bytes_max` raise OriginCorrupted."""
+        """Read all chunks and return them joined. Raises OriginCorrupted if they would exceed `bytes_max`."""
         if (size_bytes := self.stop - self.start) > bytes_max:
             raise OriginCorrupted(f"{self.about.key} has {size_bytes} bytes, but can have at most {bytes_max}")
         return b"".join([chunk async for chunk in self.chunks])
 
 
 class OriginBucket(Protocol):
-    """A bucket. Memory per call is bounded by the part size, whatever the object's size.
+    """The operations on the objects of an exclusive origin, which is an S3 bucket or a directory.
 
-    Every call may raise:
-    - OriginUnavailable: no response, or the origin failed. Retry later. **A write that raised this may have happened,
-      or may still happen**, as only its response may have been lost. The same holds for a cancelled write.
-    - OriginThrottled: the origin asked us to slow down, or too many requests are queued here. Nothing was done.
-    - OriginRefused: bad credentials, no such bucket, no space. Nothing was done; an operator must act.
-    - InvalidArgument: a key, range or metadata that no origin accepts. Nothing was done.
+    Writes are atomic, and reads and lists see every write that was acknowledged before them. The memory that a call
+    needs is bounded by the part size, whatever the size of the object.
+
+    Every request may raise:
+
+    - OriginUnavailable: The origin has not responded, or has failed. Retry later. **A write that raised this may have
+      happened, or may still happen**, as only its response may have been lost. The same holds for a cancelled write.
+    - OriginThrottled: The origin has asked for fewer requests, or too many are queued here. Nothing was done.
+    - OriginRefused: The credentials are bad, or the bucket is missing or full. Nothing was done; an operator must act.
+    - InvalidArgument: No origin would accept the key, the range or the metadata. Nothing was done.
     """
 
     async def put(
@@ -146,27 +155,32 @@ class OriginBucket(Protocol):
         tags: str = "",
         lock: ObjectLock = NO_LOCK,
     ) -> str:
-        """Create or replace an object, and return its etag. The object is durable on return.
+        """Create or replace an object, and return its ETag. The object is durable on return.
 
-        `sha256` is the lower-case hex digest of the whole body: the body is checked against it, and it is stored with
-        the object. A large body (more than one part) without a digest is stored without one, as S3 wants metadata
-        before the bytes. `size_bytes` is checked too, and allows larger parts for huge bodies: S3 takes at most ten
-        thousand parts. Metadata names are lower-case, values printable ASCII (`check_metadata`); `headers` are some of
-        HEADERS.
+        Args:
+            body: The bytes, whole or as a stream. An error of the stream propagates, and nothing is written.
+            metadata: User metadata with lower-case names and printable ASCII values; see `check_metadata`.
+            headers: Headers of the object, whose names are among HEADERS.
+            sha256: The lower-case hex digest of the whole body, which is checked and stored with the object. If it is
+                None, a body of several parts is stored without a digest, because S3 wants metadata before the bytes.
+            size_bytes: The size of the body, which is checked. It allows larger parts for a huge body, because S3
+                accepts at most 10,000 parts.
+            if_match: Write only if the object has this ETag, so that two writers do not overwrite each other.
+            if_absent: Write only if there is no object. This excludes `if_match`.
+            tags: The tags, as in the header x-amz-tagging. If the origin refuses them, the object is stored without.
+            lock: The retention and legal hold. They need a bucket with object lock.
 
-        `if_match` and `if_absent` make the write conditional on the object's etag, or on there being no object, so that
-        two writers of one key do not overwrite each other. Raises OriginChanged if the condition does not hold,
-        OriginCorrupted or BodyCutShort if the body does not match its digest or size, TooLarge, and whatever reading
-        `body` raises; nothing was written then. If a response was lost and the retry finds its own object,
-        OriginUnavailable is raised: call `head` to find out.
-
-        `tags` are as in the header x-amz-tagging; an origin that does not take them stores the object without.
-        A `lock` needs a bucket with object lock.
+        Raises:
+            OriginChanged: The condition does not hold. Nothing was written.
+            OriginCorrupted, BodyCutShort: The body does not match its digest, or its size. Nothing was written.
+            TooLarge: The body needs too many parts. Nothing was written.
+            OriginUnavailable: The outcome is unknown, as when a response was lost and the retry has found its own
+                object. Call `head` to find out.
         """
         ...
 
     def part_bytes(self, size_bytes: int) -> int:
-        """The size of the parts in which a body of this size is uploaded."""
+        """Return the size of the parts in which a body of `size_bytes` is uploaded."""
         ...
 
     async def create_upload(self, key: str, label: "ObjectLabel", sha256: str | None) -> str:
@@ -178,61 +192,88 @@ class OriginBucket(Protocol):
         ...
 
     async def upload_part(self, key: str, upload: str, number: int, body: bytes) -> "UploadedPart":
-        """Add or replace a part."""
+        """Add or replace a part of a multipart upload, and return the receipt that `complete_upload` needs.
+
+        Parts are numbered from 1. Raises NotAtOrigin if the upload no longer exists.
+        """
         ...
 
     async def complete_upload(
         self, key: str, upload: str, parts: Sequence["UploadedPart"], condition: "OriginCondition"
     ) -> str:
-        """As `put`, with these parts as the body. Raises OriginRefused if one of them has been replaced."""
+        """Create or replace an object from the parts of a multipart upload, and return its ETag.
+
+        Raises:
+            OriginChanged: The condition does not hold.
+            NotAtOrigin: The upload no longer exists.
+            OriginRefused: One of the parts has been replaced since it was uploaded.
+        """
         ...
 
     async def abort_upload(self, key: str, upload: str) -> None:
-        """Discard an upload and its parts; does nothing if it is over."""
+        """Discard a multipart upload and its parts. Do nothing if the upload no longer exists."""
         ...
 
     async def tags(self, key: str) -> str:
-        """The tags of an object that `has_tags`, as in the header x-amz-tagging. Raises NotAtOrigin."""
+        """Return an object's tags as in the header x-amz-tagging, such as `a=1&b=2`.
+
+        `OriginObject.has_tags` shows whether this request is needed. Raises NotAtOrigin if there is no such object.
+        """
         ...
 
     async def put_tags(self, key: str, tags: str, version: str) -> None:
-        """Replace the tags of an object, or of a native version, and change nothing else. Raises NotAtOrigin."""
+        """Replace the tags of an object, and change nothing else. Raises NotAtOrigin if there is no such object.
+
+        `tags` is as in the header x-amz-tagging. `version` is an id in the origin's own versioning, or "" for the
+        current version.
+        """
         ...
 
     async def get(
         self, key: str, start: int = 0, stop: int | None = None, *, if_match: str | None = None, version: str = ""
     ) -> Fetched:
-        """Get an object, or its bytes from `start` to `stop` (exclusive; may be beyond the end).
+        """Begin to read an object, or its bytes from `start` to `stop` (exclusive).
 
-        A whole body is checked against its SHA-256 if the origin has one; a range only against its length. Raises
-        NotAtOrigin, RangeNotSatisfiable if `start` is beyond the object, OriginChanged if the etag differs,
-        OriginCorrupted.
+        `stop` may be beyond the end. `version` is an id in the origin's own versioning, or "" for the current version.
+        A whole body is checked against its SHA-256 if the origin has one, and a range only against its length.
+
+        Raises:
+            NotAtOrigin: There is no such object.
+            RangeNotSatisfiable: `start` is beyond the end of the object.
+            OriginChanged: The object's ETag differs from `if_match`.
+            OriginCorrupted: The stored object is damaged.
         """
         ...
 
     async def head(self, key: str, version: str = "") -> OriginObject:
-        """What is known of an object, or of a native version of it, besides its bytes; raises NotAtOrigin."""
+        """Return the properties of an object, without its body. Raises NotAtOrigin if there is no such object.
+
+        `version` is an id in the origin's own versioning, or "" for the current version.
+        """
         ...
 
     async def delete(self, key: str, *, if_match: str | None = None) -> None:
-        """Delete an object, or do nothing if there is none; with `if_match` raises OriginChanged then too."""
+        """Delete an object, or do nothing if there is none.
+
+        If `if_match` is given, raises OriginChanged unless an object with that ETag exists.
+        """
         ...
 
     async def list(self, prefix: str = "", token: str | None = None, limit: int = PAGE_MAX) -> OriginPage:
-        """A page of the objects whose keys begin with `prefix`; the first, or that at the `next_token` of another.
+        """Return a page of up to `limit` objects whose keys begin with `prefix`.
 
-        A token is the key after which the page begins, so any key is one. Objects written during a list may or may
-        not be in it.
+        `token` is None for the first page, and otherwise the key after which the page begins, such as the `next_token`
+        of the previous page. Objects that are written during a list may or may not appear in it.
         """
         ...
 
     @property
     def native(self) -> NativeRequests | None:
-        """The requests for a bucket's own versioning; None for a directory."""
+        """The requests for an S3 bucket's own versioning and object lock, or None if the origin is a directory."""
         ...
 
     def guarded(self, guard: Guard) -> "OriginBucket":
-        """A view of this origin whose requests must pass `guard`. Closing either closes both."""
+        """Return a view of this bucket that awaits `guard` before each request. Closing either closes both."""
         ...
 
     async def close(self) -> None:
@@ -241,7 +282,7 @@ class OriginBucket(Protocol):
 
 
 def check_key(key: str) -> None:
-    """Raises InvalidArgument if the key is empty, longer than KEY_BYTES_MAX bytes, or not UTF-8."""
+    """Raise InvalidArgument if the key is empty, is longer than KEY_BYTES_MAX bytes, or is not valid UTF-8."""
     try:
         size_bytes = len(key.encode())
     except UnicodeEncodeError:
@@ -251,10 +292,11 @@ def check_key(key: str) -> None:
 
 
 def check_metadata(content_type: str, metadata: Mapping[str, str]) -> None:
-    """Raises InvalidArgument for metadata that some S3 clients would not return unchanged.
+    """Raise InvalidArgument for a content type or metadata that some S3 clients would not return unchanged.
 
-    Names consist of a-z, 0-9, `.`, `_` and `-`; values are printable ASCII without leading or trailing spaces. Callers
-    must encode any other text.
+    Names must consist of a-z, 0-9, `.`, `_` and `-`, and must not be reserved for digests. Values must be printable
+    ASCII without leading or trailing spaces, so callers must encode any other text. The total size is limited to
+    METADATA_BYTES_MAX.
     """
     if not content_type or not _VALUE.fullmatch(content_type):
         raise InvalidArgument(f"the content type {content_type!r} is not printable ASCII; use one such as text/plain")
@@ -269,7 +311,7 @@ def check_metadata(content_type: str, metadata: Mapping[str, str]) -> None:
 
 
 def check_headers(headers: Mapping[str, str]) -> None:
-    """Raises InvalidArgument for headers that some S3 clients would not return unchanged."""
+    """Raise InvalidArgument for headers that some S3 clients would not return unchanged."""
     for name, value in headers.items():
         if name not in HEADERS:
             raise InvalidArgument(f"an origin keeps no header {name!r}; use one of {', '.join(HEADERS)}")
@@ -290,19 +332,19 @@ def _is_http_date(value: str) -> bool:
 
 
 def check_digest(sha256: str | None) -> None:
-    """Raises InvalidArgument unless this is a SHA-256 in lower-case hex."""
+    """Raise InvalidArgument unless the value is None or a SHA-256 in lower-case hex."""
     if sha256 is not None and not _DIGEST.fullmatch(sha256):
         raise InvalidArgument(f"{sha256!r} is not a SHA-256 in lower-case hex")
 
 
 def check_range(start: int, stop: int | None) -> None:
-    """Raises InvalidArgument for a range that is empty for every object."""
+    """Raise InvalidArgument if `start` is negative, or if the exclusive `stop` is not greater than `start`."""
     if start < 0 or (stop is not None and stop <= start):
         raise InvalidArgument(f"there are no bytes from {start} to {stop}; the second is exclusive")
 
 
 def check_page(token: str | None, limit: int) -> None:
-    """Raises InvalidArgument for a token or page size that no origin accepts."""
+    """Raise InvalidArgument for a list token or a page size that no origin accepts."""
     if not 1 <= limit <= PAGE_MAX:
         raise InvalidArgument(f"a page of {limit} objects; 1 to {PAGE_MAX} are allowed")
     if token is not None:
@@ -310,18 +352,18 @@ def check_page(token: str | None, limit: int) -> None:
 
 
 class ObjectLabel(msgspec.Struct, frozen=True):
-    """An object's content type, metadata and headers."""
+    """The properties that are written with an object's body: content type, metadata, headers, tags and lock."""
 
     content_type: str
     metadata: Mapping[str, str]
     headers: Mapping[str, str] = NO_METADATA
-    """Names are from `interface.HEADERS`."""
+    """The object's HTTP headers by name. The names are among HEADERS."""
     tags: str = ""
     lock: ObjectLock = NO_LOCK
 
 
 class OriginCondition(msgspec.Struct, frozen=True):
-    """The precondition of a write: an object with this etag, no object, or none at all."""
+    """The precondition of a write: the object has the ETag `if_match`, or is absent. The default always holds."""
 
     if_match: str | None = None
     if_absent: bool = False
@@ -339,29 +381,35 @@ class UploadedPart(msgspec.Struct, frozen=True, array_like=True):
 
 
 class BucketBackend(Protocol):
-    """The S3 requests on which `remote.py` builds an `OriginBucket`: each method sends one request, once.
+    """The single requests from which `RemoteBucket` builds an `OriginBucket`.
 
-    Failures are OriginUnavailable (no response, or the bucket failed; a write may have happened), OriginThrottled,
-    NotAtOrigin, OriginChanged, OriginCorrupted, OriginRefused. Metadata is as stored, so it includes the digest.
+    An implementation sends each request once, and leaves retries to its caller. It raises OriginUnavailable if there is
+    no response or the store has failed, in which case a write may have happened. Its other errors are OriginThrottled,
+    NotAtOrigin, OriginChanged, OriginCorrupted and OriginRefused. Metadata is passed as it is stored, so it includes
+    the digest.
     """
 
     async def put_object(
         self, key: str, body: bytes, sha256: str, label: ObjectLabel, condition: OriginCondition
     ) -> str:
-        """Return the new object's etag. Raises OriginChanged if the condition does not hold."""
+        """Create or replace an object, and return its ETag. Raises OriginChanged if the condition does not hold."""
         ...
 
     async def get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[OriginObject, bytes]:
-        """Return exactly the bytes from `start` to `stop` (exclusive), or to the end of the object if that comes first.
+        """Return an object's properties, and exactly its bytes from `start` to `stop` (exclusive) or to its end.
 
         An empty object has an empty range at 0. Any other `start` at or beyond the end raises RangeNotSatisfiable.
+        Raises OriginChanged if `if_match` is given and the object has another ETag.
         """
         ...
 
     async def head_object(self, key: str) -> OriginObject: ...
 
     async def delete_object(self, key: str, if_match: str | None) -> None:
-        """Deleting a missing object does nothing, but raises OriginChanged if there is a condition."""
+        """Delete an object if it exists. If `if_match` is given, raise OriginChanged unless it has that ETag.
+
+        A missing object also fails that condition.
+        """
         ...
 
     async def list_objects(self, prefix: str, after: str | None, limit: int) -> OriginPage:
@@ -377,7 +425,7 @@ class BucketBackend(Protocol):
     async def put_tags(self, key: str, tags: str, version: str) -> None: ...
 
     async def upload_part(self, key: str, upload: str, number: int, body: bytes, sha256: str) -> UploadedPart:
-        """Raises NotAtOrigin if the upload no longer exists."""
+        """Add or replace a part of a multipart upload. Raises NotAtOrigin if the upload no longer exists."""
         ...
 
     async def complete_upload(
@@ -387,7 +435,7 @@ class BucketBackend(Protocol):
         ...
 
     async def abort_upload(self, key: str, upload: str) -> None:
-        """Discard an upload and its parts; does nothing if there is none."""
+        """Discard a multipart upload and its parts. Do nothing if the upload no longer exists."""
         ...
 
     async def close(self) -> None: ...
@@ -395,7 +443,7 @@ class BucketBackend(Protocol):
 
 @runtime_checkable
 class VersionedBucket(NativeRequests, Protocol):
-    """What an `BucketBackend` has besides, if it is an S3 store."""
+    """The additional requests of a `BucketBackend` for S3, which concern the store's own versions and locks."""
 
     async def get_version(self, key: str, start: int, stop: int, version: str) -> tuple[OriginObject, bytes]: ...
 

@@ -1,15 +1,16 @@
-"""The metadata of shipped objects: what clients expect to read there, and what Amberio needs.
+"""Converts between a head and its *label*, which is the metadata of the object that is shipped to an origin.
 
-An object has the content type, headers and user metadata of its head, as every S3 client knows them, and some names of
-ours: the head's generation, the trace event that shipped it (and of which node), the cluster it belongs to, its etag in
-Amberio, and its ACL and tags, if it has any. Its tags are also set as real ones, where nodes have the right to. Its ACL
-is not: nobody should be able to read an object directly in the origin because of its ACL here.
+A label has the content type, headers and user metadata of its head, where every S3 client expects them. Further
+metadata named `amberio-*` holds the head's generation, the trace event that shipped it (and so the node), the cluster,
+the ETag in Amberio, and any ACL and tags. The tags are also set as real S3 tags if the cluster has the permission. The
+ACL is not set as a real ACL, because a right in the cluster must not let anyone read the object directly at the origin.
 
 An encrypted object is its ciphertext followed by its envelope, so the origin and the master keys are all that a new
-cluster needs. The envelope of an upload with many parts would not fit into the metadata, which says where it begins.
+cluster needs. The metadata says only where the envelope begins, because the envelope of an upload with many parts would
+not fit there.
 
-A recovered site needs every object exactly as it was, and so does one that has evicted its register. So a label also
-has whatever else is missing, or refers to a record (`records.py`) if there is no space.
+A recovered site needs every object exactly as it was, and so does a site that has evicted the object's register. A
+label therefore also holds all remaining attributes, or refers to a record (`records.py`) if there is no space for them.
 """
 
 import binascii
@@ -64,7 +65,10 @@ _LABEL: Final = re.compile(r"(?P<size>[0-9]{1,18}) (?P<stored>[0-9]{1,18}) (?P<e
 
 
 class Imported(msgspec.Struct, frozen=True):
-    """A shipped object as clients will see it. `name` and `version` are set if it is known to be a version."""
+    """The properties that clients will see of an object that is imported from an origin.
+
+    If the object is known to be a version, `name` identifies its body (`records.name_of`), and `version` is its id.
+    """
 
     etag: str
     size_bytes: int
@@ -76,30 +80,38 @@ class Imported(msgspec.Struct, frozen=True):
 
     @property
     def stored_bytes(self) -> int:
-        """As `Head.stored_bytes`."""
+        """The size of the body as it is stored, which for an encrypted object is that of the ciphertext."""
         return int(attribute(self.attributes, STORED_BYTES) or self.size_bytes)
 
 
 def trailer(head: Head) -> bytes:
-    """What follows the body in the origin; nothing if it is not encrypted, or has its envelope in a record."""
+    """Return the encryption envelope that follows a head's body in its object at the origin.
+
+    The result is empty if the body is not encrypted, or if the head is that of a version's register, whose record holds
+    the envelope.
+    """
     envelope = "" if is_register(head) else attribute(head.attributes, ENVELOPE)
     return envelope.encode()
 
 
 def object_bytes(head: Head) -> int:
-    """The size of a head's object in the origin."""
+    """Return the size of a head's object at the origin: the stored body, plus any encryption envelope."""
     return head.stored_bytes + len(trailer(head))
 
 
 def is_marked_as(head: Head, about: OriginObject) -> bool:
-    """Does the object of an encrypted head have the metadata that an import needs to decrypt it?"""
+    """Return whether an origin's object has the metadata that an import needs to decrypt this head's body.
+
+    The result is always true for a head that is shipped without an encryption envelope.
+    """
     return not trailer(head) or about.metadata.get(ENCRYPTED) == _sizes_and_etag(head)
 
 
 async def imported(origin_bucket: OriginBucket, key: str, about: OriginObject) -> Imported:
-    """Describe an object, encrypted or not, for its import. Raises what the origin does.
+    """Return the properties with which an origin's object is imported into the cluster.
 
-    Real tags win over those in the metadata.
+    This fetches the object's tags, and its envelope if it is encrypted. Real S3 tags take precedence over the tags in
+    the metadata. Raises OriginError if a request fails.
     """
     described = await _described(origin_bucket, key, about)
     found = (*attributes(about), *described.attributes)
@@ -114,14 +126,19 @@ async def imported(origin_bucket: OriginBucket, key: str, about: OriginObject) -
 
 
 def as_foreign(found: Imported, about: OriginObject) -> Imported:
-    """Return what `imported` has found, with the storage class and the encryption that the origin reports."""
+    """Return `found` with the storage class and encryption that the origin reports for another writer's object."""
     attributes = with_attribute(found.attributes, STORAGE_CLASS, about.storage_class)
     encryption = "" if ENCRYPTED in about.metadata else about.encryption
     return msgspec.structs.replace(found, attributes=with_attribute(attributes, ORIGIN_ENCRYPTION, encryption))
 
 
 def as_shipped(found: Imported, about: OriginObject, record: records.Record | None) -> Imported:
-    """What `imported` has found, as the site that shipped it had it. `record` is the one that its label refers to."""
+    """Return an object's properties exactly as they were in the cluster that shipped it, according to its label.
+
+    Args:
+        found: The result of `imported` for the object.
+        record: The record to which the label refers for lack of space, or None.
+    """
     local = tuple(pair for pair in with_attribute(found.attributes, ORIGIN_ETAG, about.etag) if pair[0] in _IMPLIED)
     if record is not None:
         kept = tuple(pair for pair in record.attributes if pair[0] not in _IMPLIED) + local
@@ -142,7 +159,10 @@ def as_shipped(found: Imported, about: OriginObject, record: records.Record | No
 
 
 async def _described(origin_bucket: OriginBucket, key: str, about: OriginObject) -> Imported:
-    """One with a damaged label gets an empty envelope: reading it then fails, instead of returning ciphertext."""
+    """Return the ETag and size that clients see of an object, with its digest or its encryption attributes.
+
+    An encrypted object with a damaged label gets an empty envelope, so that reads fail instead of returning ciphertext.
+    """
     if ENCRYPTED not in about.metadata:
         return Imported(about.etag, about.size_bytes, with_attribute((), ORIGIN_SHA256, about.sha256 or ""))
     label = _LABEL.fullmatch(about.metadata[ENCRYPTED])
@@ -163,27 +183,40 @@ def _sizes_and_etag(head: Head) -> str:
 
 
 CLUSTER: Final = "amberio-cluster"
-"""See `site_name`."""
+"""The metadata name for the site that shipped an object, in the format of `site_name`."""
 GENERATION: Final = "amberio-generation"
 SHIP: Final = "amberio-ship"
 ETAG: Final = "amberio-etag"
 WRITE: Final = "amberio-write"
-"""`write_of` the head's last write, and the object's size: some tools keep the metadata of an object that they edit."""
+"""The metadata name for the checksum (`write_of`) of the head's last write, a hyphen, and the object's size.
+
+The size reveals edits by tools that keep the metadata of an object.
+"""
 KEY: Final = "amberio-key"
-"""A checksum of the object's key: a copy that someone makes at the origin has the metadata of its source."""
+"""The metadata name for a checksum of the object's key. It reveals a copy, which has the metadata of its source."""
 _ANY_SIZE: Final = "any"
 VERSION: Final = "amberio-version"
-"""`records.name_of` the version whose record, body or ordinary object this is. For the latter, _NULL may follow."""
+"""The metadata name that says which version (`records.name_of`) a record, body or ordinary object holds.
+
+On the ordinary object of a null version, the value ends with _NULL.
+"""
 _NULL: Final = " null"
 LINK: Final = "amberio-link"
-"""That of a record."""
+"""The metadata name under which the object of a record repeats `Record.link`."""
 EXACT: Final = "amberio-exact"
-"""The time of an ordinary object and, as JSON in base64, where it differs from the rest of its label; or _IN_RECORD."""
+"""The metadata name for the properties of a head that the rest of an ordinary object's label does not preserve.
+
+The value is the head's time in milliseconds, followed by any differing attributes as JSON in base64. If that does not
+fit, the value is _IN_RECORD.
+"""
 _IN_RECORD: Final = "record"
 _CONTENT_TYPE: Final = "content type"
 _IMPLIED: Final = records.LOCAL | {ENVELOPE, STORED_BYTES}
 KEPT: Final = {f"amberio-{name}": name for name in (*HEADERS, "x-amz-website-redirect-location")}
-"""Metadata names for headers that S3's own fields do not take as they are, such as `Expires: 0`; percent-encoded."""
+"""The headers that are kept percent-encoded in metadata if S3's own fields reject them, by their metadata names.
+
+An example is `Expires: 0`.
+"""
 _TAG: Final = "(?:[A-Za-z0-9_.~-]|%[0-9A-F]{2})+=(?:[A-Za-z0-9_.~-]|%[0-9A-F]{2})*"
 TAGS: Final = "x-amz-tagging"
 _DESCRIPTIVE: Final = (_IMPLIED - {FOREIGN, ENTRY}) | {PART_CHECKSUMS, TAGS_LOST, EVICT_AFTER}
@@ -192,16 +225,19 @@ RIGHTS: Final = {
     "amberio-tags": (TAGS, re.compile(f"{_TAG}(?:&{_TAG}){{0,9}}")),
     "amberio-tags-lost": (TAGS_LOST, re.compile("true")),
 }
-"""Metadata names for the ACL and the tags, the attributes that hold them, and what these look like."""
+"""The metadata names for the ACL and the tags, each with the head's attribute and the pattern of valid values."""
 CHECKSUM: Final = "amberio-checksum"
-"""The algorithm and value of the checksum of the whole body. It counts only while the object has its head's etag."""
+"""The metadata name for the algorithm and value of the whole body's checksum.
+
+The checksum is imported only while the object at the origin has the ETag of its head.
+"""
 _CHECKSUM: Final = re.compile(
     r"(?=[a-z0-9]+ [A-Za-z0-9+/]+=+$)(crc32c? [^=]{6}=|crc64nvme [^=]{11}|sha1 [^=]{27}|sha256 [^=]{43})="
 )
 _CHECKSUM_START: Final = "x-amz-checksum-"
 _OF_WHOLE_BODY: Final = ("x-amz-checksum-type", "FULL_OBJECT")
 SIGNATURE: Final = "amberio-signature"
-"""The signature of the label, if the object has an ACL or a lock (signatures.py)."""
+"""The metadata name for the label's signature, which an object with an ACL or a lock has (signatures.py)."""
 SHIP_CHARS_MAX: Final = 128
 OURS: Final = frozenset(
     (CHECKSUM, CLUSTER, GENERATION, SHIP, ETAG, WRITE, KEY, VERSION, LINK, EXACT, ENCRYPTED, SIGNATURE, *KEPT, *RIGHTS)
@@ -213,10 +249,17 @@ _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f]")
 def label(
     head: Head, site: str, ship: str, with_checksum: bool = False, *, key: str = "", signature: str = ""
 ) -> ObjectLabel:
-    """The label of the shipped object that holds this head's body.
+    """Return the content type, metadata, headers and tags with which a head's object is written to its origin.
 
-    Non-ASCII user metadata is encoded as S3 does it (RFC 2047). What exceeds an origin's limits is dropped: user
-    metadata first, starting with the last names.
+    Non-ASCII user metadata is encoded as S3 encodes it (RFC 2047). Metadata that exceeds an origin's limits is dropped,
+    beginning with the last names of the user metadata.
+
+    Args:
+        site: This site's name (`site_name`).
+        ship: The id of the trace event that ships or stages the object.
+        with_checksum: Whether to include the client's checksum of an unencrypted body.
+        key: The object's key at the origin.
+        signature: The signature of the object's ACL and lock, or "".
     """
     metadata = {CLUSTER: site, GENERATION: str(head.generation), SHIP: ship, ETAG: quote(head.etag or "")}
     metadata |= {WRITE: _write(head), KEY: _checksum(key)}
@@ -233,7 +276,10 @@ def label(
 
 
 def needs_record(head: Head, site: str, with_checksum: bool) -> bool:
-    """May the label of this head's object refer to a record? That must then be written first."""
+    """Return whether a head's properties may not fit into its object's metadata, and so need a separate record.
+
+    The record must then be written before the object. The arguments are as in `label`.
+    """
     if head.deleted or is_register(head):
         return False
     signature = "0" * SIGNATURE_CHARS if has_rights(head) else ""
@@ -241,19 +287,22 @@ def needs_record(head: Head, site: str, with_checksum: bool) -> bool:
 
 
 def record_name(head: Head) -> str:
-    """The name of that record, as in `Seen.record`."""
+    """Return the name of the record for the properties that do not fit into a head's label (`Seen.record`)."""
     return f"{head.generation}-{write_of(head.recent[-1])}"
 
 
 def record_label(head: Head, site: str, ship: str, link: str, *, key: str) -> ObjectLabel:
-    """The label of the record that a version's register becomes."""
+    """Return the metadata of the record that is shipped for a version's register.
+
+    `link` is the record's `Record.link`, or "". The other arguments are as in `label`.
+    """
     metadata = {CLUSTER: site, GENERATION: str(head.generation), SHIP: ship, KEY: _checksum(key)}
     metadata |= {WRITE: f"{write_of(head.recent[-1])}-{_ANY_SIZE}", VERSION: records.name_of(head)}
     return ObjectLabel(CONTENT_TYPE, metadata | ({LINK: link} if link else {}))
 
 
 def body_label(head: Head) -> ObjectLabel:
-    """The label of its separate body."""
+    """Return the metadata of the separate object that holds the large body of a version."""
     return ObjectLabel(CONTENT_TYPE, {VERSION: records.name_of(head)})
 
 
@@ -281,7 +330,10 @@ def _label(metadata: dict[str, str], content_type: str, attributes: dict[str, st
 
 
 def has_state(attributes: Attributes) -> bool:
-    """Do these attributes hold what only a register may decide, such as a lock or a replication in progress?"""
+    """Return whether the attributes include state that only a register may decide, such as a lock.
+
+    A replication in progress is another example.
+    """
     return any(name.startswith(STATE_START) and name not in _DESCRIPTIVE for name, _ in attributes)
 
 
@@ -299,7 +351,7 @@ def _exact(head: Head, sent: ObjectLabel) -> str:
 
 
 def _version_in(about: OriginObject) -> tuple[str, int]:
-    """The name and the id of the version in an ordinary object."""
+    """Return the body name (`records.name_of`) and the id of the version that an ordinary object holds."""
     text = about.metadata.get(VERSION, "")
     position = text.partition("-")[0]
     has_id = _NUMBER.fullmatch(position) and not text.endswith(_NULL)
@@ -312,18 +364,24 @@ def _epoch(site: str) -> int:
 
 
 def body_id_in(about: OriginObject) -> str:
-    """As `body_id`, for an object."""
+    """Return the `body_id` of the head from which an origin's object was shipped, according to its metadata."""
     write = about.metadata.get(WRITE, "").partition("-")[0]
     return f"{write}-{about.size_bytes} {about.metadata.get(GENERATION)}"
 
 
 def body_id(head: Head) -> str:
-    """Identifies the object that a shipment of this head makes, whose etag at the origin is not recorded."""
+    """Return an identifier for the object that shipping this head creates at the origin.
+
+    It takes the place of the origin's ETag, which is not recorded. `body_id_in` reads it from an object's metadata.
+    """
     return f"{_write(head)} {head.generation}"
 
 
 def seen(about: OriginObject, site: str) -> Seen:
-    """Convert a shipped object for the protocol. Objects shipped by another cluster count as foreign."""
+    """Parse the metadata of an origin's object into a `Seen`, which says which site and write have shipped it.
+
+    `site` is this site's name. An object that anyone else has written, even another cluster, gets the generation 0.
+    """
     metadata = about.metadata
     generation = metadata.get(GENERATION, "")
     write, _, size = metadata.get(WRITE, "").partition("-")
@@ -352,7 +410,7 @@ def seen(about: OriginObject, site: str) -> Seen:
 
 
 def attributes(about: OriginObject) -> Attributes:
-    """The attributes of an object that is imported from the origin."""
+    """Return the head attributes that an origin's object carries: headers, checksum, user metadata, ACL and tags."""
     headers = dict(about.headers)
     for kept_as, name in KEPT.items():
         value = unquote(about.metadata.get(kept_as, ""))
@@ -375,7 +433,7 @@ def _write(head: Head) -> str:
 
 
 def _add(metadata: dict[str, str], name: str, value: str) -> None:
-    """Add it if every origin accepts it and there is space."""
+    """Add an entry to `metadata` if every origin would accept it and there is space for it."""
     try:
         check_metadata(CONTENT_TYPE, {**metadata, name: value})
     except InvalidArgument:
@@ -391,7 +449,7 @@ def _encoded(value: str) -> str:
 
 
 def encoded_word(value: str) -> str:
-    """A header's text (one character per byte) as an encoded word of RFC 2047."""
+    """Encode a header's text, which has one character for each byte, as an encoded word of RFC 2047."""
     try:
         content = value.encode("latin-1")
     except UnicodeEncodeError:

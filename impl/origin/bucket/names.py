@@ -18,7 +18,7 @@ PIECE_BYTES: Final = 64
 
 
 class Suffix(enum.StrEnum):
-    """The suffix of a name."""
+    """The suffixes that mark a file name as metadata, the continuation of a long name, or a folder of keys."""
 
     ABOUT = "=m"
     GOES_ON = "=c"
@@ -29,10 +29,11 @@ SUFFIXES: Final = frozenset(Suffix)
 
 
 class DirectoryEntry(NamedTuple):
-    """One entry of a directory in key order: an object's key, or directories whose keys share a prefix.
+    """A child of a directory in the order of keys: either an object, or subdirectories whose keys share a prefix.
 
-    The keys of two directories (name, prefix) may interleave, and then they are one child: one continues a long piece,
-    and the other has the same bytes followed by a slash.
+    For an object, `key` is its key and `directories` is empty. Otherwise `key` is the shared prefix, and `directories`
+    has the file name and the key prefix of each subdirectory. Two subdirectories form one entry if their keys may
+    interleave, because one continues a long name and the other has the same bytes followed by a slash.
     """
 
     key: bytes
@@ -40,7 +41,10 @@ class DirectoryEntry(NamedTuple):
 
 
 def place(key: str) -> tuple[tuple[str, ...], str]:
-    """The place of a key's object: its directories, outermost first, and the stem of its file names."""
+    """Return the directories in which a key's files are stored, outermost first, and the stem of the file names.
+
+    For example, `photos/cat.jpg` gives `(("photos=d",), "cat.jpg")`.
+    """
     directories: list[str] = []
     *above, last = key.encode().split(b"/")
     for between in above:
@@ -51,7 +55,10 @@ def place(key: str) -> tuple[tuple[str, ...], str]:
 
 
 def children(names: Iterable[str], beginning: bytes) -> Sequence[DirectoryEntry]:
-    """The children of a directory with these names, in key order; all keys in it begin with `beginning`."""
+    """Return the objects and subdirectories among a directory's file names, in the byte order of their keys.
+
+    `beginning` is the prefix that all keys in the directory share.
+    """
     found: dict[bytes, dict[Suffix, str]] = {}
     for name in names:
         encoded, _, mark = name.rpartition("=")
@@ -75,13 +82,16 @@ def children(names: Iterable[str], beginning: bytes) -> Sequence[DirectoryEntry]
 
 
 def is_left(name: str, stem: str, token: str | None) -> bool:
-    """Whether a writer of the object may have left this file behind: an unfinished write, or this token's part."""
+    """Return whether a file is left over from an interrupted write of the object whose file names have `stem`.
+
+    Leftovers are temporary files, and the part with `token` unless that is None.
+    """
     part = f"{stem}=b.{token}"
     return name == part or (name.startswith((f"{stem}{Suffix.ABOUT}.", f"{part}.")) and name.endswith(".tmp"))
 
 
 def may_have(beginning: bytes, prefix: bytes, after: bytes | None) -> bool:
-    """Whether a key that begins with `beginning` can have the prefix and sort after `after`."""
+    """Return whether any key that starts with `beginning` can both have `prefix` and sort after `after`."""
     if not (beginning.startswith(prefix) or prefix.startswith(beginning)):
         return False
     return after is None or after < beginning or after.startswith(beginning)

@@ -11,13 +11,14 @@ from impl.protocol.retention import ObjectLock
 
 T = TypeVar("T")
 Probe = Callable[[], Awaitable[object]]
-"""A request that is refused only if all are, as with an expired key."""
+"""A function that sends a request which the origin refuses only if it refuses all, as with an expired key."""
 
 
 class NativeFeatures(msgspec.Struct, frozen=True):
-    """What is switched on below a prefix, as far as the credentials show.
+    """The versioning and object lock settings of an origin's bucket, as far as the credentials can read them.
 
-    It `keeps_old` native versions if it has versioning, and is known to have no lifecycle rule for noncurrent ones.
+    `keeps_old` is true if the bucket has versioning, and is known to have no lifecycle rule for noncurrent versions
+    below the origin's prefix.
     """
 
     has_versioning: bool = False
@@ -29,7 +30,7 @@ NO_FEATURES: Final = NativeFeatures()
 
 
 class NativeVersion(msgspec.Struct, frozen=True):
-    """An entry of ListObjectVersions."""
+    """A version or delete marker in an origin's own versioning, as ListObjectVersions returns it."""
 
     key: str
     id: str
@@ -38,22 +39,22 @@ class NativeVersion(msgspec.Struct, frozen=True):
 
 
 class NativeRequests(Protocol):
-    """Each method is one request of S3, and raises what those of `OriginBucket` do."""
+    """The S3 requests for an origin's own versioning and object lock. They raise the errors of `OriginBucket`."""
 
     async def get_versioning(self) -> bool: ...
 
     async def get_lock_configuration(self) -> bool: ...
 
     async def get_noncurrent_rules(self) -> list[str]:
-        """The prefixes of the enabled lifecycle rules that expire or transition noncurrent versions."""
+        """Return the prefixes of the enabled lifecycle rules that expire or transition noncurrent versions."""
         ...
 
     async def list_versions(self, prefix: str) -> list[NativeVersion]:
-        """The first page."""
+        """Return the versions and delete markers below a prefix, from only the first page of ListObjectVersions."""
         ...
 
     async def delete_version(self, key: str, version: str) -> None:
-        """It never bypasses a retention."""
+        """Permanently delete a version or a delete marker, without bypassing any retention."""
         ...
 
     async def put_retention(self, key: str, version: str, lock: ObjectLock, bypass: bool) -> None: ...
@@ -62,7 +63,11 @@ class NativeRequests(Protocol):
 
 
 async def read_features(native: NativeRequests | None, prefix: str, probe: Probe) -> NativeFeatures:
-    """Raises OriginError."""
+    """Return whether an origin has versioning and object lock, and whether it keeps old versions below a prefix.
+
+    A feature counts as absent if the credentials may not read its setting, or if `native` is None. `probe` tells such a
+    denial from an origin that refuses all requests. Raises OriginError in the latter case, and in an outage.
+    """
     if native is None or not await _setting(native.get_versioning, probe, absent=False, unknown=False):
         return NO_FEATURES
     has_lock = await _setting(native.get_lock_configuration, probe, absent=False, unknown=False)
@@ -71,14 +76,20 @@ async def read_features(native: NativeRequests | None, prefix: str, probe: Probe
 
 
 def binding(lock: ObjectLock, now_ms: int) -> ObjectLock:
-    """A lock as S3 takes it: until a whole second, which must not have passed."""
+    """Return a lock in the form that S3 accepts, with the end of its retention rounded up to a whole second.
+
+    A retention that has ended by `now_ms` is removed. The legal hold is kept.
+    """
     if lock.mode is None or lock.until_ms <= now_ms:
         return ObjectLock(hold=lock.hold)
     return ObjectLock(lock.mode, lock.until_ms + -lock.until_ms % 1000, lock.hold)
 
 
 def extended(theirs: ObjectLock, ours: ObjectLock) -> ObjectLock | None:
-    """The retention that covers two `binding` ones; None if theirs does. One at an origin is never shortened."""
+    """Return a retention that covers both the origin's lock and the cluster's, or None if the origin's already does.
+
+    Both arguments must be results of `binding`. A retention at an origin is never shortened.
+    """
     mode = "COMPLIANCE" if theirs.mode == "COMPLIANCE" else ours.mode
     if ours.mode is None or (theirs.mode == mode and theirs.until_ms >= ours.until_ms):
         return None
@@ -86,7 +97,11 @@ def extended(theirs: ObjectLock, ours: ObjectLock) -> ObjectLock | None:
 
 
 async def _setting(read: Callable[[], Awaitable[T]], probe: Probe, *, absent: T, unknown: T) -> T:
-    """A refusal counts only after other requests are known to work: what is shipped without its lock stays so."""
+    """Read a setting of the bucket. Return `absent` if it is not set, and `unknown` if it may not be read.
+
+    A refusal counts only once `probe` has shown that other requests work, because a version that is shipped without its
+    lock stays unlocked.
+    """
     with suppress(OriginRefused):
         return await _or_absent(read, absent)
     await probe()

@@ -48,7 +48,11 @@ _NULL: Final = "-null"
 
 
 class Record(msgspec.Struct, frozen=True, kw_only=True):
-    """All of a version but its body. `position` and `stamp` are those of impl/protocol/versions.py, or 0."""
+    """The description of one version, without its body, as it is stored in JSON at an origin.
+
+    `position` orders the version among those of its key, and `stamp` orders the changes to the version
+    (impl/protocol/versions.py). Each is 0 where it does not apply. `marker` is true for a delete marker.
+    """
 
     format: Literal[1] = 1
     path: str
@@ -64,24 +68,29 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     digests: tuple[tuple[int, str], ...]
     """The size and SHA-256 of each piece of the body as stored."""
     link: str = ""
-    """The id of a native version of the ordinary object that begins with this body. There is no other copy of a
-    large body then."""
+    """The origin's own version id of the ordinary object that begins with this version's body, or "".
+
+    If there is a link, the origin has no other copy of a large body.
+    """
     signature: str = ""
     """The signature of this record, if the version has an ACL or a lock (signatures.py)."""
 
     @property
     def parts(self) -> tuple[PartRef, ...]:
-        """The pieces of its body."""
+        """The digest and size of each piece of the version's body."""
         return tuple(PartRef(digest, size_bytes) for size_bytes, digest in self.digests)
 
     @property
     def name(self) -> str:
-        """As `name_of` its head."""
+        """The name that identifies the version's body among all bodies of its key; see `name_of`."""
         return _name(self.position, self.etag, self.updated_at_ms)
 
 
 def record_of(path: str, head: Head) -> Record:
-    """The record of the version in a version's register, or of an object's current one."""
+    """Return the unsigned record that describes the current version of a head, for storing at an origin.
+
+    `path` and `head` are those of either an object or a version's register.
+    """
     is_register = versions.is_register(head)
     inline = ((len(head.body), hashlib.sha256(head.body).hexdigest()),) if head.body else ()
     return Record(
@@ -100,23 +109,32 @@ def record_of(path: str, head: Head) -> Record:
 
 
 def name_of(head: Head) -> str:
-    """Identifies the body of such a version among all that its key ever has. An amend does not change it."""
+    """Return a name that identifies the body of a head's current version among all bodies that its key ever has.
+
+    A change of the version's attributes does not change the name.
+    """
     return _name(_position(head), head.etag or "", head.updated_at_ms)
 
 
 def is_separate(stored_bytes: int) -> bool:
-    """Is a body of this size an object of its own? A change of its version's attributes then does not send it again."""
+    """Return whether a version's body of this size is stored outside its record at the origin.
+
+    A change of the version's attributes then does not send the body again.
+    """
     return stored_bytes > INLINE_BODY_BYTES_MAX
 
 
 def encode(record: Record, body: bytes = b"") -> bytes:
-    """The content of a record's object."""
+    """Return the content of a record's object: any small body, a line of JSON, and a line with their SHA-256."""
     content = b"%b\n%b\n" % (body, msgspec.json.encode(record))
     return content + hashlib.sha256(content).hexdigest().encode()
 
 
 def decode(key: str, content: bytes) -> tuple[Record, bytes]:
-    """The record in the object with this key, and the body in it. Raises OriginCorrupted."""
+    """Parse the content of a record's object, and return the record and its inline body, which may be empty.
+
+    `key` is used only in messages. Raises OriginCorrupted if the content is damaged or has an unknown format.
+    """
     checked, newline, digest = content.rpartition(b"\n")
     if hashlib.sha256(checked + newline).hexdigest().encode() != digest:
         raise OriginCorrupted(f"the record {key} is damaged; restore it at the origin, or delete it to give it up")
@@ -131,22 +149,28 @@ def decode(key: str, content: bytes) -> tuple[Record, bytes]:
 
 
 def folder(name: Folder, attachment: str) -> str:
-    """What such keys begin with, after an origin's prefix. `attachment` is the id of a bucket's own origin."""
+    """Return the key prefix of a reserved folder, such as `.amberio/versions/ID/`, relative to the origin's prefix.
+
+    `attachment` is the id of a bucket's own origin, or DEFAULT_ATTACHMENT for the default origin.
+    """
     return f"{RESERVED}{name}/{attachment}/"
 
 
 def folder_of(path: str) -> str:
-    """KEY and a slash, for an object or one of its versions."""
+    """Return the subfolder for an object's records, which is a hash of its path followed by a slash.
+
+    The path of a version gives the same result as that of its object.
+    """
     return hashlib.sha256(object_of(path).encode()).hexdigest()[:32] + "/"
 
 
 def suffix_of(version_id: int) -> str:
-    """The ID of a version."""
+    """Return the last segment of the key of a version's record. The null version sorts first, and then the newest."""
     return _NULL if version_id == NULL_VERSION else f"{VERSION_ID_MAX - version_id:018}"
 
 
 def id_in(key: str) -> int | None:
-    """The id of the version whose record has this key; None if no record has such a key."""
+    """Return the version id that the key of a record encodes, or None if no record can have this key."""
     suffix = key.rpartition("/")[2]
     if suffix == _NULL:
         return NULL_VERSION
@@ -168,5 +192,8 @@ def _position(head: Head) -> int:
 
 
 def _name(position: int, etag: str, updated_at_ms: int) -> str:
-    """A cluster that is restored from a backup uses positions again."""
+    """Return the name of a version's body: its position, and a checksum of its ETag and time.
+
+    The position alone is not unique, because a cluster that is restored from a backup uses positions again.
+    """
     return f"{position}-{crc32(f'{etag} {updated_at_ms}'.encode()):08x}"

@@ -56,15 +56,18 @@ from impl.origin.client.link import OriginLink
 from impl.protocol.retention import NO_LOCK, ObjectLock
 
 PARTS_MAX: Final = 10_000
-"""The most parts that S3 accepts per object."""
+"""The maximum number of parts that S3 accepts for one object."""
 INLINE_HASH_BYTES_MAX: Final = 64 * 1024
-"""Hashing less than this is faster than handing it to a thread."""
+"""The largest size that is hashed on the event loop, because handing it to a thread would take longer."""
 
 log = structlog.get_logger(__name__)
 
 
 class RemoteBucket:
-    """See `OriginBucket`. Each chunk of a body is read by one request, of at most `OriginLimits.part_bytes`."""
+    """The implementation of `OriginBucket`, which adds retries, splitting and digest checks to a backend.
+
+    Each chunk of a body is read by one request of at most `OriginLimits.part_bytes`.
+    """
 
     def __init__(
         self, bucket: BucketBackend, link: OriginLink, limits: OriginLimits, clock: Clock, random: Random
@@ -197,7 +200,7 @@ class RemoteBucket:
 
     @asynccontextmanager
     async def _uploading(self, key: str, label: ObjectLabel) -> AsyncIterator[str]:
-        """A new upload, which is aborted if it fails."""
+        """Create a multipart upload and yield its id. Abort the upload if the block fails or is cancelled."""
         upload = await self.create_upload(key, label)
         try:
             yield upload
@@ -321,7 +324,7 @@ class RemoteBucket:
 
 
 class _Native:
-    """See `NativeRequests`; with retries."""
+    """A wrapper around `NativeRequests` that queues and retries each request."""
 
     def __init__(self, bucket: NativeRequests, requests: RetriedRequests | GuardedRequests) -> None:
         self._bucket = bucket
@@ -371,7 +374,7 @@ class _Reading:
         return self._wanted_bytes is not None and self.size_bytes != self._wanted_bytes
 
     def mismatch(self) -> str | None:
-        """What is wrong with the whole body, or None."""
+        """Return how the whole body differs from its declared size or digest, or None if it matches."""
         if self.is_of_another_size:
             return f"it has {self.size_bytes} bytes, but {self._wanted_bytes} were declared"
         if self.sha256 is not None and self._digest.hexdigest() != self.sha256:

@@ -32,14 +32,18 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class OriginLimits:
-    """Limits for one origin.
+    """The part size, concurrency, timeouts and retries of a node's requests to one exclusive origin.
 
-    - `part_bytes`: larger bodies are uploaded in parts of this size, at least 5 MiB with S3. Bodies are read in such
-      pieces.
-    - `in_flight_max`, `waiting_max`: the most concurrent requests, and the most that may queue for a slot.
-    - `attempts_max`, `attempt_s`: the most attempts per request, and the time limit of each.
-    - `backoff_s`, `backoff_max_s`: the approximate wait before the first retry, and the longest wait before any.
-    - `retry_budget`, `retries_per_response`: the size of the retry budget, and how much of it each response restores.
+    Attributes:
+        part_bytes: The size of the pieces in which larger bodies are uploaded and read. S3 needs at least 5 MiB.
+        in_flight_max: The maximum number of concurrent requests.
+        waiting_max: The maximum number of requests that wait for their turn.
+        attempts_max: The maximum number of attempts of one request.
+        attempt_s: The timeout of each attempt.
+        backoff_s: The average wait before the first retry.
+        backoff_max_s: The longest wait before any retry.
+        retry_budget: The capacity of the token bucket from which each retry takes a token.
+        retries_per_response: The fraction of a token that each response restores.
     """
 
     part_bytes: int = 8 * 1024 * 1024
@@ -61,7 +65,7 @@ class RetryBudget:
         self.left = float(limits.retry_budget)
 
     def take(self) -> bool:
-        """Take a token for one more retry; False if there is none."""
+        """Take a token for one more retry, and return whether there was one."""
         if self.left < 1:
             return False
         self.left -= 1
@@ -72,9 +76,9 @@ class RetryBudget:
 
 
 def backoff_s(limits: OriginLimits, attempt: int, jitter: float) -> float:
-    """The wait after this many attempts, in seconds: exponential with full jitter. `jitter` is in [0, 1).
+    """Return the seconds to wait after `attempt` failed attempts, by exponential backoff with full jitter.
 
-    Source: "Exponential Backoff And Jitter", AWS Architecture Blog, 2015.
+    `jitter` is a random number in [0, 1). Source: "Exponential Backoff And Jitter", AWS Architecture Blog, 2015.
     """
     return jitter * min(limits.backoff_max_s, limits.backoff_s * 2.0 ** min(attempt, 32))
 
@@ -84,7 +88,7 @@ class InDoubt(OriginOutcomeUnknown):
 
 
 class _NotSent(Exception):
-    """The request was not sent, for this reason."""
+    """An attempt was stopped before it was sent. `error` is the reason."""
 
     def __init__(self, error: OriginError) -> None:
         super().__init__(str(error))
@@ -92,7 +96,7 @@ class _NotSent(Exception):
 
 
 class RetriedRequests:
-    """Sends the requests of one `RemoteBucket`, a limited number at a time."""
+    """The queue that limits the concurrency of one `RemoteBucket`'s requests, and retries those that fail."""
 
     def __init__(self, link: OriginLink, limits: OriginLimits, clock: Clock, random: Random) -> None:
         self._link = link
@@ -103,10 +107,17 @@ class RetriedRequests:
         self._limit = asyncio.Semaphore(limits.in_flight_max)
 
     async def ask(self, operation: str, request: Callable[[], Awaitable[T]], guard: Guard | None = None) -> T:
-        """Send a request, with retries, and return its result; `operation` is a method of `BucketBackend`.
+        """Send a request, retry it after transient errors, and return its result.
 
-        Raises the last attempt's error. But if any attempt of a write got no response, raises OriginUnavailable, or
-        InDoubt if the bucket has answered since.
+        Args:
+            operation: The name of the `BucketBackend` method, which shows whether the request is a write.
+            request: Makes one attempt.
+            guard: Is awaited before each attempt, and may prevent it.
+
+        Raises:
+            OriginUnavailable: An attempt of a write got no response, so the write may have happened. The error is the
+                subclass InDoubt if the origin has rejected a later attempt.
+            AmberioError: In all other cases, the error of the last attempt.
         """
         in_doubt: OriginUnavailable | None = None
         attempt = 0
@@ -134,7 +145,7 @@ class RetriedRequests:
             await self._clock.sleep(wait_s)
 
     def _wait_s(self, attempt: int, error: OriginError) -> float | None:
-        """Seconds until the next attempt; None if there should be none."""
+        """Return the seconds until the next attempt and take a retry token, or return None to give up."""
         if attempt >= self._limits.attempts_max:
             return None
         wait_s = backoff_s(self._limits, attempt, self._random.uniform())
@@ -188,12 +199,12 @@ class RetriedRequests:
 
 
 class GuardedRequests:
-    """The same requests, with the same limits, behind a guard."""
+    """A view of `RetriedRequests` that shares its limits, and awaits a guard before each attempt."""
 
     def __init__(self, requests: RetriedRequests, guard: Guard) -> None:
         self._requests = requests
         self._guard = guard
 
     async def ask(self, operation: str, request: Callable[[], Awaitable[T]]) -> T:
-        """See `RetriedRequests`."""
+        """Send a request with retries, as `RetriedRequests.ask` does, provided that the guard allows each attempt."""
         return await self._requests.ask(operation, request, self._guard)

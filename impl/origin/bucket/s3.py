@@ -82,7 +82,10 @@ Response = Mapping[str, Any]
 
 
 class S3Bucket:
-    """See `BucketBackend`. Keys include the origin's prefix. `connect` returns a client with the current key."""
+    """The `BucketBackend` for an S3-compatible store. The keys that it takes include the origin's prefix.
+
+    `connect` is called for each request, and returns a client with the current access key.
+    """
 
     def __init__(self, origin: Origin, connect: Callable[[], Awaitable[OriginClient]]) -> None:
         self._origin = origin
@@ -248,7 +251,10 @@ class S3Bucket:
         """Do nothing: the connections belong to the transport, which all origins of a node share."""
 
     async def _call_with_tags(self, operation: str, given: Mapping[str, Any], tags: str) -> Response:
-        """Tags need a permission of their own, and some stores have none. The object matters more."""
+        """Send a write with its tags, and repeat it without them if the origin refuses it.
+
+        Tags need a permission of their own, and some stores do not support them. Storing the object matters more.
+        """
         if tags:
             try:
                 return await self._call(operation, {**given, "Tagging": tags}, missing=OriginChanged)
@@ -379,7 +385,10 @@ def _decode(model: Any, headers: Mapping[str, str], body: bytes) -> Response:
 
 
 def _unless_directory(about: OriginObject) -> OriginObject:
-    """SeaweedFS answers for each folder that has objects, with the ETag of an upload without parts."""
+    """Return `about`, or raise NotAtOrigin if it describes only a directory.
+
+    SeaweedFS reports each folder that has objects as an object, with the ETag of an upload without parts.
+    """
     if about.key.endswith("/") and about.etag.endswith("-0"):
         raise NotAtOrigin(f"{about.key} is only a directory")
     return about
@@ -402,7 +411,7 @@ def _described(label: ObjectLabel) -> dict[str, Any]:
 
 
 def _version_field(version: str) -> dict[str, str]:
-    """What names a native version in a request; nothing for "", the current one."""
+    """Return the request argument that selects a native version, or no argument for "", the current version."""
     return {"VersionId": version} if version else {}
 
 
@@ -449,7 +458,10 @@ def _class(response: Response) -> str:
 
 
 def _metadata(response: Response, size_bytes: int) -> dict[str, str]:
-    """Some tools keep the metadata of an object that they edit. If its ETag shows that, it is no longer ours."""
+    """Return an object's metadata, without the cluster's marks and digest where the object has been edited since.
+
+    Some tools keep the metadata of an object that they edit. The ETag or the size can reveal such an edit.
+    """
     metadata = dict(response.get("Metadata", {}))
     labelled_size = metadata.get(WRITE, "").partition("-")[2]
     if labelled_size.isdigit() and labelled_size != str(size_bytes):  # this shows an edit even without an MD5

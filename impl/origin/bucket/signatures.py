@@ -19,7 +19,7 @@ SIGNATURE_CHARS: Final = 32
 
 
 class Signable(Protocol):
-    """A head, a record, or the description of an imported object."""
+    """The properties that a signature needs of a head, a record, or the description of an imported object."""
 
     @property
     def etag(self) -> str | None: ...
@@ -30,17 +30,24 @@ class Signable(Protocol):
 
 
 def has_rights(version: Signable) -> bool:
-    """Return whether a version needs a signature. One without a lock that is private to the bucket's owner does not."""
+    """Return whether a version has an ACL or a lock, and so needs a signature at the origin.
+
+    A version that is private to the bucket's owner has no ACL.
+    """
     return any(name in _RIGHTS for name, _ in version.attributes)
 
 
 def without_rights(attributes: Attributes) -> Attributes:
-    """Return the attributes that are imported without a signature."""
+    """Return the attributes other than the ACL and the lock. Only these may be imported without a signature."""
     return tuple(pair for pair in attributes if pair[0] not in _RIGHTS)
 
 
 def signature_of(key: bytes, path: str, version: Signable) -> str:
-    """Return the signature of a record, or of the label of an ordinary object."""
+    """Return the HMAC, in hex, that authenticates a version's ACL and lock at an origin.
+
+    `key` is the site's label key. The signature of a `Record` covers all of it except its link. Any other signature
+    covers the path, ETag, size, ACL and lock.
+    """
     signed: object
     if isinstance(version, Record):  # The link is chosen later, and the digests identify the body.
         signed = msgspec.structs.replace(version, link="", signature="")
@@ -51,5 +58,5 @@ def signature_of(key: bytes, path: str, version: Signable) -> str:
 
 
 def is_signed(key: bytes, path: str, version: Signable, signature: str) -> bool:
-    """Return whether this is the signature of a record or label. Nothing is signed by the empty key."""
+    """Return whether `signature` is the valid `signature_of` a version. No signature is valid if `key` is empty."""
     return bool(key) and signature.isascii() and hmac.compare_digest(signature_of(key, path, version), signature)

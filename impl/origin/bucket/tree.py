@@ -38,7 +38,7 @@ from impl.origin.bucket.names import DirectoryEntry, children, is_left, is_wante
 FORMAT: Final = b"amberio archive 1\n"
 LOCKS: Final = 256
 TRIES: Final = 16
-"""How often one operation is retried when other processes interfere."""
+"""The maximum number of attempts of one operation with which other processes interfere."""
 
 
 class PartFile(msgspec.Struct, frozen=True):
@@ -50,7 +50,7 @@ class PartFile(msgspec.Struct, frozen=True):
 
 
 class ObjectMetadata(msgspec.Struct, frozen=True):
-    """An object's metadata file: everything but the bytes of its parts."""
+    """The content of an object's metadata file: its properties, and the list of the files that hold its body."""
 
     key: str
     etag: str
@@ -78,14 +78,20 @@ class ObjectMetadata(msgspec.Struct, frozen=True):
 
 
 class Note(msgspec.Struct, frozen=True):
-    """A note that this part may exist without an object that names it."""
+    """A note that a part's file may belong to no object, so that another process can clean up after a crash."""
 
     key: str
     token: str
 
 
 def check_root(root: Path, *, was_there: bool) -> None:
-    """Raises OriginUnavailable or OriginRefused unless the directory is an origin, or may become one."""
+    """Check that a directory is an origin, or is empty and may become one.
+
+    Raises:
+        OriginUnavailable: The directory is missing, or has no origin although `was_there` says that it had one. It is
+            probably not mounted.
+        OriginRefused: The directory contains other files, or an origin of another format.
+    """
     if not root.is_dir():
         raise OriginUnavailable(f"there is no directory {root} for the origin; make it, or mount it")
     ours = {"format", "objects", "notes", "locks", "lost+found"}
@@ -102,10 +108,13 @@ def check_root(root: Path, *, was_there: bool) -> None:
 
 
 class DirectoryTree:
-    """An origin's files under `root`. Its methods may also raise OSError."""
+    """The objects of an origin, stored as files below a root directory. All methods block, and may raise OSError."""
 
     def __init__(self, root: Path, disk: Disk, random: Random, was_there: bool = False) -> None:
-        """`was_there`: the origin existed before, so an empty directory is a missing mount, not a new origin."""
+        """Create the tree without opening it.
+
+        If `was_there` is true, the origin has existed before, so an empty directory counts as a missing mount.
+        """
         self._was_there = was_there
         self._opening = threading.Lock()
         self._root = root
@@ -134,7 +143,7 @@ class DirectoryTree:
                 self._sweep(of_process)
 
     def reopen_if_lost(self) -> None:
-        """Reopen the origin if its directory was lost and is back. Raises OriginUnavailable, OriginRefused."""
+        """Open the origin if it is not open yet, or if its files have vanished. Raises the errors of `check_root`."""
         with self._opening:
             if self._alive is None or not (self._root / "format").exists():
                 self.close()
@@ -146,7 +155,10 @@ class DirectoryTree:
             self._alive = None
 
     def _hold_liveness_lock(self, file: Path) -> int | None:
-        """Create and lock the file; None if another process took this one for dead before the lock was held."""
+        """Create and lock the file that shows this process to be alive, and return its descriptor.
+
+        Returns None if another process took this one for dead and removed the file before it was locked.
+        """
         file.parent.mkdir()
         lock = None
         try:
@@ -195,11 +207,11 @@ class DirectoryTree:
     # -- writing
 
     def new_token(self) -> str:
-        """A unique name."""
+        """Return a new random identifier."""
         return self._random.token()
 
     def keep(self, key: str, body: bytes, sha256: str) -> PartFile:
-        """Write a part durably, for an object that will name it."""
+        """Write a part of a body to a new file, durably. The caller must pass the result to `commit` or `drop`."""
         part = PartFile(self._random.token(), len(body), sha256)
         self._note(key, part)
         try:
@@ -210,14 +222,17 @@ class DirectoryTree:
         return part
 
     def drop(self, key: str, parts: Sequence[PartFile]) -> None:
-        """Delete those of the parts that the object does not name."""
+        """Delete the files of these parts, except any that belong to the key's current object."""
         with self._writing(key):
             about = self._found_or_corrupt(key)
             named = set() if about is None else {part.token for part in about.parts}
             self._unlink(key, [part for part in parts if part.token not in named])
 
     def commit(self, about: ObjectMetadata, condition: OriginCondition) -> None:
-        """Create or replace the object. Raises OriginChanged if the condition does not hold."""
+        """Atomically create or replace an object whose parts `keep` has written, and delete the replaced parts.
+
+        Raises OriginChanged if the condition does not hold, or if one of the parts no longer exists.
+        """
         key = about.key
         with self._writing(key):
             found = self._found_or_corrupt(key)
@@ -236,7 +251,7 @@ class DirectoryTree:
             self._unlink(key, replaced)
 
     def delete(self, key: str, if_match: str | None) -> None:
-        """Delete the object if it exists. Raises OriginChanged if it has another etag."""
+        """Delete an object if it exists. Raises OriginChanged if `if_match` is given and no object has that ETag."""
         with self._writing(key):
             found = self._found_or_corrupt(key)
             _check(key, found, OriginCondition(if_match))
@@ -291,14 +306,18 @@ class DirectoryTree:
     # -- reading
 
     def about(self, key: str) -> ObjectMetadata:
-        """Read an object's metadata. Raises NotAtOrigin, OriginCorrupted."""
+        """Return an object's metadata. Raises NotAtOrigin if it is missing, and OriginCorrupted if it is damaged."""
         about = self._found(key)
         if about is None:
             raise NotAtOrigin(f"there is no {key} in the origin")
         return about
 
     def read(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[OriginObject, bytes]:
-        """See `BucketBackend.get_object`. Each part that is read is checked against its digest."""
+        """Return an object's properties and its bytes from `start` to `stop` (exclusive), or to its end.
+
+        Raises OriginCorrupted if a part that is read does not match its digest, and otherwise the errors of
+        `BucketBackend.get_object`.
+        """
         for _ in range(TRIES):
             about = self.about(key)
             if if_match not in (None, about.etag):
@@ -313,7 +332,10 @@ class DirectoryTree:
         raise OriginUnavailable(f"{key} in the origin was replaced {TRIES} times while it was read")
 
     def page(self, prefix: str, after: str | None, limit: int) -> OriginPage:
-        """See `BucketBackend.list_objects`. Scans each directory on the way to the page once."""
+        """Return up to `limit` objects whose keys have `prefix` and sort after `after`, in byte order.
+
+        Each directory on the way to the page is scanned once.
+        """
         keys = self._keys(self._objects, b"", prefix.encode(), None if after is None else after.encode())
         abouts = filter(None, (self._found(key.decode()) for key in keys))
         objects = tuple(
@@ -323,8 +345,9 @@ class DirectoryTree:
         return OriginPage(objects[:limit], objects[limit - 1].key if len(objects) > limit else None)
 
     def _keys(self, directory: Path, beginning: bytes, prefix: bytes, after: bytes | None) -> Iterator[bytes]:
-        """Yield the matching keys in order. Directories may be a thousand deep, hence an explicit stack instead of
-        recursion.
+        """Yield the matching keys below a directory, in byte order.
+
+        The walk uses an explicit stack, because directories may be nested a thousand deep.
         """
         waiting: list[Iterator[tuple[Path, DirectoryEntry]]] = [self._children(directory, beginning)]
         while waiting:
@@ -365,9 +388,7 @@ class DirectoryTree:
         return msgspec.json.decode(encoded, type=ObjectMetadata)
 
     def _found_or_corrupt(self, key: str) -> ObjectMetadata | None:
-        """Like `_found`, but None also if the metadata is corrupted: such an object may be replaced and deleted like
-        any other.
-        """
+        """Return an object's metadata, or None if it is missing or corrupt, so that it can still be replaced."""
         try:
             return self._found(key)
         except OriginCorrupted:

@@ -25,7 +25,11 @@ PIECE_BYTES: Final = 64 * 1024
 
 @dataclass(frozen=True)
 class OriginClient:
-    """Requests to an origin as it is defined now. Without a `key`, they are anonymous."""
+    """A client that signs, throttles, counts and sends requests to an S3 origin.
+
+    It keeps the origin's record and access key from when it was made, so use it for only a few requests. If `key` is
+    None, requests are anonymous.
+    """
 
     origin: Origin
     key: AccessKey | None
@@ -87,7 +91,11 @@ class OriginClient:
             return await receive(request, response, is_streamed=is_streamed)
 
     async def open(self, request: OriginRequest, *, is_streamed: bool = True) -> OriginResponse:
-        """Like `send`, but briefly retry a read that is the first to meet an outage. Writes are never repeated."""
+        """Send a request as `send` does, but briefly retry a failed read unless an outage is already known.
+
+        Writes are never repeated. If `is_streamed` is true, the caller must read the response to its end, or close it.
+        Raises OriginError unless the response is a success.
+        """
         began_s = self.clock.monotonic_s()
         for delay_s in RETRY_DELAYS_S if request.is_read and self.link.outage is None else ():
             try:
@@ -100,12 +108,18 @@ class OriginClient:
         return await self.send(request, is_streamed=is_streamed)
 
     async def call(self, request: OriginRequest) -> tuple[OriginResponse, bytes]:
-        """Like `open`, for a request whose response has an XML document or no body. Also return that document."""
+        """Send a request as `open` does, and return its response together with the whole body.
+
+        Use this where the response has an XML document or no body. Raises OriginError unless it is a success.
+        """
         response = await self.open(request, is_streamed=False)
         return response, response.document
 
     async def _require_answer(self, write: OriginRequest) -> None:
-        """Test a silent origin with a read. A write would wait for a minute, and then have an unknown outcome."""
+        """Send a HEAD to a silent origin before a write, and raise OriginUnavailable if it gets no response.
+
+        The write itself would wait for a minute, and then have an unknown outcome.
+        """
         with suppress(OriginError, TimeoutError):
             async with asyncio.timeout(SILENT_AFTER_S):
                 await self.send(OriginRequest("HEAD", operation=PROBE))

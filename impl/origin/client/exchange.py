@@ -16,7 +16,10 @@ EXCHANGE: Final = ContextVar("exchange", default="")
 
 @contextmanager
 def in_exchange(exchange_id: str) -> Iterator[None]:
-    """Send this id with the requests of the current task, and of the tasks that it starts. An empty id is not sent."""
+    """Add a header with this id to all origin requests within the block, to link them with a trace event.
+
+    Tasks that are started within the block inherit the id. An empty id is not sent.
+    """
     token = EXCHANGE.set(exchange_id)
     try:
         yield

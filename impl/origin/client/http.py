@@ -20,22 +20,25 @@ from impl.origin.client.transport import HttpRequest, HttpResponse, TransportErr
 from impl.origin.definition import AccessKey
 
 HEADERS_MAX: Final = 1200
-"""S3's 2 KiB of metadata can be about a thousand headers."""
+"""The maximum number of headers in a response. S3's 2 KiB of metadata can be about a thousand headers."""
 KEEP_ALIVE_S: Final = 4.0
-"""Less than servers keep an idle connection: a write that meets its closing has an unknown outcome."""
+"""The time for which an idle connection is kept, which is shorter than servers keep it.
+
+A write that is sent just as the server closes its connection has an unknown outcome.
+"""
 BUFFER_BYTES: Final = 256 * 1024
 KEY_FILES_EVERY_S: Final = 1.0
-"""How often requests check whether a file with AWS credentials has changed."""
+"""The interval at which requests check whether a file with AWS credentials has changed."""
 _KEY_FILES: Final = {"AWS_SHARED_CREDENTIALS_FILE": "~/.aws/credentials", "AWS_CONFIG_FILE": "~/.aws/config"}
 _FAILURES: Final = (aiohttp.ClientError, OSError, TimeoutError)
 _UNSENT: Final = (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError, aiohttp.InvalidURL)
 
 
 class HttpTransport:
-    """See `Transport`. Like AWS's clients, it honours AWS_CA_BUNDLE, HTTPS_PROXY and NO_PROXY."""
+    """The `Transport` for real HTTP. Like AWS's clients, it honours AWS_CA_BUNDLE, HTTPS_PROXY and NO_PROXY."""
 
     def __init__(self) -> None:
-        """This blocks. Raises TransportError."""
+        """Load the trusted TLS certificates, which blocks. Raises TransportError if they cannot be read."""
         try:
             self._tls = ssl.create_default_context(cafile=os.environ.get("AWS_CA_BUNDLE") or None)
         except OSError as error:
@@ -129,7 +132,10 @@ class _Response:
 
 
 class _ClosingAfterRefusal(aiohttp.ClientResponse):
-    """MinIO closes the connection after refusing a write, without saying so. The next write on it would be lost."""
+    """A response that closes its connection after a refused write.
+
+    MinIO closes such a connection without saying so, and the next write on it would be lost.
+    """
 
     async def start(self, connection: Connection) -> aiohttp.ClientResponse:
         protocol = connection.protocol
@@ -140,7 +146,10 @@ class _ClosingAfterRefusal(aiohttp.ClientResponse):
 
 
 async def _without_retry(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
-    """aiohttp repeats a PUT or DELETE whose connection was lost, but only after errors of its own."""
+    """Send a request, and convert its failure into a TransportError so that aiohttp does not retry it.
+
+    aiohttp repeats a PUT or DELETE whose connection was lost, but only after errors of its own types.
+    """
     try:
         return await send(request)
     except _FAILURES as error:
@@ -148,7 +157,7 @@ async def _without_retry(request: aiohttp.ClientRequest, send: aiohttp.ClientHan
 
 
 async def _watched(body: AsyncIterator[bytes], silence: asyncio.Timeout, silence_s: float) -> AsyncIterator[bytes]:
-    """The body; only the time for which the origin does not take a piece counts as silence."""
+    """Yield a request's body, and let the timeout `silence` run only while the origin is being waited for."""
 
     def watch(is_origins_turn: bool) -> None:
         with suppress(RuntimeError):  # the origin has answered early

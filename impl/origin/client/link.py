@@ -1,4 +1,4 @@
-"""What all requests of one node to one origin share: its health, a circuit breaker, bandwidth caps, and counters."""
+"""The state that a node's requests to one origin share: health, circuit breaker, bandwidth caps and counters."""
 
 import asyncio
 import math
@@ -36,7 +36,10 @@ log = structlog.get_logger(__name__)
 
 
 class Traffic(msgspec.Struct):
-    """What one node has done for one bucket since it started. See the metrics of the same names."""
+    """The counters of a node's cached reads and origin requests for one bucket, since the node's start.
+
+    The metrics of the same names define each counter.
+    """
 
     reads: int = 0
     read_bytes: int = 0
@@ -48,10 +51,10 @@ class Traffic(msgspec.Struct):
     requests: int = 0
     sent_bytes: int = 0
     trouble: str | None = None
-    """Why the origin cannot be used, or None if it can. Only `OriginLink` sets this."""
+    """The reason why the origin cannot be used, or None if it can. Only `OriginLink` sets this field."""
 
     def count(self, *, reads: int = 0, size_bytes: int = 0) -> None:
-        """Count what the current request reads; also as missed, if it waits for the origin at any time."""
+        """Count reads and bytes of the current client request, also as misses if it ever waits for the origin."""
 
         def count_miss() -> None:
             self.misses += reads
@@ -62,26 +65,26 @@ class Traffic(msgspec.Struct):
         if_missed(count_miss)
 
     def add(self, other: "Traffic", sign: int = 1) -> None:
-        """Add the counts of another, or with a `sign` of -1 subtract them."""
+        """Add the counters of `other` to these counters, or subtract them if `sign` is -1."""
         for name in self.__struct_fields__:
             if isinstance(count := getattr(other, name), int):
                 setattr(self, name, getattr(self, name) + sign * count)
 
     def since(self, earlier: "Traffic") -> "Traffic":
-        """What was counted after an earlier copy was made."""
+        """Return the increase of each counter since the copy `earlier` was made."""
         (new := msgspec.structs.replace(self)).add(earlier, -1)
         return new
 
 
 class Bandwidth:
-    """Limits the rate of all transfers in one direction."""
+    """A rate limiter that all of a node's transfers to an origin, or from it, share."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._free_at_s = 0.0
 
     async def spend(self, size_bytes: int, bytes_per_s: int) -> None:
-        """Wait until this rate allows these bytes; 0 is unlimited."""
+        """Wait until `size_bytes` more may be transferred within `bytes_per_s`. A rate of 0 is unlimited."""
         if bytes_per_s:
             now_s = self._clock.monotonic_s()
             self._free_at_s = max(self._free_at_s, now_s - BURST_S) + size_bytes / bytes_per_s
@@ -107,7 +110,7 @@ class Breaker:
 
     @property
     def is_open(self) -> bool:
-        """Whether the origin has left requests unanswered for long, and has answered none since."""
+        """Whether the origin has left requests unanswered for SILENT_AFTER_S, and has answered none since."""
         silent_until_s = self._clock.monotonic_s() if self._reads else self._failed_s
         return silent_until_s - self._silent_since_s > SILENT_AFTER_S
 
@@ -118,7 +121,10 @@ class Breaker:
 
     @contextmanager
     def reading(self) -> Iterator[None]:
-        """Surround the wait for a read's response. A write may take long to send, so it counts only once it fails."""
+        """Count a read as waiting for its response while the block runs.
+
+        Writes are not counted like this. They may take long to send, so they count only once they fail.
+        """
         self._probed_s = self._clock.monotonic_s()
         self._begin_silence(self._probed_s)
         self._reads += 1
@@ -180,7 +186,7 @@ class OriginLink(Collector):
 
     @contextmanager
     def request(self, operation: str, *, shows_absence: bool = True) -> Iterator[None]:
-        """Surround one request until its response is classified. This counts it, and updates `Traffic.trouble`.
+        """Count and time the request that the block sends, and update the origin's health from its outcome.
 
         If `shows_absence` is false, as for a HEAD, a 404 may come from a gateway and says nothing about the health.
         """
@@ -218,17 +224,17 @@ class OriginLink(Collector):
         self._report()
 
     def note_outage(self, reason: str) -> None:
-        """Record that a request could not be sent, or that its sender has given up waiting."""
+        """Mark the origin as unreachable, because a request could not be sent or its sender has given up waiting."""
         self.outage = self.outage or reason
         self._report()
 
     def note_probes_denied(self) -> None:
-        """Record that the origin has refused all probes. That is trouble only if it has refused a real request, too."""
+        """Mark the origin as unusable after it has refused all probes, if it has also refused a real request."""
         self._refusal = self._refusal or self._denial
         self._report()
 
     def note_writes(self, error: OriginError | None) -> None:
-        """Record why the origin takes no writes at all, or with None that it takes them."""
+        """Record the error with which the origin rejects all writes, or that it accepts them if `error` is None."""
         self.is_write_denied &= error is not None
         self.write_failure = None if error is None else f"it takes no writes: {_reason(error)}"
         self._report()
@@ -275,7 +281,10 @@ def link_metrics(links: Sequence[OriginLink]) -> Iterator[Metric]:
 
 
 def bursts(piece: bytes, bytes_per_s: int) -> list[bytes]:
-    """Split a piece so that capped transfers take turns in small steps. An origin closes a connection that idles."""
+    """Split bytes into pieces that each take BURST_S at this rate. A rate of 0 leaves them in one piece.
+
+    Capped transfers thus alternate in small steps, because an origin closes a connection that is idle.
+    """
     step_bytes = int(bytes_per_s * BURST_S)
     return [piece[at : at + step_bytes] for at in range(0, len(piece), step_bytes)] if step_bytes else [piece]
 

@@ -29,9 +29,9 @@ _OTHER_ETAG: Final = '"00000000000000000000000000000000"'
 
 
 async def region_of(client: OriginClient) -> str:
-    """The region that the origin names for its bucket, or else the configured one.
+    """Ask an origin for the region of its bucket. Return the configured region if the origin names none.
 
-    Raises InvalidArgument, OriginUnavailable.
+    Raises InvalidArgument if the endpoint has no valid host, and OriginUnavailable if it does not respond.
     """
     check_host(client.origin.location)
     try:
@@ -58,9 +58,14 @@ async def write_denial(client: OriginClient) -> OriginError | None:
 
 
 async def probe(client: OriginClient, token: str) -> Origin:
-    """The client's origin with what it was found to support. `token` must be unique.
+    """Test an origin with temporary objects, and return its record with the results filled in.
 
-    Raises what `OriginClient.open` does if the origin cannot be listed or, unless it is read-only, written.
+    The test shows which conditions the origin ignores, whether it treats keys as paths, and whether its ETags are MD5s.
+    It also sets a missing `exclusive_since_ms`. A read-only origin is only listed. `token` names the temporary objects,
+    and must be unique.
+
+    Raises:
+        OriginError: The origin cannot be listed or, unless it is read-only, written.
     """
     origin = client.origin
     try:
@@ -98,7 +103,10 @@ class _Trial:
         self.etag = (await self._call(_put(self.key, _BODY))).etag
 
     async def modified_at_ms(self) -> int:
-        """The object's Last-Modified, or else now. It has whole seconds, so this waits for the next one."""
+        """Return the Last-Modified of the test object, or the local time if the origin reports none.
+
+        Last-Modified has whole seconds, so this waits for a second to give later writes a later time.
+        """
         response, _ = await self._client.call(OriginRequest("HEAD", self.key))
         await self._client.clock.sleep(1)
         with suppress(ValueError, OverflowError):

@@ -29,9 +29,10 @@ _ROOT: Final = re.compile(rb"<(\w+)")
 
 
 class OriginRequest(msgspec.Struct, frozen=True):
-    """A request for our `key`, which lacks the origin's prefix, or for the bucket if that is None.
+    """An S3 request to an origin, before it is addressed and signed.
 
-    Names of `headers` are in lower case. A streamed `body` needs content-length among them.
+    `key` is the object's key without the origin's prefix, or None for a request to the bucket. The names of `headers`
+    are in lower case. A streamed `body` needs content-length among them.
     """
 
     method: str
@@ -42,7 +43,7 @@ class OriginRequest(msgspec.Struct, frozen=True):
     operation: str = ""
     """The S3 operation, such as PutObject, if the cluster sends the request for its own purposes."""
     digests: Callable[[], Mapping[str, str]] | None = None
-    """Once the body has been sent, returns its digests as the headers content-md5 and x-amz-checksum-* have them."""
+    """A function that returns the digests of the sent body, as the headers content-md5 and x-amz-checksum-*."""
 
     @property
     def is_relayed(self) -> bool:
@@ -51,22 +52,22 @@ class OriginRequest(msgspec.Struct, frozen=True):
 
     @property
     def is_read(self) -> bool:
-        """Whether it has no effect, and so may be repeated."""
+        """Whether the request is a GET or a HEAD, which has no effect and so may be repeated."""
         return self.method in ("GET", "HEAD")
 
     @property
     def reads_object(self) -> bool:
-        """Whether it is a GetObject or a HeadObject."""
+        """Whether the request is a GetObject or a HeadObject."""
         return self.is_read and self.key is not None and self.query.keys() <= {"versionId", "partNumber"}
 
     @property
     def creates_etag(self) -> bool:
-        """Whether it writes an object or a part, so that only a response with an ETag confirms it."""
+        """Whether the request writes an object or a part, so that only a response with an ETag confirms it."""
         return self.method in ("PUT", "POST") and self.key is not None and (not self.query or "uploadId" in self.query)
 
 
 def signed(request: OriginRequest, origin: Origin, key: AccessKey | None, now_ms: int) -> HttpRequest:
-    """The request as it is sent: with Signature Version 4, unless there is no key."""
+    """Return the HTTP request to send to an origin, signed with Signature Version 4 unless `key` is None."""
     location = origin.location
     url = _bucket_url(location) + ("/" if request.key is None else "/" + quote(location.prefix + request.key))
     if request.query:
@@ -102,7 +103,7 @@ def required_headers(request: OriginRequest, location: Location) -> dict[str, st
 
 
 def check_host(location: Location) -> None:
-    """Raises InvalidArgument unless the endpoint, with the bucket if it is addressed so, is a name or an address."""
+    """Raise InvalidArgument unless the URL of a location's bucket has a valid host name or IP address."""
     url = _bucket_url(location)
     with suppress(ValueError):
         if ".[" not in url and (urlsplit(url).hostname or "").encode("idna"):
@@ -111,12 +112,15 @@ def check_host(location: Location) -> None:
 
 
 def content_md5(body: bytes) -> dict[str, str]:
-    """The header that S3 requires for most documents, and for all bodies in a bucket with object lock."""
+    """Return a body's Content-MD5 header. S3 requires it for most documents, and for all bodies with object lock."""
     return {"content-md5": b64encode(hashlib.md5(body, usedforsecurity=False).digest()).decode()}
 
 
 def parse(document: bytes) -> Element:
-    """A document of the origin, without namespaces. Raises OriginUnavailable."""
+    """Parse an origin's XML document, and return its root element with the namespaces removed from all tags.
+
+    Raises OriginUnavailable if the document is invalid, or is nested more deeply than any of S3.
+    """
     try:
         root = fromstring(document.strip())
     except (ParseError, ValueError, LookupError) as error:
@@ -129,12 +133,12 @@ def parse(document: bytes) -> Element:
 
 
 def root_of(document: bytes) -> str:
-    """The name of the first element; "" if there is none."""
+    """Return the name of the first element of an XML document, or "" if there is none."""
     return found[1].decode() if (found := _ROOT.search(document)) else ""
 
 
 def text_of(name: str, document: bytes) -> str:
-    """The text of the first element with this name, in a document that may be cut short or no XML at all; or ""."""
+    """Return the text of the first XML element with this name, or "". The document may be truncated or invalid."""
     found = re.search(f"<{name}>([^<]{{1,2000}})</".encode(), document)
     return unescape(found[1].decode(errors="replace")) if found else ""
 
@@ -149,7 +153,10 @@ def _bucket_url(location: Location) -> str:
 
 
 def _authorization(method: str, url: str, headers: Mapping[str, str], key: AccessKey, region: str) -> str:
-    """By botocore's steps, as its `add_auth` would read the machine's clock."""
+    """Return the Authorization header for Signature Version 4, at the time in the header x-amz-date.
+
+    botocore's steps are called one by one, because its `add_auth` would read the machine's clock.
+    """
     from botocore.auth import S3SigV4Auth  # lazy import: it is slow, and a node may have no origin
     from botocore.awsrequest import AWSRequest
     from botocore.credentials import Credentials

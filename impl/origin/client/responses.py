@@ -44,12 +44,12 @@ from impl.origin.validation import is_etag
 from impl.protocol.lineage import is_md5
 
 DOCUMENT_BYTES_MAX: Final = 8 * 1024 * 1024
-"""More than a page of a list with the longest keys."""
+"""The maximum size of a response body that is not streamed. It exceeds a page of a list with the longest keys."""
 OBJECT_BYTES_MAX: Final = 2**60
 PROGRESS_BYTES: Final = 16 * 1024
 READ_PROGRESS_S: Final = 60.0
 WRITE_PROGRESS_S: Final = 1800.0
-"""How long each PROGRESS_BYTES of a response may take. During a long copy, S3 sends only a space now and then."""
+"""The maximum time for each PROGRESS_BYTES of a write's response. During a long copy, S3 sends only a few spaces."""
 BY_CODE: Final[Mapping[str, type[OriginError]]] = {
     # nothing was done, and a retry may succeed
     "SlowDown": OriginThrottled,
@@ -101,12 +101,12 @@ BY_STATUS: Final[Mapping[int, type[OriginError]]] = {
     429: OriginThrottled,
     501: OriginRefused,
 }
-"""For responses without a code, such as those to HEAD, and for codes missing from the table."""
+"""The error for each HTTP status, used if a response has no error code (as for HEAD) or one that BY_CODE lacks."""
 _CUSTOMER_KEY: Final = SSE + "-customer-key"
 _SUCCESSES: Final = (200, 201, 202, 204, 206)
 _LATE_STATUSES: Final = {"PreconditionFailed": 412, "ConditionalRequestConflict": 409, "InvalidPart": 400}
 _CODES: Final = {403: "AccessDenied", 404: "NoSuchKey", 412: "PreconditionFailed", 416: "InvalidRange"}
-"""For responses without a body."""
+"""The error code that is assumed for each HTTP status if the response has no body."""
 _OF_ERRORS: Final = (
     "x-amz-delete-marker",
     "x-amz-version-id",
@@ -118,7 +118,10 @@ _OF_ERRORS: Final = (
 
 
 class OriginResponse:
-    """A response whose headers have arrived; their names are in lower case. `bytes_per_s` caps its body, unless 0."""
+    """An origin's response whose headers have arrived, and whose body may still have to be read.
+
+    The names of `headers` are in lower case. `bytes_per_s` limits the rate at which the body is read; 0 is unlimited.
+    """
 
     def __init__(self, request: OriginRequest, response: HttpResponse, link: OriginLink, bytes_per_s: int) -> None:
         self._link = link
@@ -137,7 +140,10 @@ class OriginResponse:
         return self.headers.get("etag", "").strip('"')
 
     def extent(self) -> tuple[range, int]:
-        """The bytes of the object that the response has, and the object's size. Raises OriginUnavailable."""
+        """Return the range of the object's bytes that this response covers, and the size of the whole object.
+
+        If the headers state no valid size, closes the response and raises OriginUnavailable.
+        """
         with suppress(KeyError, ValueError):
             if self.status != 206:
                 span = range(size_bytes := int(self.headers["content-length"]))
@@ -183,7 +189,10 @@ class OriginResponse:
         return bytes(body)
 
     async def _read_piece(self) -> bytes:
-        """Return the next bytes. The transport limits a silence; this limits a body that arrives a byte at a time."""
+        """Return the next bytes of the body, or raise TransportError if the body is arriving too slowly.
+
+        The transport detects only a complete silence, and not a body that arrives a byte at a time.
+        """
         if self._waited_s > (READ_PROGRESS_S if self._request.is_read else WRITE_PROGRESS_S):
             raise TransportError(f"it has sent {self._progress_bytes} bytes in {self._waited_s:.0f} s", was_sent=True)
         began_s = asyncio.get_running_loop().time()
@@ -250,7 +259,10 @@ def not_from_s3(request: OriginRequest) -> OriginUnavailable:
 
 
 def failure_of(request: OriginRequest, text: str, detail: str = "", *, was_sent: bool = True) -> OriginUnavailable:
-    """Return the error for a request without a usable response. Clients may see `text`, but not the `detail`."""
+    """Return the error for a request without a usable response. Clients may see `text`, but not `detail`.
+
+    The error is OriginOutcomeUnknown for a write that was sent, and otherwise a plain OriginUnavailable.
+    """
     reply = OriginReply(message=detail or text, is_relayed=request.is_relayed)
     return _unavailable(request, text, reply, was_sent=was_sent)
 

@@ -20,12 +20,12 @@ class HttpRequest(msgspec.Struct, frozen=True):
 
     @property
     def silence_s(self) -> float:
-        """How long the origin may neither take nor send a byte."""
+        """The maximum time for which the origin may neither accept nor send a byte."""
         return 2 * self.read_timeout_s
 
     @property
     def response_timeout_s(self) -> float:
-        """How long the origin may take to begin its response, once it has the request."""
+        """The maximum time that the origin may take to begin its response, once it has the request."""
         return self.read_timeout_s if self.method in ("GET", "HEAD") else self.silence_s
 
 
@@ -36,16 +36,16 @@ class HttpResponse(Protocol):
     def status(self) -> int: ...
     @property
     def headers(self) -> Mapping[str, str]:
-        """With names in lower case, and one character for each byte."""
+        """The response's headers, with names in lower case and values decoded as Latin-1."""
 
     async def read(self) -> bytes:
-        """The next bytes; b"" at the end. Raises TransportError."""
+        """Return the next bytes of the body, or b"" at its end. Raises TransportError if the connection fails."""
 
     def close(self) -> None: ...
 
 
 class TransportError(Exception):
-    """There is no complete response. Unless the request `was_sent`, it has certainly had no effect."""
+    """A request got no complete response. If `was_sent` is false, the request has certainly had no effect."""
 
     def __init__(self, text: str, *, was_sent: bool) -> None:
         super().__init__(text)
@@ -53,12 +53,22 @@ class TransportError(Exception):
 
 
 class Transport(Protocol):
-    """Sends each request at most once: a hidden retry of a conditional write would report 412 for its own effect."""
+    """The HTTP client through which a node reaches S3 origins.
+
+    An implementation must send each request at most once. A hidden retry of a conditional write would fail with 412
+    because of the effect of its own first attempt.
+    """
 
     async def send(self, request: HttpRequest) -> HttpResponse:
-        """Returns once the headers have arrived. Raises TransportError, also if reading the request's body fails."""
+        """Send a request, and return its response once the headers have arrived. The caller must close it.
+
+        Raises TransportError if there is no response, or if reading the request's own body fails.
+        """
 
     async def default_key(self) -> AccessKey | None:
-        """The credentials that any AWS client would use on this machine now. Raises TransportError."""
+        """Return the credentials that any AWS client would now use on this machine, or None if there are none.
+
+        Raises TransportError if their provider fails.
+        """
 
     async def close(self) -> None: ...

@@ -1,7 +1,7 @@
-"""The plain files that hold the large items of `cache_file.py`, each named by the id of its row. Blocking.
+"""The plain files that hold the cache's large items, each named by the id of its row in `file.py`. All calls block.
 
-Nothing here is synced. After a power cut a file may be missing, torn, or that of an earlier row with the same id; the
-checksums in the row reveal all of these.
+Nothing here is synced. After a power cut, a file may be missing or torn, or may belong to an earlier row with the same
+id. The checksums in the row reveal all of these cases.
 """
 
 from collections.abc import Iterator
@@ -14,14 +14,14 @@ import xxhash
 from impl.base.environment import Disk
 
 CHUNK_BYTES: Final = 64 * 1024
-"""Each chunk has a checksum, so that a small read need not verify a whole file."""
+"""The number of bytes that each checksum covers, so that a small read need not verify a whole file."""
 CHECKSUM_BYTES: Final = 8
 DIRECTORIES: Final = 64
 DISK_BLOCK_BYTES: Final = 4096
 
 
 class ExtentFiles:
-    """The files below one directory. Methods raise OSError unless they say otherwise."""
+    """The files that hold the cache's large items below one directory. Methods other than `read` raise OSError."""
 
     def __init__(self, directory: Path, disk: Disk) -> None:
         self._directories = [directory / f"{number:02}" for number in range(DIRECTORIES)]
@@ -32,7 +32,10 @@ class ExtentFiles:
         self._disk.write(self._path(item), content)
 
     def read(self, item: int, span: range, checksums: bytes) -> bytes | None:
-        """These bytes of a file with these `checksums_of`; None if they are unreadable or corrupt."""
+        """Return a range of bytes from an item's file, or None if they are unreadable or corrupt.
+
+        `checksums` is the result of `checksums_of` for the file's whole content.
+        """
         first, end = span.start // CHUNK_BYTES, -(-span.stop // CHUNK_BYTES)
         offset = first * CHUNK_BYTES
         try:
@@ -48,7 +51,7 @@ class ExtentFiles:
             self._disk.remove(self._path(item))
 
     def items(self) -> Iterator[int]:
-        """The items that have a file. Directories are listed one at a time, as they are reached."""
+        """Yield the id of each item that has a file. Each directory is listed only when the iteration reaches it."""
         for directory in self._directories:
             yield from (int(name) for name in self._disk.names(directory) if name.isdecimal())
 
@@ -57,11 +60,11 @@ class ExtentFiles:
 
 
 def checksums_of(content: bytes) -> bytes:
-    """The checksums of all chunks, joined."""
+    """Return the concatenated 8-byte checksums of each CHUNK_BYTES of the content."""
     view = memoryview(content)
     return b"".join([xxhash.xxh3_64_digest(view[at : at + CHUNK_BYTES]) for at in range(0, len(view), CHUNK_BYTES)])
 
 
 def disk_bytes(content: bytes) -> int:
-    """The space that its file takes."""
+    """Return the disk space that a file with this content takes, which is its size rounded up to whole blocks."""
     return len(content) + -len(content) % DISK_BLOCK_BYTES

@@ -1,13 +1,13 @@
-"""The SQLite file that indexes a node's clean data, and its eviction. Blocking; for one thread only.
+"""The SQLite file that indexes a node's cache, and its eviction. All calls block, and must come from one thread.
 
-An item is a cache entry, or an extent: consecutive bytes of a body that arrived together. A small item is in its row. A
-large one is in a file (`cache_extents.py`), and its row has the checksums. That file is written after its row is
-committed, and removed before the row's deletion is, so a kill leaves no file that the limit misses. A power cut may;
-the first changes after each start sweep those away.
+An *item* is a cache entry, or an *extent*: consecutive bytes of a body that arrived together. A small item is stored in
+its row. A large item is stored in a file (`extents.py`), and its row has the checksums. That file is written after its
+row is committed, and removed before the row's deletion is committed, so a killed process leaves no file that the limit
+does not count. A power cut may leave such files, and the first changes after each start sweep them away.
 
 Eviction is S3-FIFO (Yang et al., "FIFO queues are all you need for cache eviction", SOSP 2023). New items enter a small
-queue, and most leave the cache from there, so a scan does not displace the main queue. Those that are used again, or
-that come back while a ghost queue remembers them, enter the main one. Reading a part of an item counts as that
+queue, and most leave the cache from there, so a scan does not displace the main queue. Items enter the main queue if
+they are used again, or if they come back while a ghost queue remembers them. Reading a part of an item counts as that
 fraction of a use. So a scan by small ranges is one use, and a page in occasional use does not keep a whole extent. The
 queues are an index, so eviction reads no more than it needs. The limit includes all of SQLite's overhead.
 """
@@ -26,18 +26,18 @@ from impl.origin.disk.extents import ExtentFiles, checksums_of, disk_bytes
 
 FILE_PAGE_BYTES: Final = 8192
 LOG_BYTES: Final = 8 * 1024 * 1024
-"""The size at which SQLite's log is copied back. One transaction may exceed it."""
+"""The size at which SQLite's write-ahead log is checkpointed. A single transaction may exceed it."""
 SPARE_BYTES_MAX: Final = 8 * 1024 * 1024
-"""By how much SQLite's free pages may exceed the limit."""
+"""The amount by which SQLite's free pages may take the cache above its limit before the file is vacuumed."""
 SMALL_SHARE: Final = 0.1
 PROMOTION_HITS: Final = 2
 HITS_MAX: Final = 3
 ROW_BYTES: Final = 128
-"""An estimate of what an item needs besides its key and value."""
+"""The estimated space that an item takes in addition to its key and value."""
 STEP_FILES_MAX: Final = 128
-"""The most files that one step of a sweep or a drop removes. Reads wait meanwhile."""
+"""The maximum number of files that one step of a sweep or a drop removes. Reads wait during a step."""
 _ABOVE: Final = b"\xff"
-"""Sorts after all UTF-8."""
+"""A byte that sorts after all UTF-8 text."""
 _SCHEMA: Final = """
 create table if not exists items(
     id integer primary key, origin text, key blob, version text, start integer, length integer,
@@ -70,12 +70,18 @@ _OF_BODY: Final = "origin = ?1 and key = ?2 and version = ?3"
 _NAMED: Final = f"{_OF_BODY} and start = ?4"
 _OVERLAPPING: Final = f"""{_OF_BODY} and start < ?5 and start + length > ?4
     and start >= (select coalesce(max(start), ?4) from items where {_OF_BODY} and start <= ?4)"""
-"""The items with bytes from a name's `start` up to a fifth parameter. Items never overlap each other."""
+"""The SQL condition for the items that overlap the bytes from a name's `start` up to a fifth parameter.
+
+It relies on the fact that items never overlap each other.
+"""
 _BELOW: Final = "origin = ? and key >= ? and key < ?"
 
 
 class Name(NamedTuple):
-    """Names the bytes from `start` on of a version of a key, in UTF-8, at an origin. The defaults name its entry."""
+    """The address of cached data: an origin's id, a key in UTF-8, a version of its body, and a byte offset.
+
+    The defaults of `version` and `start` address the key's cache entry, which holds its metadata.
+    """
 
     origin: str
     key: bytes
@@ -83,12 +89,12 @@ class Name(NamedTuple):
     start: int = -1
 
     def at(self, start: int) -> "Name":
-        """Another offset in the same body."""
+        """Return the name of another byte offset in the same body."""
         return Name(self.origin, self.key, self.version, start)
 
 
 class Usage(msgspec.Struct, frozen=True):
-    """What a node has cached of one origin."""
+    """The bytes that a node has cached of one origin, and how many of them are pinned."""
 
     cached_bytes: int = 0
     pinned_bytes: int = 0
@@ -101,9 +107,10 @@ class _Queue(IntEnum):
 
 
 class CacheFile:
-    """The open file. Extents of more than `row_bytes_max` go to `files`.
+    """The open SQLite database that stores a node's cache entries and extents (ranges of bodies), and evicts them.
 
-    Every method may raise apsw.Error or OSError, after which the file must be deleted.
+    Extents of more than `row_bytes_max` are stored in `files`. Every method blocks and may raise apsw.Error or OSError,
+    after which the caller must delete the database.
     """
 
     def __init__(self, connection: apsw.Connection, files: ExtentFiles, row_bytes_max: int) -> None:
@@ -131,18 +138,18 @@ class CacheFile:
         self.evicted_bytes = 0
         self.is_swept = False
         self.trouble: str | None = None
-        """Why the last extent could not be written."""
+        """The reason why the last extent could not be written to its file, or None."""
         self.used_bytes = self.spare_bytes = 0
-        """The space of all items, and that of SQLite's free pages."""
+        """The disk space that all items take (`used_bytes`), and that of SQLite's free pages (`spare_bytes`)."""
         self._measure()
 
     def usage(self, origin: str) -> Usage:
-        """What is cached of an origin."""
+        """Return the cached and the pinned bytes of the origin with this id."""
         sizes = dict(self._execute("select queue, size from totals where origin = ?", (origin,)))
         return Usage(sum(sizes.values()), sizes.get(_Queue.PINNED, 0))
 
     def get(self, names: Iterable[Name]) -> dict[Name, bytes]:
-        """The values of those entries that are here and match their checksums."""
+        """Return the values of cache entries by name, leaving out those that are missing or fail their checksum."""
         found = {}
         for name in names:
             row = self._value(f"select checksum, value from items join contents using(id) where {_NAMED}", *name)
@@ -151,7 +158,10 @@ class CacheFile:
         return found
 
     def read(self, name: Name, stop: int) -> dict[Name, bytes]:
-        """The pieces that are here of the bytes from `name` up to `stop`. Corrupt extents are deleted."""
+        """Return the cached pieces of a body from the offset `name.start` up to `stop` (exclusive).
+
+        Each piece is keyed by the name of its first byte, and there may be gaps. Corrupt extents are deleted.
+        """
         pieces = {}
         query = "select id, start, length, file_size, checksum, value from items join contents using(id)"
         rows: list[Any] = self._execute(f"{query} where {_OVERLAPPING}", (*name, stop)).fetchall()
@@ -168,9 +178,13 @@ class CacheFile:
     def change(
         self, values: Mapping[Name, bytes | None], hit_bytes: Mapping[Name, int], limit_bytes: int, is_durable: bool
     ) -> list[Name]:
-        """Record hits, store these values or for None delete the item, and evict. Returns what was evicted.
+        """Record hits, store or delete items, and evict down to `limit_bytes`. Return the evicted names.
 
-        An entry replaces the earlier one. Bodies never change, so of an extent only the missing bytes are stored.
+        Args:
+            values: The new value of each item, or None to delete it. An entry replaces the earlier one. Bodies never
+                change, so only the missing bytes of an extent are stored.
+            hit_bytes: The number of bytes that were read at each name since the last change.
+            is_durable: Whether to sync the transaction, so that it survives a power cut.
         """
         self._sweep()
         if is_durable:
@@ -197,9 +211,13 @@ class CacheFile:
         return evicted
 
     def drop(self, origin: str, prefix: bytes, start: bytes, with_pages: bool, limit: int) -> tuple[int, bytes | None]:
-        """Delete up to `limit` entries, or unpinned items of both kinds, with a prefix and a key from `start` on.
+        """Delete up to `limit` items of an origin whose keys have `prefix`, beginning at the key `start`.
 
-        Returns their bytes, and the next `start` if there may be more.
+        If `with_pages` is true, all unpinned entries and extents are deleted. Otherwise only entries are, even if they
+        are pinned.
+
+        Returns:
+            The bytes freed, and the `start` for the next call, which is None if nothing is left.
         """
         wanted = f"queue != {_Queue.PINNED:d}" if with_pages else "start < 0"
         chosen = f"select id from items where {_BELOW} and {wanted} order by key limit ?"
@@ -207,7 +225,7 @@ class CacheFile:
         return sum(size for _, size in rows), max(rows)[0] if len(rows) == limit else None
 
     def pin(self, origin: str, prefixes: tuple[bytes, ...]) -> None:
-        """Replace the prefixes of an origin's keys that are evicted only if nothing else is left."""
+        """Replace an origin's pinned key prefixes. Pinned items are evicted only if nothing else is left."""
         if prefixes == (before := self._pins.get(origin, ())):
             return
         with self._connection:
@@ -218,7 +236,7 @@ class CacheFile:
         self._pins[origin] = prefixes
 
     def _put(self, name: Name, value: bytes | None) -> Iterator[tuple[int, bytes]]:
-        """Change the rows. Yields the items whose files are to be written, with their contents."""
+        """Store or delete the rows for one value, and yield (item id, content) for each file still to be written."""
         if value is None:
             self._delete(_NAMED, *name)
         elif name.start < 0:
@@ -312,20 +330,20 @@ class CacheFile:
         return _Queue.MAIN if main_bytes else _Queue.PINNED if pinned_bytes else None
 
     def _remember(self, name: Name) -> None:
-        """Add a ghost, and keep as many of them as there are items."""
+        """Add an evicted name to the ghost queue, and trim that queue to the number of cached items."""
         position = self._value("replace into ghosts values(null, ?) returning position", _checksum(name))
         self._execute("delete from ghosts where position <= ? - (select sum(items) from totals)", (position,))
 
     def _value(self, query: str, *bindings: int | str | bytes) -> Any:
-        """The only row of a query, or its only column; None if there is no row."""
+        """Return the only row of a query, or its value if it has one column. Return None if there is no row."""
         return self._execute(query, bindings).get
 
 
 def files_of(database: Path) -> Sequence[Path]:
-    """A database and its logs."""
+    """Return the paths of a SQLite database, its write-ahead log and its rollback journal."""
     return [Path(f"{database}{end}") for end in ("", "-wal", "-journal")]
 
 
 def _checksum(name: Name, value: bytes = b"") -> int:
-    """63 bits, which also cover the name: a damaged index must not lead to another item's bytes."""
+    """Return a 63-bit checksum of a name and a value, so that a damaged index cannot yield another item's bytes."""
     return xxhash.xxh3_64_intdigest(value, xxhash.xxh3_64_intdigest(msgspec.msgpack.encode(name))) >> 1

@@ -1,7 +1,7 @@
-"""A node's clean pages and cache entries, for the event loop: recent ones in memory, all in `cache_file.py`.
+"""The asynchronous store for a node's cached pages and entries. Recent ones are in memory, and all are in `file.py`.
 
-Operations take effect in the order of their calls, and never fail. Anything may be lost at any time, as the origin has
-it; but a replaced value never comes back while the process runs. So after any error, the file is deleted.
+Operations take effect in the order of their calls, and never fail. Any item may be lost at any time, because the origin
+has it. But a replaced value must never come back while the process runs, so the file is deleted after any error.
 """
 
 import asyncio
@@ -23,20 +23,25 @@ from impl.origin.disk.extents import ExtentFiles
 from impl.origin.disk.file import STEP_FILES_MAX, CacheFile, Name, Usage, files_of
 
 UNRECORDED_HITS_MAX: Final = 4096
-"""Hits are written with the next change, or once this many items have some."""
+"""The number of items with unrecorded hits at which the hits are written without waiting for the next change."""
 PUTS_BEHIND_MAX: Final = 8
 ITEM_MEMORY_BYTES: Final = 400
 SHRINK_BYTES: Final = 16 * 1024 * 1024
-"""How much one change frees beyond its own size, if the limit has fallen or the disk is nearly full."""
+"""The maximum amount by which one change shrinks the cache, if the limit has fallen or the disk is nearly full."""
 
 T = TypeVar("T")
 log = structlog.get_logger(__name__)
 
 
 class CacheStore:
-    """The file is opened at its first use. `reserved_bytes` of the limit are left to data that is kept elsewhere.
+    """A node's size-limited store for cached pages and entries, on disk and for recent items also in memory.
 
-    `free_bytes` blocks, and says how much more of its disk the cache may take; if negative, what it must give back.
+    Reads and writes take effect in the order of their calls and never fail, but any item may be lost at any time. The
+    file is opened at its first use. The attribute `reserved_bytes` is the part of the limit that is left to data stored
+    elsewhere.
+
+    `free_bytes` is a blocking function that returns how much more of its disk the cache may take. A negative result is
+    the amount that the cache must give back.
     """
 
     def __init__(
@@ -47,7 +52,7 @@ class CacheStore:
         self.used_bytes = 0
         self.evicted_bytes = 0
         self.trouble: str | None = None
-        """Why the last operation on the file failed."""
+        """The reason why the last operation on the file failed, or None."""
         self.has_outdated_file = False
         """Whether a file that has missed changes could not be deleted, so that the next process may read it."""
         self._path = file
@@ -66,7 +71,10 @@ class CacheStore:
         self._hit_bytes: Counter[Name] = Counter()
 
     async def get(self, names: Sequence[Name], *, is_hit: bool = True) -> dict[Name, bytes]:
-        """The values of those entries that are here. With `is_hit`, eviction counts this as a use of them."""
+        """Return the values of cache entries by name, leaving out those that are not cached.
+
+        If `is_hit` is true, eviction counts the read as a use of the entries.
+        """
         if len(names) == 1:
             found = await self._get_one(names[0], lambda file: file.get(names))
         else:
@@ -77,7 +85,11 @@ class CacheStore:
         return found
 
     async def read(self, name: Name, stop: int, *, is_hit: bool = True) -> dict[Name, bytes]:
-        """The same for the whole pages from `name` up to the offset `stop`. A piece that it returns may be several."""
+        """Return the cached pages of a body from the offset `name.start` up to `stop` (exclusive).
+
+        The range must consist of whole pages. Each returned piece is keyed by the name of its first byte, and may span
+        several pages. If `is_hit` is true, eviction counts the read as a use of the pages.
+        """
         read = partial(CacheFile.read, name=name, stop=stop)
         if stop - name.start <= self._advanced.cache_page_bytes:
             found = await self._get_one(name, read)
@@ -88,9 +100,10 @@ class CacheStore:
         return found
 
     def put(self, values: Mapping[Name, bytes | None], *, is_durable: bool = False) -> Awaitable[object]:
-        """Store these entries or runs of whole pages, or for None delete the item, and evict.
+        """Store entries or runs of whole pages, and evict as needed. A value of None deletes its item.
 
-        Later calls see it at once. It survives the process once the result is awaited; a power cut if `is_durable`.
+        Later calls see the change at once. Once the result has been awaited, the change survives the end of the
+        process, and also a power cut if `is_durable` is true.
         """
         self._forget(list(values))
         for name, value in values.items():
@@ -112,13 +125,20 @@ class CacheStore:
         return changed
 
     async def put_behind(self, values: Mapping[Name, bytes | None], *, is_durable: bool = False) -> None:
-        """The same for a client's request, which waits for the disk only if `is_durable`, or if that is behind."""
+        """Store or delete items as `put` does, but normally without making a client's request wait for the disk.
+
+        The call waits only if `is_durable` is true, or if more than PUTS_BEHIND_MAX changes are queued.
+        """
         stored = self.put(values, is_durable=is_durable)
         if is_durable or self._puts > PUTS_BEHIND_MAX:
             await stored
 
     async def drop(self, origin: str, prefix: str, *, with_pages: bool) -> int:
-        """Delete the entries below a prefix or, `with_pages`, all that is not pinned there. Returns the bytes."""
+        """Durably delete an origin's cached items below a key prefix, and return the bytes freed.
+
+        If `with_pages` is true, all unpinned entries and pages are deleted. Otherwise only entries are, even if they
+        are pinned.
+        """
         start: bytes | None = prefix.encode()
         dropped_bytes, limit = 0, min(self._advanced.job_page_rows, STEP_FILES_MAX)
         nothing: tuple[int, bytes | None] = (0, None)
@@ -131,17 +151,17 @@ class CacheStore:
         return dropped_bytes
 
     def pin(self, origin: str, prefixes: Sequence[str]) -> None:
-        """Replace the pinned prefixes of an origin."""
+        """Replace an origin's pinned key prefixes. Pinned items are evicted only if nothing else is left."""
         if (encoded := tuple(prefix.encode() for prefix in prefixes)) != self._pins.get(origin):
             self._pins = self._pins | {origin: encoded}  # a new one, as the thread may be reading the old
             self._run(lambda file: file.pin(origin, encoded), None)
 
     async def usage(self, origin: str) -> Usage:
-        """What is cached of an origin."""
+        """Return the cached and the pinned bytes of the origin with this id."""
         return await self._run(lambda file: file.usage(origin), Usage())
 
     async def move_to(self, directory: Path, disk: Disk) -> None:
-        """Go on in another directory, with an empty cache. The old one is deleted, unless its disk has failed."""
+        """Continue with an empty cache in another directory. Delete the old cache, unless its disk has failed."""
         file = directory / self._path.name
 
         def move() -> None:
@@ -157,14 +177,14 @@ class CacheStore:
             await asyncio.get_running_loop().run_in_executor(self._thread, move)
 
     async def close(self) -> None:
-        """Finish all operations, and close the file. Later ones find nothing."""
+        """Finish all queued operations, and close the file. Later operations find nothing on disk."""
         self._is_closed = True
         if self._is_used:
             await asyncio.get_running_loop().run_in_executor(self._thread, self._close_file)
         self._thread.shutdown(wait=False)
 
     def abandon(self) -> None:
-        """Close the file without writing, as a kill does; for a simulator."""
+        """Close the file without writing anything, to simulate a killed process."""
         self._is_closed = True
         if self._connection is not None:
             self._connection.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1)
@@ -210,7 +230,10 @@ class CacheStore:
                 self._recent_bytes -= _memory_bytes(name, self._recent.pop(name))
 
     def _run(self, operation: Callable[[CacheFile], T], if_lost: T) -> asyncio.Future[T]:
-        """Queue an operation. It runs even if the caller is cancelled, as it may be an invalidation."""
+        """Queue an operation on the file, and return a future of its result, or of `if_lost` if the file fails.
+
+        The operation runs even if the caller is cancelled, because it may be an invalidation.
+        """
         loop, self._is_used = asyncio.get_running_loop(), True
         if self._is_closed:
             (ended := loop.create_future()).set_result(if_lost)

@@ -24,7 +24,7 @@ ATTEMPTS_MAX: Final = 10
 
 
 class Assigner:
-    """Assigns heads to origins. Any node may do so at any time."""
+    """The component that sets `Head.origin`, and so queues a head for shipping. Any node may use it at any time."""
 
     def __init__(
         self,
@@ -43,10 +43,18 @@ class Assigner:
         self._fetcher = fetcher
 
     async def assign(self, path: str, *, on_demand: bool = False, follows: str = "") -> None:
-        """Bring a path's head in line with its route; `on_demand`, even in the mode `none`.
+        """Give a path's head the origin to which the path now belongs, which queues it for shipping there.
 
-        In that mode, a version `follows` the origin of its object.
-        An imported head stays: `Node.restore` moves it. Raises what reading the body and writing the head do.
+        An imported head whose body only its origin has is left alone; `Restorer.restore` moves it.
+
+        Args:
+            on_demand: Whether to assign the origin even in the mode `none`, which otherwise ships nothing.
+            follows: For a version's register, the origin id of its object, or "". In the mode `none`, a version is
+                shipped if its object is.
+
+        Raises:
+            Overloaded: The path keeps changing.
+            AmberioError: Reading the body or writing the head has failed.
         """
         for _ in range(ATTEMPTS_MAX):
             head = await self._reader.head(path)  # before the route, which then is not older than the head's origin
@@ -61,9 +69,10 @@ class Assigner:
         raise Overloaded(f"{path!r} is changing too often; slow down")
 
     async def flush(self, path: str, change: Write, confirm: Callable[[], Awaitable[None]] | None) -> Result:
-        """Make a change of a version's register, and queue it. `change.terms.origin` is that of its object's head.
+        """Apply a change to a version's register, queue the register for its origin, and return the result.
 
-        Raises what `assign` does.
+        `change.terms.origin` must be the origin of the object's head. `confirm` is passed to `Coordinator.run`. Raises
+        the errors of `assign`.
         """
         may_be_evicted = (
             change.terms.origin and isinstance(change, Put) and change.parts and version_id_of(path) == NULL_VERSION
@@ -76,9 +85,10 @@ class Assigner:
         return result
 
     async def detached(self, path: str, change: Write) -> Write:
-        """The change, so that it is not shipped to an origin that is being detached. Raises NoQuorum.
+        """Return the change, adjusted so that its head does not inherit an origin that is being detached.
 
-        An amended head may still need the body there, and the successor of an imported one inherits no origin.
+        An amend is returned unchanged, because its head may still need the body at that origin. So is a change to an
+        imported head, whose successor inherits no origin. Raises NoQuorum if the head cannot be read.
         """
         head = await self._reader.head(path)
         if head is None or head.is_imported or change.operation == "amend":
@@ -86,11 +96,17 @@ class Assigner:
         return with_terms(change, reassigns=head.generation)
 
     async def admit(self, path: str, etag: str) -> None:
-        """Let shipments of a path replace the origin's object with this etag. Raises what a write does."""
+        """Allow shipments of a path to replace the origin's object with this ETag, instead of finding a conflict.
+
+        Raises the errors of `Coordinator.run`.
+        """
         await self._coordinator.run(path, Admit(etag))
 
     async def _wanted(self, path: str, head: Head, on_demand: bool, follows: str = "") -> str:
-        """A deletion stays with the origin that has the object: at another, the key may be somebody else's."""
+        """Return the id of the origin that a head should have, or "" for none.
+
+        A deletion stays with the origin that has the object, because at another origin the key may be somebody else's.
+        """
         route = await self._resolver.route(path)
         if head.deleted and await self._resolver.find(path, head) is not None:
             return head.origin

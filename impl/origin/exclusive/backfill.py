@@ -24,7 +24,10 @@ log = structlog.get_logger(__name__)
 
 
 class Backfill(Job):
-    """It ends with a pass in which no path has failed."""
+    """The one-time job that queues for shipping the versions which an earlier release did not send to origins.
+
+    The job ends after a pass in which no path has failed.
+    """
 
     def __init__(self, context: NodeContext, tiering: Tiering, reader: Reader) -> None:
         self._context = context
@@ -35,7 +38,11 @@ class Backfill(Job):
             self.tasks = (BackgroundTask("queuing earlier versions", self.run_pass, self._wait, waits_first=False),)
 
     async def run_pass(self) -> None:
-        """Raises the last AmberioError of a path, after it has tried all others."""
+        """Queue the versions of all heads on this node, and record on disk that the backfill is done.
+
+        If any path fails, the last such AmberioError is raised after all other paths have been tried, and nothing is
+        recorded.
+        """
         context, after, has_more, failure = self._context, None, True, None
         while has_more:
             rows = await context.store.queries.scan("", after, context.settings.advanced.scan_page_rows, True)

@@ -1,7 +1,10 @@
-"""What the origins lack of the whole cluster, from the queues of its nodes.
+"""Finds out which writes of the whole cluster have not reached their origins, from the queues of its nodes.
 
 An acknowledged write is in the queues of a write quorum until it is shipped. So it is enough to ask a read quorum of
-each slot. A barrier compares generations, not times: an overwrite gives an entry a new time, and hides how old it is.
+each slot.
+
+A *barrier* is a snapshot of a node's queue, and is passed once all of it is shipped. It compares generations and not
+times, because an overwrite gives a queue entry a new time, which hides how old the entry is.
 """
 
 from collections.abc import AsyncIterator, Collection
@@ -23,7 +26,10 @@ POLL_MOST_S: Final = 1.0
 
 
 class Backlogs:
-    """Asks the nodes for their queues, and responds for this node. Its shipper adds to `totals`."""
+    """The component that asks all nodes for their unshipped writes, and responds to such calls for this node.
+
+    The node's shipper counts its shipments in the attribute `totals`.
+    """
 
     def __init__(self, context: NodeContext) -> None:
         self._context = context
@@ -32,15 +38,22 @@ class Backlogs:
         self.totals = ShipmentTotals()
         self._barriers: dict[str, list[tuple[str, int]]] = {}
         self._moved: dict[object, set[str]] = {}
-        """For each running call of `_outstanding`, the paths that have entered or left the quarantine meanwhile."""
+        """The paths that have entered or left the quarantine during each running call of `_outstanding`."""
         self._store.registers.follow(self._note_move)
 
     async def drain(
         self, bucket: str, needed: tuple[str, ...], *, with_removals: bool = False
     ) -> dict[str, BarrierState]:
-        """Wait until the origins have all writes so far; with a `bucket`, only its own, by default no deletions.
+        """Wait until all writes so far have been shipped, and return the final state of each node by its id.
 
-        Raises NoQuorum; NotShipped if an object with one of the prefixes `needed` is quarantined.
+        Args:
+            bucket: The only bucket to wait for, or "" for all paths.
+            needed: The path prefixes below which a quarantined object is an error. Others are not waited for.
+            with_removals: Whether to wait for the deletions in `bucket` too. Without a bucket, they always count.
+
+        Raises:
+            NoQuorum: Too few nodes report their queues.
+            NotShipped: An object below one of the prefixes in `needed` is quarantined.
         """
         call, wait_s = Barrier(self._context.random.token(), bucket, needed, with_removals), POLL_FIRST_S
         passed: dict[str, BarrierState] = {}
@@ -58,23 +71,32 @@ class Backlogs:
             wait_s = min(2 * wait_s, POLL_MOST_S)
 
     async def overtaken(self, bucket: str) -> dict[str, int]:
-        """`BarrierState.overtaken` of each node that answers."""
+        """Return, by node id, a digest of a bucket's queued deletions that have replaced an unshipped write.
+
+        A digest is 0 if the node has no such deletion. Nodes that do not respond are left out.
+        """
         states, _ = await self._calls.ask_each(
             dict.fromkeys(self._calls.nodes(), Barrier("", bucket, ())), BarrierState
         )
         return {node: state.overtaken for node, state in states.items()}
 
     async def of_nodes(self) -> tuple[dict[str, NodeBacklog], dict[str, str]]:
-        """The backlog of each node, and why the others report none."""
+        """Return two mappings by node id: the unshipped writes of each node that responds, and the others' errors."""
         return await self._calls.ask_each(dict.fromkeys(self._calls.nodes(), ListBacklog()), NodeBacklog)
 
     def sees_all(self, nodes: Collection[str]) -> bool:
-        """Does one of these nodes have each acknowledged write?"""
+        """Return whether these nodes overlap every write quorum, and so together know each acknowledged write."""
         groups = set(self._context.topology.groups)
         return all(group.is_quorum(nodes, lambda side: side.overlapping(side.write_quorum)) for group in groups)
 
     async def respond(self, call: Barrier | ListBacklog) -> BarrierState | NodeBacklog:
-        """Answer a call. Raises NotReady, Overloaded, InternalError."""
+        """Report whether this node has passed a barrier, or list its unshipped and quarantined paths.
+
+        Raises:
+            NotReady: The queue is incomplete, because the node is recovering a disk or queuing earlier versions.
+            Overloaded: The queue is too long for a barrier.
+            InternalError: The node's database cannot be read.
+        """
         if self._context.slots_behind():
             raise NotReady(f"{self._calls.node_id} is recovering its disk")
         if not self._store.records.is_backfilled:
@@ -166,12 +188,15 @@ def _is_passed(call: Barrier, register: Register, generation: int) -> bool:
 
 
 def _is_exempt(call: Barrier, register: Register) -> bool:
-    """A deletion waits for the checkpoint of its bucket's tables, so that must not wait for the deletion."""
+    """Return whether a barrier skips this register because it is a deletion.
+
+    A deletion waits for the checkpoint of its bucket's tables, so that checkpoint must not wait for the deletion.
+    """
     return bool(call.bucket) and not call.with_removals and register.head is not None and is_removal(register.head)
 
 
 def _since_ms(register: Register) -> int:
-    """The time of the first write that is not shipped; 0 if the head no longer has it."""
+    """Return the time of a register's oldest unshipped write, or 0 if the head no longer remembers it."""
     recent = register.head.recent if register.head else ()
     waiting = [write for write in recent if write.generation > register.archived] or recent[-1:]
     return waiting[0].at_ms if 0 < len(waiting) < RECENT_WRITES_MAX else 0

@@ -46,7 +46,7 @@ from impl.protocol.versions import has_history
 
 
 class Conflicts:
-    """Reports the conflicts that reads find, and resolves all."""
+    """The component that reports and resolves changes which another writer has made at an exclusive origin."""
 
     def __init__(
         self,
@@ -70,9 +70,12 @@ class Conflicts:
         self._uploads = uploads
 
     async def keep_ours(self, path: str) -> int:
-        """Ship a path over what another writer has left at the origin; returns its generation.
+        """Resolve a conflict by shipping the cluster's head over the other writer's change. Return its generation.
 
-        Raises NeverWritten if there is no conflict, Conflict if our body is gone, and what a shipment does.
+        Raises:
+            NeverWritten: The path has no conflict.
+            Conflict: The cluster no longer has its own body, or the path was written meanwhile.
+            AmberioError: The shipment has failed; see `Shipper.ship`.
         """
         head, seen = await self._in_conflict(path)
         gone = Conflict(f"only the origin had the body of {path!r}; take theirs, or first write the object again")
@@ -91,10 +94,16 @@ class Conflicts:
         return (await self.quarantine.retry(path)).generation
 
     async def take_theirs(self, path: str) -> int:
-        """Make the origin's object, or its absence, the current version; returns the new generation.
+        """Resolve a conflict by making the origin's object, or its absence, current. Return the new generation.
 
-        A version of ours that has an id is kept. Raises NeverWritten if there is no conflict, Locked, OriginError,
-        and ForeignObject if the other object cannot become a version with all its properties.
+        If the cluster's version has a version id, it is kept as an older version.
+
+        Raises:
+            NeverWritten: The path has no conflict.
+            Conflict: The path was written meanwhile.
+            Locked: An object lock protects the cluster's version.
+            ForeignObject: The origin's object cannot become a version without losing some of its properties.
+            OriginError: A request to the origin has failed.
         """
         head, seen = await self._in_conflict(path)
         is_versioned = head.version != NULL_VERSION
@@ -126,7 +135,16 @@ class Conflicts:
         return await self._run(path, head, change)
 
     async def report(self, path: str, head: Head) -> None:
-        """If a body is missing because of another writer, quarantine its head, and raise what the reader gets."""
+        """Find out why a head's body could not be read from its origin, and raise the error for the reader.
+
+        Returns normally if none of the following explains the failure.
+
+        Raises:
+            OriginConflict: Another writer has replaced the origin's object. The head is quarantined.
+            NotAtOrigin: Another writer has deleted the origin's object. The head is quarantined.
+            ReplacedMeanwhile: This cluster has written the path again.
+            ChecksumMismatch: The origin has lost the only copy of a version's body.
+        """
         if is_version(path):
             await report_lost_version(self._reader, path, head)
             return
@@ -154,7 +172,7 @@ class Conflicts:
         raise NeverWritten(f"{path!r} has no conflict; `amberio origin conflicts` lists those that have")
 
     async def _was_shipped(self, path: str, head: Head) -> bool:
-        """Is the origin known to have held this head, or an earlier one that differs only in its attributes?"""
+        """Return whether the origin is known to have held this head, or an earlier head with the same body."""
         context, is_moving = self._context, (await self._resolver.route(path)).transfer  # a move amends it, too
         generation = head.generation if is_moving else _generation_of_body(head)
         if head.is_imported or (await context.store.registers.read_or_bypass(path)).archived >= generation:
@@ -167,7 +185,7 @@ class Conflicts:
         return False
 
     async def _run(self, path: str, head: Head, change: Write) -> int:
-        """Apply a change to this very head; returns the new generation."""
+        """Apply a change on condition that `head` is still current, and return the new generation."""
         context = self._context
         change = replace(
             change,
@@ -186,14 +204,20 @@ class Conflicts:
 
 
 def _has_changed(head: Head, seen: Seen, was_shipped: bool) -> bool:
-    """Has another writer replaced or deleted the object? Putting back the admitted one counts once ours was there."""
+    """Return whether another writer has replaced or deleted a head's object at the origin.
+
+    Once the head has been shipped, putting back the object that it was allowed to replace also counts.
+    """
     if head.is_imported:
         return seen.etag != head.origin_etag
     return is_conflict(head, seen) or (was_shipped and not head.deleted and not seen.generation)
 
 
 def _generation_of_body(head: Head) -> int:
-    """The first generation, among those that it remembers, since which a head without versions was only amended."""
+    """Return the earliest remembered generation since which only the attributes of a head have changed.
+
+    For a deleted head, or one with a version id, this is its current generation.
+    """
     if head.version != NULL_VERSION or head.deleted:
         return head.generation
     generation = head.generation

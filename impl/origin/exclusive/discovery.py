@@ -22,11 +22,14 @@ AGAIN_S: Final = 2.0
 AFTER_SLASH: Final = chr(ord("/") + 1)
 
 OnBucket = Callable[[str], Awaitable[object]]
-"""Creates a bucket for a folder, if its name allows that, and there is none."""
+"""A function that creates the bucket for a top-level folder, unless the bucket exists or its name is invalid."""
 
 
 class Discovery:
-    """The search for buckets, as one node runs it or waits for it."""
+    """The one-time search that makes a bucket of each top-level folder of the default origin (`init_scan`).
+
+    A single node runs the search, and the others wait for it.
+    """
 
     def __init__(
         self,
@@ -49,19 +52,25 @@ class Discovery:
 
     @property
     def state(self) -> DiscoveryState:
-        """The progress, as far as this node knows."""
+        """The state of the search for buckets as far as this node knows: `off`, `running` or `done`."""
         if not self._is_enabled:
             return "off"
         return "done" if self.is_done else "running"
 
     async def may_find(self, prefix: str) -> bool:
-        """Whether the search is unfinished, and the origin has an object with this prefix. Raises OriginError."""
+        """Return whether the search for buckets is unfinished, and the origin has an object with this path prefix.
+
+        Raises OriginError if the origin cannot be listed.
+        """
         if self.is_done or self._tier is None:
             return False
         return bool((await self._tier.origin_bucket.list(self._tier.key_of(prefix), None, 1)).objects)
 
     async def run_pass(self, on_bucket: OnBucket) -> None:
-        """Search if that is not done, and this node is responsible. Raises AmberioError."""
+        """Search the default origin for buckets, unless that is done or another node is responsible.
+
+        `on_bucket` is called with the name of each top-level folder. Raises AmberioError if a list or a write fails.
+        """
         assert self._tier is not None, "init_scan needs an origin"
         topology, done = self._context.topology, DISCOVERED_START + self._tier.id
         if not await self._tier.exclusive_since_ms(self._reader):
@@ -72,7 +81,10 @@ class Discovery:
         self.is_done = True
 
     async def _search(self, tier: OriginTier, on_bucket: OnBucket) -> int:
-        """Returns the latest Last-Modified that it has seen, as the origin's clock may be ahead."""
+        """Call `on_bucket` for each top-level folder, and return the latest Last-Modified seen, in milliseconds.
+
+        The caller needs that time because the origin's clock may be ahead of this node's.
+        """
         settings, start, token, latest_ms = self._context.settings, tier.prefix, None, 0
         while True:
             page = await tier.origin_bucket.list(start, token, settings.init_scan.page_size)

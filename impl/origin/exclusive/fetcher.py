@@ -42,7 +42,7 @@ P = ParamSpec("P")
 
 
 class Fetcher(Collector):
-    """Fetches from the origin for one node."""
+    """The component that reads bodies from exclusive origins. Concurrent readers of a part share one fetch."""
 
     def __init__(self, resolver: Resolver) -> None:
         self._resolver = resolver
@@ -53,7 +53,10 @@ class Fetcher(Collector):
         self._shared = 0
 
     def source(self, path: str, head: Head) -> Source | None:
-        """A source for the parts of a path's current version; None if it has no parts or no origin."""
+        """Return a function that fetches and verifies a part of a head's current version from its origin.
+
+        Returns None if the head has no parts or no origin.
+        """
         if not head.origin or not head.parts:
             return None
         offsets: dict[str, int] = {}
@@ -64,13 +67,17 @@ class Fetcher(Collector):
         return partial(self._part, path, head, offsets)
 
     def collect(self) -> Iterator[Metric]:
-        """The metrics of the fetcher, for Prometheus."""
+        """Yield the Prometheus metrics for fetched parts, fetched bytes and shared fetches."""
         yield metrics.FETCHED_PARTS.of(self._parts)
         yield metrics.FETCHED_BYTES.of(self._size_bytes)
         yield metrics.FETCHES_SHARED.of(self._shared)
 
     async def fetch_range(self, body: Body, start: int, stop: int) -> AsyncGenerator[bytes, None]:
-        """The page cache's `FetchRange` for exclusive origins. Also raises what OriginBucket does."""
+        """Yield the bytes [start, stop) of a body from its exclusive origin. This is the page cache's `FetchRange`.
+
+        Raises ReplacedMeanwhile if the origin no longer has this very body or has been detached, and OriginError if a
+        request fails.
+        """
         tiers = filter(None, (*(await self._resolver.route(body.path)).tiers, self._resolver.default))
         replaced = ReplacedMeanwhile(f"{body.path!r} was replaced at the origin while it was read; try again")
         if (tier := next((each for each in tiers if each.id == body.origin_id), None)) is None:
@@ -88,10 +95,14 @@ class Fetcher(Collector):
             raise
 
     async def verify(self, path: str, head: Head) -> None:
-        """Read the origin's copy of a head's current version, past all caches, and keep nothing of it.
+        """Check that the origin's copy of a head's current version is intact, by reading all of it past any cache.
 
-        An imported body has no digest here; it is checked by its etag, and by the origin's checksum if it has one.
-        Raises NotAtOrigin, OriginChanged or OriginCorrupted if it is not intact; other OriginErrors if unknown.
+        Nothing is kept. The cluster has no digest of an imported body, so that is checked by its ETag, and by the
+        origin's checksum if there is one.
+
+        Raises:
+            NotAtOrigin, OriginChanged, OriginCorrupted: The copy is missing, replaced or damaged.
+            OriginError: Any other subclass means that the state of the copy is unknown.
         """
         tier = await self._resolver.holding(path, head)
         key = tier.key_of(path)
@@ -151,7 +162,7 @@ class Fetcher(Collector):
             self._resolver.failed(key[0], error)
 
     async def _fetch(self, path: str, head: Head, ref: PartRef, offset: int) -> bytes:
-        """The bytes of one part. A version that has no record yet may be the ordinary object."""
+        """Fetch and verify one part. A version that has no record yet is read from the ordinary object."""
         tier = await self._resolver.holding(path, head)
         key, span = tier.key_of(object_of(path)), range(offset, offset + ref.size_bytes)
         if is_version(path) or has_history(head):
@@ -162,7 +173,7 @@ class Fetcher(Collector):
         return await self._checked(tier.origin_bucket.get(key, span.start, span.stop), key, ref, offset)
 
     async def _checked(self, opening: Awaitable[Fetched], key: str, ref: PartRef, offset: int) -> bytes:
-        """The origin may hold a newer object by now, so the digest is checked."""
+        """Read a part and check its digest, because the origin may hold a newer object by now."""
         try:
             fetched = await opening
         except RangeNotSatisfiable as error:  # the range is ours, not the client's
@@ -176,13 +187,17 @@ class Fetcher(Collector):
 
 
 def body_at(tier: OriginTier, path: str, version: str, stored_bytes: int, *, is_labelled: bool = False) -> Body:
-    """The name of a path's bytes in the page cache."""
+    """Return the `Body` that identifies one version of a path's bytes in the page cache.
+
+    `version` is the origin's ETag or, if `is_labelled` is true, the identifier in the metadata that the cluster
+    shipped.
+    """
     key = tier.relative_key(object_of(path))
     return Body(tier.bucket, tier.id, key, version, stored_bytes, path, is_labelled)
 
 
 def body_of(tier: OriginTier, path: str, head: Head) -> Body:
-    """The same for those of a head."""
+    """Return the `Body` that identifies the bytes of a head's current version in the page cache."""
     if head.is_imported and not is_version(path):
         return body_at(tier, path, etag_at_origin(head), head.stored_bytes)
     version = records.name_of(head) if is_version(path) else labels.body_id(head)
@@ -221,7 +236,7 @@ async def _check_digests(fetched: Fetched, expected: Sequence[PartRef]) -> None:
 
 
 def etag_at_origin(head: Head) -> str:
-    """The origin's etag of an imported body."""
+    """Return the ETag that an imported head's object has at the origin. Clients may see another ETag."""
     if head.is_indexed:  # its attributes are those of its record
         return head.origin_etag
     return dict(head.attributes).get(ORIGIN_ETAG, head.etag or "")

@@ -15,10 +15,10 @@ from impl.origin.validation import TAGS_LOST, USER, valid_attributes, valid_cont
 async def require_no_loss(
     tier: OriginTier, path: str, about: OriginObject, found: labels.Imported, remedy: str
 ) -> None:
-    """Raise ForeignObject if a copy that is shipped to this origin would lack a property of the object.
+    """Raise ForeignObject if another writer's object would lose a property when the cluster ships it as a version.
 
-    `about` and `found` describe the object as the origin has it now. `remedy` is the advice that ends the error's
-    message. Also raises OriginError.
+    Examples are its storage class and its encryption. `about` and `found` describe the object as the origin has it now.
+    `remedy` is the advice that ends the error's message. Raises OriginError if a request fails.
     """
     if losses := ", ".join(_losses(about, found)):
         raise ForeignObject(

@@ -1,7 +1,7 @@
-"""The pass over all records at the origins of a recovered site. No list of objects shows a key behind a delete marker.
+"""The background pass that imports all version records from the origins of a recovered site.
 
-Its progress is in a register, so any node can continue, and it does no harm if two do. It ends with a pass in which no
-record has failed.
+The pass is needed because no list of objects shows a key behind a delete marker. Its progress is in a register, so any
+node can continue it, and it does no harm if two do. Passes are repeated until no record fails.
 """
 
 import asyncio
@@ -24,13 +24,16 @@ from impl.protocol.operations import Condition, Put
 
 EVERY_S: Final = 1.0
 RETRY_S: Final = 60.0
-"""After a pass in which a record has failed."""
+"""The wait before a pass is repeated because a record has failed."""
 
 log = structlog.get_logger(__name__)
 
 
 class ImportPass(Job):
-    """Runs the passes whose registers have this node as their first live replica, a page of each in turn."""
+    """The job that imports all version records from the origins of a recovered site, a page of each in turn.
+
+    A node handles an origin if it is the first live replica of the register with that origin's progress.
+    """
 
     def __init__(self, context: NodeContext, resolver: Resolver, lookup: Lookup, coordinator: Coordinator) -> None:
         self._context = context
@@ -42,11 +45,11 @@ class ImportPass(Job):
         self.tasks = (task,) if context.settings.site.epoch else ()
 
     def problems(self) -> Iterator[str]:
-        """What keeps a pass from ending, for the health of the cluster."""
+        """Return a health message for each origin whose import cannot finish because a record has failed."""
         return (f"a version cannot be imported: {failure}" for _, failure in self._failed.values())
 
     async def run_pass(self) -> None:
-        """Import until no origin has a next page."""
+        """Import pages of version records until none of this node's origins has another. Errors are only logged."""
         await self._resolver.site.may_take.wait()  # until the buckets are back, paths have the wrong origins
         has_more = True
         while has_more:

@@ -49,14 +49,21 @@ from impl.protocol.origin_fields import OriginTerms
 from impl.protocol.retention import NO_LOCK, lock_of
 
 IMPORTED_START: Final = SYSTEM_START + "imported/"
-"""Followed by an origin's id: the register with the `ImportProgress` of its records."""
+"""The path prefix of the registers that hold each origin's `ImportProgress`. The origin's id follows it."""
 WAIT_S: Final = 10.0
-"""How long a request waits for versions that are being imported."""
+"""The maximum time for which a request waits for versions that are being imported."""
 POLL_S: Final = 0.2
 
 
 class ImportProgress(msgspec.Struct, frozen=True):
-    """The last key of the current pass, the records that it has imported, and why it cannot import some."""
+    """The progress of a recovered site's pass that imports all version records from one origin.
+
+    Attributes:
+        after: The key after which the pass continues, or None between passes.
+        records: The number of records that the pass has handled.
+        failure: The reason why a record could not be imported, or "".
+        is_done: Whether a pass has ended without a failure.
+    """
 
     after: str | None = None
     records: int = 0
@@ -65,7 +72,10 @@ class ImportProgress(msgspec.Struct, frozen=True):
 
 
 class Importer:
-    """Imports for one node. Each method raises NoQuorum and OriginError."""
+    """The component with which a recovered site imports the versions that its predecessor left at origins.
+
+    Each method may raise NoQuorum and OriginError.
+    """
 
     def __init__(
         self, context: NodeContext, resolver: Resolver, reader: Reader, coordinator: Coordinator, uploads: Uploads
@@ -79,10 +89,10 @@ class Importer:
         self._uploads = uploads
         self._done: set[str] = set()
         self._imported_to: OrderedDict[tuple[str, str], int | None] = OrderedDict()
-        """By origin and path, the id down to which `import_versions` has come; None once it has all."""
+        """The lowest version id that `import_versions` has reached, by origin id and path, or None once it has all."""
 
     async def progress(self, tier: OriginTier) -> ImportProgress:
-        """How far the pass over an origin's records has come."""
+        """Return how far the import of an origin's version records is. It is always done at an unrecovered site."""
         if not self._id_base or tier.id in self._done:
             return ImportProgress(is_done=True)
         head = await self._reader.head(IMPORTED_START + tier.id)
@@ -92,13 +102,13 @@ class Importer:
         return progress
 
     async def sources_of(self, path: str) -> list[OriginTier]:
-        """The origins of a path, while one of them may have versions that the cluster does not know yet."""
+        """Return a path's origins if any of them may have versions that are not imported yet, and otherwise []."""
         tiers = (await self._resolver.route(path)).sources if self._id_base else []
         progresses = [await self.progress(tier) for tier in tiers]
         return [] if all(each.is_done for each in progresses) else tiers
 
     async def await_all(self, tier: OriginTier) -> None:
-        """Return once all versions at an origin have registers. Raises NotReady if that takes long."""
+        """Wait until all versions at an origin have been imported. Raises NotReady after WAIT_S."""
         until_s = self._clock.monotonic_s() + WAIT_S
         while not (progress := await self.progress(tier)).is_done:
             if self._clock.monotonic_s() > until_s:
@@ -107,7 +117,10 @@ class Importer:
             await self._clock.sleep(POLL_S)
 
     async def import_versions(self, path: str) -> None:
-        """The same for those of one object. The next call continues where this one has given up."""
+        """Import all versions of one object that a lost site has left at its origins.
+
+        Raises NotReady if an origin takes more than WAIT_S. The next call then continues where this one stopped.
+        """
         for tier in await self.sources_of(path):
             if (after := self._imported_to.get((tier.id, path), NULL_VERSION)) is not None:
                 await self._import_versions(tier, path, after)
@@ -130,7 +143,10 @@ class Importer:
         self._imported_to[tier.id, path] = None
 
     async def register(self, name: str) -> Head | None:
-        """The head of a version's register."""
+        """Return the head of the version register with the path `name`, or None if there is none.
+
+        A version of a lost site that has no register yet is first imported from its record at the origin.
+        """
         for tier in await self.sources_of(name) if version_id_of(name) < self._id_base else ():
             if (head := await self._reader.head(name)) is not None:
                 return head
@@ -138,7 +154,16 @@ class Importer:
         return await self._reader.head(name)
 
     async def import_record(self, tier: OriginTier, key: str, *, with_body: bool) -> str:
-        """Give the record with this key a register, unless it has one. Returns its object's path; "" if it is gone."""
+        """Create the register for the version record at an origin's key, unless the register exists.
+
+        If `with_body` is true, a small body in the record is stored in the register too.
+
+        Returns:
+            The path of the version's object, or "" if the record is gone or is not to be imported.
+
+        Raises:
+            OriginCorrupted: The record is damaged or invalid.
+        """
         until_s = self._clock.monotonic_s() + self._context.settings.shipping.lookup_lifetime_s / 2
         try:
             about, record, body = await tier.read_record(key)
@@ -169,9 +194,14 @@ class Importer:
     async def head_from_records(
         self, tier: OriginTier, path: str, about: OriginObject | None, plain: labels.Imported | None, is_foreign: bool
     ) -> Write | None:
-        """The write that makes the head of a path which has versions at the origin; None if it has none.
+        """Return the write that rebuilds a path's head from its versions at the origin, or None if it has none.
 
-        `about` and `plain` describe its ordinary object. If that is behind the records, the head is shipped over it.
+        If the ordinary object under the path's key is older than the version records, the head is later shipped over
+        it.
+
+        Args:
+            about, plain: The ordinary object as the origin reports it and as it would be imported, or None.
+            is_foreign: Whether another writer has written that object, so that it must not be replaced.
         """
         registers: dict[int, Head] = {}
         for source in (await self._resolver.route(path)).sources:
@@ -193,7 +223,10 @@ class Importer:
     async def _adopting(
         self, tier: OriginTier, path: str, about: OriginObject, plain: labels.Imported, index: VersionIndex
     ) -> Write:
-        """The ordinary object becomes the current version. It has no record yet, so its body must be on the disks."""
+        """Return the write that makes the ordinary object the current version.
+
+        That version has no record yet, so its body is first stored on the cluster's disks.
+        """
         fetched = await tier.origin_bucket.get(about.key, 0, plain.stored_bytes or None, if_match=about.etag)
         body = StreamedBody(fetched.chunks, plain.stored_bytes)
         stored = await self._uploads.store(body, *self._context.topology.locate(path), path=path)
@@ -206,7 +239,7 @@ class Importer:
         )
 
     async def _newest(self, tier: OriginTier, path: str) -> dict[int, Head]:
-        """By id, the registers of the null version and of the newest other one, as far as they exist."""
+        """Return the registers of the null version and of the newest other version, by id, as far as they exist."""
         found: dict[int, Head] = {}
         async with aclosing(_listed_ids(tier, path, 2)) as pages:
             async for ids in pages:
@@ -222,7 +255,10 @@ class Importer:
 async def checked(
     site: SiteRegister, tier: OriginTier, path: str, about: OriginObject, found: labels.Imported
 ) -> labels.Imported:
-    """Return the description of an ordinary object without what is invalid or not signed. Raises NoQuorum."""
+    """Return the properties of an object to import, without invalid values and without an unsigned ACL or lock.
+
+    Raises NoQuorum if the key that verifies signatures cannot be read.
+    """
     valid = replace(
         found,
         etag=found.etag if is_etag(found.etag) else about.etag,
@@ -238,10 +274,12 @@ async def checked(
 
 
 async def described(tier: OriginTier, path: str, about: OriginObject, site: str) -> labels.Imported:
-    """An ordinary object for its import; exactly as it was, if an earlier site has shipped it.
+    """Return the properties with which an origin's ordinary object is to be imported. `site` is this site's name.
 
-    One whose register this site has evicted keeps the time and the tags that it has at the origin.
-    The label may be forged, so pass the result to `checked`.
+    An object that a predecessor of this site has shipped is described exactly as it was there. So is an object whose
+    register this site has evicted, except that it keeps the time and the tags that it has at the origin.
+
+    The object's metadata may be forged, so pass the result to `checked`. Raises OriginError if a request fails.
     """
     seen, record = labels.seen(about, site), None
     is_own = bool(seen.labelled) and not seen.name and tier.may_be_own(about.modified_at_ms)
@@ -264,7 +302,7 @@ async def described(tier: OriginTier, path: str, about: OriginObject, site: str)
 
 
 def _is_ahead(plain: labels.Imported, registers: dict[int, Head]) -> bool:
-    """Was the ordinary object shipped without a record, or before it, and is it newer than these?"""
+    """Return whether the ordinary object has no record yet, and is newer than the versions in these registers."""
     if plain.version != NULL_VERSION:
         return all(versions.position_in(each) < plain.version for each in registers.values())
     null = registers.get(NULL_VERSION)
@@ -290,7 +328,7 @@ def _making(version: Version, kind: type[Put]) -> Put | Mark:
 
 
 def _import_of(record: Record, body: bytes | None) -> Write:
-    """The write that gives a record its register."""
+    """Return the write that creates a version's register from its record."""
     digest = record.digests[0][1] if len(record.digests) == 1 else ""
     parts = msgspec.json.encode(record.digests).decode() if len(record.digests) > 1 else ""
     about = record.etag, record.size_bytes, record.content_type, record.updated_at_ms
@@ -307,7 +345,7 @@ def _import_of(record: Record, body: bytes | None) -> Write:
 async def _listed_ids(
     tier: OriginTier, path: str, rows: int, after: int | None = None
 ) -> AsyncGenerator[list[int], None]:
-    """Pages of the ids that have records: the null version's, and then from the newest on."""
+    """Yield pages of the version ids that have records for a path: the null version, and then newest first."""
     token = None if after is None else tier.key_of(version_path(path, after))
     while True:
         page = await tier.origin_bucket.list(tier.folder("versions") + records.folder_of(path), token, rows)

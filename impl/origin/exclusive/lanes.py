@@ -26,7 +26,7 @@ PAGE_PAUSE_S: Final = 0.01
 
 
 class Lane(Job):
-    """The tasks of one scheduler."""
+    """The background tasks that ship and finalize the writes for one origin, with their scheduler."""
 
     def __init__(self, context: NodeContext, scheduler: WriteBackScheduler) -> None:
         self.scheduler = scheduler
@@ -42,7 +42,7 @@ class Lane(Job):
 
 
 class Lanes(Job):
-    """The lanes of one node, by the name of their bucket."""
+    """A node's write-back schedulers: a *lane* for each bucket with its own origin, and one for all other paths."""
 
     def __init__(self, context: NodeContext, resolver: Resolver, shipper: Shipper, refusals: OriginQuarantine) -> None:
         self._context = context
@@ -73,19 +73,22 @@ class Lanes(Job):
             await lane.close()
 
     def schedulers(self) -> list[WriteBackScheduler]:
-        """The schedulers of all lanes."""
+        """Return the write-back schedulers of all origins."""
         return [lane.scheduler for lane in self._lanes.values()]
 
     def total(self, of: Callable[[WriteBackScheduler], int]) -> int:
-        """The sum of a number over all lanes."""
+        """Return the sum of `of(scheduler)` over all write-back schedulers."""
         return sum(map(of, self.schedulers()))
 
     def scheduler_of(self, path: str) -> WriteBackScheduler:
-        """The scheduler of a path's lane."""
+        """Return the write-back scheduler that ships a path."""
         return self._lanes[self._name_of(path)].scheduler
 
     def pending(self, path: str) -> tuple[int, int]:
-        """The unshipped registers in a path's lane, and their bytes. Recent changes count for every lane."""
+        """Return the estimated number and total bytes of this node's unshipped registers for a path's origin.
+
+        The division among origins is measured periodically. Changes since the last measurement count for every origin.
+        """
         name = self._name_of(path)
         return (
             max(0, self._backlog.registers - self._registers.total() + self._registers[name]),
@@ -93,7 +96,10 @@ class Lanes(Job):
         )
 
     async def run_pass(self) -> None:
-        """Close the lanes of detached buckets, and measure the backlog of the others. Raises InternalError."""
+        """Close the schedulers of detached buckets, and measure how the backlog divides among the others.
+
+        Raises InternalError if the node's database cannot be read.
+        """
         for name in [name for name in self._lanes if name and name not in self._resolver.attached]:
             lane, default = self._lanes.pop(name), self._lanes[DEFAULT_LANE].scheduler
             default.failures += lane.scheduler.failures  # the totals are counters

@@ -48,17 +48,18 @@ from impl.protocol.tiering import is_foreign
 
 ATTEMPTS_MAX: Final = 5
 OPTIONAL_S: Final = 3.0
-"""How long a request waits for a lookup that it can do without."""
+"""The maximum time for which a request waits for a lookup that it can do without."""
 FORWARD_S: Final = 10.0
-"""How long it waits for the lookup of another node, before it fetches the same bytes itself."""
+"""The maximum time for which a request waits for another node's lookup, before it fetches the same bytes itself."""
 FIRST_BYTES: Final = 1024 * 1024
-"""How much of an object comes with its lookup, if a client reads all of it."""
+"""The number of bytes that are fetched together with the lookup of an object that a client reads whole."""
 
 
 def decides(route: Route, head: Head | None) -> bool:
-    """Does this head hide what the origin has? A deletion from before the origin was attached does not.
+    """Return whether a head overrides whatever the origin has under its key, so that no lookup is needed.
 
-    Such a tombstone can appear at any time, if only some replicas have forgotten it.
+    A missing or evicted head does not. Neither does a tombstone from before the origin was attached, which can reappear
+    at any time if only some replicas have forgotten it.
     """
     if head is None or head.is_dropped:
         return False
@@ -68,7 +69,7 @@ def decides(route: Route, head: Head | None) -> bool:
 
 
 class Lookup:
-    """Reads and changes paths as if every object of their origin had a register."""
+    """The component that reads and writes paths, and first imports from the origin those that have no register."""
 
     def __init__(
         self,
@@ -92,17 +93,24 @@ class Lookup:
         log_tier = context.settings.external_log
         self._reserved = () if log_tier is None else (log_tier.prefix,)  # its files are not objects
         self.valid_s = context.settings.shipping.lookup_lifetime_s / 2
-        """For how long a response counts, from before its request. The other half allows for the rates of clocks."""
+        """The time for which an origin's response may be used, counted from before its request.
+
+        It is half the lookup lifetime. The other half allows for different clock rates.
+        """
         self._missing: OrderedDict[tuple[str, str], Asked] = OrderedDict()
         self._asking: dict[str, asyncio.Event] = {}
         self._waiters = Waiters()
 
     def may_have(self, tier: OriginTier, path: str) -> bool:
-        """Can an origin have an object for this path?"""
+        """Return whether a path can be an object at an origin, judging by its name alone."""
         return tier.can_hold(path) and not path.startswith(self._reserved) and not is_version(path)
 
     async def head(self, path: str) -> Head | None:
-        """The head of a path. For a GET, a small body comes with it. Raises NoQuorum, OriginError."""
+        """Return a path's head, importing it from the origin if there is no register, or None if neither has it.
+
+        The head may be a tombstone. During a client's GET, the lookup also fetches the beginning of the body. Raises
+        NoQuorum or OriginError if the register or the origin cannot be read.
+        """
         if is_version(path):
             return await self.importer.register(path)
         head = None if self._resolver.is_in_memory(path) else await self._reader.head(path)
@@ -114,26 +122,36 @@ class Lookup:
         return (await self._find(path, body_bytes=body_bytes, admits=read is not None))[0]
 
     async def with_first_pages(self, path: str) -> float:
-        """Look a path up for a client of another node. Returns for how many more seconds it counts as missing, or 0."""
+        """Look a path up at its origin for another node's client, and cache the first pages of its body.
+
+        Returns 0 if the path has a head or is not looked up. If the origin has no such object, returns the seconds for
+        which that result remains valid.
+        """
         _, missing_until_s = await self._find(path, body_bytes=FIRST_BYTES, admits=True, may_forward=False)
         return missing_until_s - self._clock.monotonic_s() if math.isfinite(missing_until_s) else 0.0
 
     async def listed(self, tier: OriginTier, path: str) -> Head | None:
-        """As `head`, for a path that an origin has just listed."""
+        """Return the head of a path that an origin has just listed, importing it if necessary.
+
+        Unlike `head`, this ignores an earlier lookup that found no object. The result and the errors are the same.
+        """
         self._missing.pop((tier.id, path), None)
         return (await self._find(path))[0]
 
     async def has_opaque_entries(self, tier: OriginTier) -> bool:
-        """See `OriginTier.has_opaque_entries`."""
+        """Return whether an origin's lists may misreport evicted objects; see `OriginTier.has_opaque_entries`."""
         return await tier.has_opaque_entries(self._reader)
 
     def forget_missing(self, prefix: str) -> None:
-        """Ask again for the paths with this prefix that their origin did not have."""
+        """Forget which paths below a prefix were missing at their origin, so that they are looked up again."""
         for known in [each for each in self._missing if each[1].startswith(prefix)]:
             del self._missing[known]
 
     async def run(self, path: str, change: Write) -> Chosen:
-        """Make a change that may depend on the origin's object. Raises what `head` and `Coordinator.run` do."""
+        """Apply a change to a path, after importing the origin's object if the change may depend on it.
+
+        A plain overwrite usually needs no lookup. Raises the errors of `head` and of `Coordinator.run`.
+        """
         route = await self._resolver.route(path)
         if route.lookup is None:
             return await self._coordinator.run(path, change)
@@ -146,16 +164,20 @@ class Lookup:
         raise self.too_slow(path)
 
     async def _overwrite(self, route: Route, tier: OriginTier, path: str, change: Write) -> Chosen:
-        """It needs a lookup only if it is not shipped to this origin, as over the tombstone of a former one."""
+        """Apply an unconditional overwrite, usually without a lookup.
+
+        A lookup is needed only if the write is not shipped to this origin, as over the tombstone of a former origin.
+        """
         head, is_for_tier = await self._reader.head(path), change.terms.origin == tier.id
         if not is_for_tier or (head and head.origin and not decides(route, head)):
             await self.try_to_find(tier, path)
         return await self._coordinator.run(path, with_terms(change, is_blind=is_for_tier))
 
     async def may_forget(self, path: str, tombstone: Register) -> bool:
-        """Would a lookup find nothing without this tombstone? Raises NoQuorum, OriginError.
+        """Return whether a tombstone may be collected without a later lookup bringing its object back.
 
-        One that is shipped to the origin is forgotten only once it is finalized there (impl/protocol/garbage.py).
+        The result is true for a tombstone that is shipped to the origin, because it is collected only once it is
+        finalized there (impl/protocol/garbage.py). Raises NoQuorum or OriginError if the result is unknown.
         """
         if present(tombstone.head) is None:
             return True
@@ -168,11 +190,15 @@ class Lookup:
         return not self.may_have(tier, path) or (not tier.monitor.has_failed and await _ask(tier, path, 0) is None)
 
     def too_slow(self, path: str) -> OriginUnavailable:
-        """The error for a path or prefix whose responses keep expiring."""
+        """Return the error for a path or prefix whose origin responds so slowly that its responses expire."""
         return OriginUnavailable(f"looking up {path!r} at its origin takes longer than {self.valid_s:g} s; try again")
 
     async def try_to_find(self, tier: OriginTier, path: str) -> tuple[Head | None, float] | None:
-        """As `_find`, for a write that must go on in an outage: None if the origin does not respond."""
+        """Look a path up for a write that must go on in an outage. Return None if the origin fails or is slow.
+
+        Otherwise returns the path's head or None, and the monotonic time until which the lack of a register proves that
+        the path has no object.
+        """
         if not tier.monitor.has_failed:
             with suppress(OriginError):
                 return await self._find(path, is_optional=True)
@@ -187,7 +213,18 @@ class Lookup:
         is_optional: bool = False,
         may_forward: bool = True,
     ) -> tuple[Head | None, float]:
-        """The head, and until when the path has no object if it is found without a register."""
+        """Read a path's head, and import it from the origin first if necessary.
+
+        Args:
+            body_bytes: The number of bytes of the body to fetch with the lookup.
+            admits: Whether later shipments may replace the object that is found, even if it is another writer's.
+            is_optional: Whether to give up after OPTIONAL_S.
+            may_forward: Whether the lookup may be left to the node that caches the object's first pages.
+
+        Returns:
+            The head or None, and the monotonic time until which the lack of a register proves that the path has no
+            object.
+        """
         asked: dict[str, Asked] = {}
         for attempt in range(ATTEMPTS_MAX):
             route = await self._resolver.route(path)  # first: a transfer that ends after the read may import the path
@@ -224,7 +261,10 @@ class Lookup:
         raise self.too_slow(path)
 
     async def _forward(self, tier: OriginTier, path: str) -> bool:
-        """Leave a lookup to the node that keeps its pages, so that they are fetched once. False if that is this one."""
+        """Ask the node that caches a path's first pages to look it up, so that they are fetched only once.
+
+        Returns False if that node is this one, and otherwise True, even if the call fails.
+        """
         node, calls = self._pages.nodes_for(body_at(tier, path, "", 0), 0)[0], self._pages.calls
         if node == calls.node_id:
             return False
@@ -304,7 +344,7 @@ class Lookup:
         self._trace.imported(asked, path, found, chosen.result, vacant_at_s)
 
     async def _moved_to(self, path: str) -> OriginTier | None:
-        """The target of a move, if a site that was lost meanwhile has shipped the path or its deletion there."""
+        """Return the target of a move if a site lost during it has shipped the path or its deletion there, or None."""
         tier = (await self._resolver.route(path)).inherited
         about = await tier.find(tier.key_of(path)) if tier and tier.can_hold(path) else None
         if about and labels.seen(about, self._site).is_inherited:
@@ -316,7 +356,7 @@ class Lookup:
         return is_foreign(labels.seen(about, self._site), since_ms)
 
     async def _is_source(self, tier: OriginTier, path: str) -> bool:
-        """The origin may have been detached while it was asked."""
+        """Return whether a path is still looked up at this origin, which may have been detached during a request."""
         source = (await self._resolver.route(path)).lookup
         return source is not None and source.id == tier.id
 
@@ -335,7 +375,10 @@ def _import_of(plain: labels.Imported, body: bytes | None, is_theirs: bool) -> W
 async def _ask(
     tier: OriginTier, path: str, body_bytes: int, timeout_s: float | None = None
 ) -> tuple[OriginObject, bytes | None] | None:
-    """A path's object, and up to `body_bytes` of it unless that is 0; None if there is no object."""
+    """Return the origin's object for a path and up to `body_bytes` of its body, or None if there is no object.
+
+    If `body_bytes` is 0, the request is a HEAD and the body is None.
+    """
     try:
         async with asyncio.timeout(timeout_s):
             if not body_bytes:

@@ -26,10 +26,14 @@ log = structlog.get_logger(__name__)
 
 
 async def watching(path: str, head: Head, body: Body, report: Callable[[str, Head], Awaitable[None]]) -> Body:
-    """Yield a body that may come from the origin, and have `report` find out why if that does not have it.
+    """Yield the pieces of a body that may come from the origin, and explain the failure if the origin lacks it.
 
-    Raises ReplacedMeanwhile after a write of this cluster. If someone else has replaced the object, raises
-    OriginConflict, and if deleted, NotAtOrigin.
+    `report` is called with the path and the head to find the cause, and may raise a more precise error.
+
+    Raises:
+        ReplacedMeanwhile: This cluster has written the path again.
+        OriginConflict: Another writer has replaced the origin's object.
+        NotAtOrigin: Another writer has deleted the origin's object.
     """
     try:
         async with aclosing(body):
@@ -45,7 +49,10 @@ async def watching(path: str, head: Head, body: Body, report: Callable[[str, Hea
 
 
 async def report_lost_version(reader: Reader, path: str, head: Head) -> None:
-    """Raise ChecksumMismatch if only the origin had the missing body of a version's register."""
+    """Log the loss and raise ChecksumMismatch if only the origin had a version's body. Call it after a failed read.
+
+    Does nothing if the version was not imported, or if its register has changed since `head` was read.
+    """
     if head.is_imported and await reader.head(path) == head:
         log.error("a body is lost: its origin no longer has it", path=object_of(path), version=version_id_of(path))
         raise ChecksumMismatch(f"the origin has lost a version of {object_of(path)!r}; delete that version")

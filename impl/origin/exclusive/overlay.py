@@ -42,16 +42,16 @@ from impl.origin.exclusive.trace import LookupTrace
 from impl.protocol.lineage import is_multipart
 
 LIST_S: Final = 30.0
-"""How long a page of an origin may take, with all retries. AWS's clients give up after a minute."""
+"""The timeout for one page of an origin's list, including all retries. AWS's clients give up after a minute."""
 _IN_BUCKET: Final = re.compile(r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]/.", re.DOTALL)
 _AFTER_RESERVED: Final = "~"
-"""Sorts after the name of every reserved folder."""
+"""A name that sorts after the name of every reserved folder."""
 
 Entries = dict[str, tuple[OriginTier, OriginEntry]]
 
 
 class Overlay:
-    """Merged lists for one node."""
+    """The component that merges a list of the cluster's registers with the objects that only origins have."""
 
     def __init__(self, context: NodeContext, resolver: Resolver, lookup: Lookup, lister: Lister) -> None:
         self._settings = context.settings
@@ -64,10 +64,16 @@ class Overlay:
     async def page(
         self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool, is_abridged: bool
     ) -> Listing | None:
-        """As `Lister.page`; None if no origin adds to it. Raises NoQuorum, OriginError.
+        """Return a page of heads as `Lister.page` does, but including the objects that only origins have.
 
-        Listed objects without a register are imported. If `is_abridged`, those of a bucket's own origin are not: their
-        heads have the generation 0, and only what the origin lists.
+        Returns None if no origin contributes to the prefix. The caller then lists the registers alone.
+
+        Listed objects without a register are imported. If `is_abridged` is true, most objects of a bucket's own origin
+        are not: their heads have the generation 0, and only the properties that the origin lists.
+
+        Raises:
+            NoQuorum, OriginError: The registers, or an origin, cannot be listed.
+            NotReady: The list needs versions that a recovered site is still importing.
         """
         if is_version(prefix) and prefix == versions_prefix(object_of(prefix)):
             await self._lookup.importer.import_versions(object_of(prefix))
@@ -97,7 +103,7 @@ class Overlay:
             rows = min(4 * rows, PAGE_MAX)
 
     async def _sources(self, prefix: str) -> list[OriginTier]:
-        """The origins in which paths with this prefix are looked up."""
+        """Return the origins at which paths with this prefix are looked up."""
         if prefix.startswith(SYSTEM_START):
             return []
         routes = [await self._resolver.route(prefix)]
@@ -113,7 +119,11 @@ class Overlay:
     async def _range(
         self, sources: list[OriginTier], prefix: str, rows: int, after: str | None, with_older: bool
     ) -> tuple[Listing, Entries, str | None]:
-        """The next registers, the entries that these do not hide, and the path up to which both are complete."""
+        """List one page of the origins, and then one page of the registers.
+
+        Returns the registers, the origins' entries that no register overrides, and the path up to which both are
+        complete, which is None at the end of the list.
+        """
         asked = self._trace.begin()
         entries: Entries = {}
         ends: list[str] = []
@@ -143,12 +153,19 @@ class Overlay:
         return bool(tier.bucket) or (await self._resolver.route(path)).lookup is tier
 
     def _may_be_inherited(self, tier: OriginTier, entry: OriginEntry) -> bool:
-        """Only a lookup shows the size, ETag and time that an object had at a site that this one replaces."""
+        """Return whether a predecessor of this site may have shipped a listed object, judging by its time.
+
+        Only a lookup shows the size, ETag and time that such an object had at that site.
+        """
         site, since_ms = self._settings.site, tier.origin.exclusive_since_ms
         return since_ms < entry.modified_at_ms and site.may_precede(entry.modified_at_ms)
 
     async def _needs_lookup(self, tier: OriginTier, path: str, entry: OriginEntry, opaque: set[str]) -> bool:
-        """A site that was lost during a move may also have deleted what it had not written."""
+        """Return whether a listed entry may differ from the object that clients should see, and so needs a lookup.
+
+        All entries do if a site was lost during a move, because it may also have deleted objects that it had not
+        written.
+        """
         if self._may_be_inherited(tier, entry):
             return True
         if tier.may_be_own(entry.modified_at_ms) and (is_multipart(entry.etag) or tier.id in opaque):
@@ -193,7 +210,7 @@ async def unaddressable_paths(tier: OriginTier, after: str | None, until: str | 
 async def _list(
     tier: OriginTier, prefix: str, rows: int, after: str | None
 ) -> tuple[dict[str, OriginEntry], str | None]:
-    """A page of an origin by path, and its last path if there may be more."""
+    """Return a page of an origin's entries by path, and its last path, or None in its place on the last page."""
     start = f"{tier.bucket}/" if tier.bucket else ""
     prefix = max(prefix, start, key=len)
     if after is not None and not after.startswith(prefix):

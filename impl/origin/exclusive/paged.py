@@ -21,13 +21,13 @@ from impl.origin.pages.pages import Pages
 from impl.protocol.versions import has_history
 
 HELD_BYTES: Final = 1024 * 1024
-"""This much of a part's end is held back until its digest matches, so that a corrupt one is never received whole."""
+"""The number of bytes at a part's end that wait for its digest, so that no client gets a corrupt part whole."""
 
 Pieces = AsyncGenerator[bytes | memoryview, None]
 
 
 class PagedBodies:
-    """The bodies of heads that have an origin, for one node."""
+    """The reader of bodies that have an origin. It uses the replicas where possible, and otherwise the page cache."""
 
     def __init__(
         self, context: NodeContext, resolver: Resolver, fetcher: Fetcher, uploads: Uploads, pages: Pages
@@ -40,7 +40,10 @@ class PagedBodies:
         self._pages = pages
 
     def read(self, path: str, head: Head, start: int, end: int) -> Pieces:
-        """The bytes [start, end). Raises what `Uploads.read` and `Fetcher.fetch_range` do."""
+        """Yield the bytes [start, end) of a head's body, from the replicas, the page cache or the origin.
+
+        Raises the errors of `Uploads.read` and `Fetcher.fetch_range`.
+        """
         if head.is_imported:
             return self._from_pages(path, head, start, end)
         if self._is_cache(head.origin) and not has_history(head):
@@ -48,9 +51,10 @@ class PagedBodies:
         return self._uploads.read(*self._locate(path), head, start, end, self._fetcher.source(path, head))
 
     async def _evictable(self, path: str, head: Head, start: int, end: int) -> Pieces:
-        """From the replicas as far as they have it, then from pages, and last by whole parts.
+        """Yield a body from the replicas as far as they have it, then from the page cache, and last by whole parts.
 
-        Those need no label, which is another head's while a change of the attributes waits to be shipped.
+        Whole parts are fetched without checking the object's label, which is that of an earlier head while a change of
+        the attributes waits to be shipped.
         """
         slot, group = self._locate(path)
         try:
@@ -86,7 +90,7 @@ class PagedBodies:
 
 
 def _whole_parts(head: Head, start: int, end: int) -> list[tuple[range, str]]:
-    """The spans within [start, end) whose digests are known."""
+    """Return the byte range and the SHA-256 of each part of a body that lies wholly within [start, end)."""
     parts = head.parts
     if head.is_imported and (digest := attribute(head.attributes, ORIGIN_SHA256)):
         parts = (PartRef(digest, head.stored_bytes),)
@@ -103,7 +107,10 @@ def _whole_parts(head: Head, start: int, end: int) -> list[tuple[range, str]]:
 async def _verified(
     path: str, pieces: AsyncGenerator[bytes, None], at: int, parts: Sequence[tuple[range, str]]
 ) -> Pieces:
-    """The pieces from the offset `at` on. Raises OriginCorrupted in place of the end of a part that is corrupt."""
+    """Yield the pieces of a body, which begin at the offset `at`, and check the digest of each of `parts`.
+
+    Raises OriginCorrupted in place of the end of a corrupt part.
+    """
     index, digest = 0, hashlib.sha256()
     held: list[bytes] = []
     async for piece in pieces:

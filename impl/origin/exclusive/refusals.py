@@ -41,13 +41,13 @@ from impl.protocol.tiering import on_conflict_over, on_quarantine
 OF_THE_CLUSTER: Final = (NoQuorum, NotReady, Overloaded, PeerError, DiskFull, DiskFailed, InternalError)
 """Errors of this cluster that prevent a shipment; the origin is not at fault."""
 FAILURES_MAX: Final = 5
-"""How many times in a row shipping a head may fail for a transient reason, while the origin takes writes."""
+"""The number of transient failures in a row, while the origin takes other writes, that quarantine a head."""
 LASTING_S: Final = 1.5
-"""For how long the origin must refuse a path if the reason may be the object's or the origin's, such as a denial."""
+"""The minimum time for which a path must be refused before an ambiguous error, such as a denial, quarantines it."""
 UNRELATED_S: Final = 60.0
-"""After this time, a refusal says nothing about later writes to its path. Another node may have shipped the path."""
+"""The time after which a refusal says nothing about later writes to its path, which another node may have shipped."""
 WATCHED_MAX: Final = 10_000
-"""Limit on the paths whose failures are counted."""
+"""The maximum number of paths whose failures are remembered."""
 REASON_CHARS_MAX: Final = 500
 
 log = structlog.get_logger(__name__)
@@ -62,7 +62,7 @@ class _Refusals(NamedTuple):
 
 
 class OriginQuarantine:
-    """Decides what one node quarantines, and retries or drops it."""
+    """The component that takes heads which an origin refuses out of the shipping queue, and retries or drops them."""
 
     def __init__(self, context: NodeContext, resolver: Resolver, shipper: Shipper) -> None:
         self._advanced = context.settings.advanced
@@ -79,9 +79,10 @@ class OriginQuarantine:
         self._refusals: dict[str, _Refusals] = {}
 
     async def refused(self, path: str, generation: int, error: Exception) -> bool:
-        """Record that a head was not shipped, and return whether the error concerns only this object.
+        """Record that a head could not be shipped, and return whether the error concerns only this object.
 
-        If it does, the head is quarantined as soon as the error `is_lasting`. Raises what `quarantined` does.
+        Finding that out may take a test write to the origin. If the result is true and `is_lasting` holds, the head is
+        quarantined. Raises the errors of `quarantined`.
         """
         refused_s = self._clock.monotonic_s()
         if not await self._is_for_good(path, error):
@@ -133,16 +134,25 @@ class OriginQuarantine:
         return "" if tier is None else tier.id
 
     def shipped(self, path: str) -> None:
-        """Forget the failures of a path: the origin has taken it."""
+        """Forget the earlier failures of a path, because the origin has now accepted it."""
         self._refusals.pop(path, None)
         self._failures.pop(path, None)
 
     async def quarantined(
         self, path: str, generation: int, reason: str, *, is_dropped: bool = False, is_conflict: bool = False
     ) -> bool:
-        """Stop waiting for this head to be shipped, here and on the other replicas; False if there is a newer one.
+        """Quarantine a generation of a path on all its replicas, which takes it out of the shipping queue.
 
-        Raises DiskFull, DiskFailed, Overloaded, InternalError.
+        Args:
+            is_dropped: Whether an operator has given up shipping the head, so that it is not sent again.
+            is_conflict: Whether the reason is another writer's change at the origin.
+
+        Returns:
+            Whether the head was quarantined. It is not if there is a newer head. Except in a conflict, it is also not
+            if it has been shipped, or if this node is not its replica.
+
+        Raises:
+            DiskFull, DiskFailed, Overloaded, InternalError: This node cannot store the change.
         """
         self._failures.pop(path, None)
         why = Quarantine(reason[:REASON_CHARS_MAX], self._clock.now_ms(), is_dropped, is_conflict)
@@ -160,20 +170,23 @@ class OriginQuarantine:
         return committed.taken
 
     async def named(self, after: str, limit: int) -> list[tuple[str, Quarantine]]:
-        """The next `limit` paths that are quarantined here, and why."""
+        """Return up to `limit` paths after `after` that are quarantined on this node, each with the reason."""
         return await self._store.queries.quarantined(after, limit)
 
     async def retry(self, path: str) -> ShipResult:
-        """Ship a path now. Raises what Shipper does, and NeverWritten."""
+        """Ship a path's head now, even if it is quarantined, and return the result.
+
+        Raises NeverWritten if the path has no head, and otherwise the errors of `Shipper.ship`.
+        """
         shipped = await self._shipper.ship(path)
         if shipped is None or not shipped.generation:
             raise NeverWritten(f"{path!r} was never written")
         return shipped
 
     async def drop(self, path: str) -> int:
-        """Give up shipping a path's head permanently; returns its generation.
+        """Permanently give up shipping a quarantined head, and return its generation. The cluster keeps the object.
 
-        Raises NeverWritten if it is not quarantined here, and what `quarantined` does.
+        Raises NeverWritten if the path is not quarantined on this node, and otherwise the errors of `quarantined`.
         """
         register = await self._store.registers.read(path)
         if register.quarantined is None:
@@ -183,10 +196,11 @@ class OriginQuarantine:
         return register.generation
 
     async def retry_due(self) -> None:
-        """Retry all that this node has to ship, until its origin is in trouble. Raises InternalError.
+        """Try again to ship the quarantined heads of which this node is the first live replica.
 
-        The rest is only probed. Another node may have shipped it: its report can get lost, and one that is no replica
-        sends none.
+        Other quarantined heads are only probed, because another node may have shipped them: its report can get lost,
+        and a node that is not a replica sends none. Once an origin fails as a whole, its remaining paths are skipped.
+        Raises InternalError if the node's database cannot be read.
         """
         after = ""
         in_trouble: set[str] = set()
@@ -200,7 +214,7 @@ class OriginQuarantine:
             after = page[-1][0]
 
     async def _is_over(self, path: str, why: Quarantine, may_send: bool) -> bool:
-        """Retry a path that was quarantined. False if the origin or the cluster is in trouble, so others must wait."""
+        """Retry a quarantined path. Return False if the origin or the cluster is failing, so that others must wait."""
         try:
             if why.is_conflict and await self._check_if_shipped(path):
                 return True
@@ -217,7 +231,7 @@ class OriginQuarantine:
         return True
 
     async def _check_if_shipped(self, path: str) -> bool:
-        """Is there nothing to ship? Then a conflict ends if the origin has the head's object again."""
+        """Return whether a path has nothing to ship. If so, end its conflict if the origin has its object again."""
         register = await self._store.registers.read(path)
         head = register.head
         if head is None or not (head.is_imported or register.archived >= head.generation):

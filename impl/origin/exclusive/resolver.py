@@ -32,21 +32,25 @@ from impl.protocol.tiering import Seen
 
 BUCKET_CHARS: Final = range(3, 64)
 CLOSE_S: Final = 5.0
-"""How long a closing node waits for its origins."""
+"""The maximum time for which a closing node waits for its requests to origins."""
 UNUSED_S: Final = 3600.0
-"""How long the client of a former origin stays open for requests in progress."""
+"""The time for which the client of a former origin stays open for requests in progress."""
 CUTOFFS_START: Final = CONTROL_START + "archive-cutoffs/"
-"""Followed by a bucket's name: the register with its `Cutoff` (impl/services/recovery/cutoffs.py)."""
+"""The path prefix of the registers with each bucket's `Cutoff` (impl/services/recovery/cutoffs.py)."""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass(frozen=True)
 class Route:
-    """The origins of a path.
+    """The exclusive origins that currently serve a path. Each is None if there is no such origin.
 
-    `target` gets its writes. `lookup` has its object if it has no register. `former` is the origin that its bucket is
-    leaving, by a `transfer`. If a site was lost during a move, the target is `inherited`: it has the later writes.
+    Attributes:
+        target: The origin to which the path's writes are shipped.
+        lookup: The origin at which the path is looked up if it has no register.
+        former: The origin that the bucket is leaving by a move or a detachment.
+        transfer: The transfer that is running for the bucket, or "".
+        inherited: The target again, if a site was lost during the move. It then has that site's later writes.
     """
 
     target: OriginTier | None = None
@@ -66,9 +70,10 @@ class Route:
         return [tier for tier in (self.inherited, self.lookup) if tier is not None]
 
     def origin_for(self, path: str, current: str = "") -> str:
-        """The origin that a head should have, given its `current` one; "" for none.
+        """Return the id of the origin to which a path's head should be shipped, or "" for none.
 
-        In the mode `none`, a path that was shipped on demand is still kept up to date, until its origin is detached.
+        `current` is the id that the head has now. It matters in the mode `none`, where a path that was shipped on
+        demand is still kept up to date until its origin is detached.
         """
         if self.target is None:
             return ""
@@ -80,9 +85,10 @@ NO_ROUTE: Final = Route()
 
 
 class Cutoff(msgspec.Struct, frozen=True):
-    """By its own clock, the time up to which the default origin's copies below a bucket's name are stale.
+    """The time up to which the default origin's copies of a bucket's objects are stale, and must not be recovered.
 
-    It `may_be_early` after an origin was abandoned, as that may have interrupted the attachment which sets it.
+    `until_ms` is by the default origin's clock. `may_be_early` is true after an origin was abandoned, because that may
+    have interrupted the attachment which sets the time.
     """
 
     until_ms: int = 0
@@ -90,7 +96,7 @@ class Cutoff(msgspec.Struct, frozen=True):
 
 
 def cutoff_in(head: Head | None) -> Cutoff:
-    """The content of such a register, which need not exist."""
+    """Return the `Cutoff` in the head of a register below CUTOFFS_START, or a cutoff of 0 if there is none."""
     return msgspec.json.decode(head.body, type=Cutoff) if head and head.body else Cutoff()
 
 
@@ -101,7 +107,13 @@ class _Opened:
 
 
 class Resolver:
-    """The exclusive origins that one node has open. `read_bucket` reads a bucket's register, or its cutoff's."""
+    """The component that finds the exclusive origins of paths, and keeps those origins open on one node.
+
+    Args:
+        read_bucket: Returns the head of a bucket's register, or of its cutoff's register, given the path.
+        is_leased: Returns whether this node can read such a path from memory.
+        default_was_there: The result of `was_there_before` for the default origin.
+    """
 
     def __init__(
         self,
@@ -116,7 +128,7 @@ class Resolver:
         self._context = context
         self._read_bucket = read_bucket
         self.attached: dict[str, tuple[Origin, Route]] = {}
-        """The buckets that had an exclusive origin of their own when they were last resolved."""
+        """The record and route of each bucket that had its own exclusive origin when it was last resolved."""
         self._owners: dict[str, str] = {}
         self._followers: list[Callable[[str], None]] = []
         self._opened: dict[object, _Opened] = {}
@@ -128,7 +140,10 @@ class Resolver:
         self.default_route = Route(default, default if default and default.origin.lookups != "none" else None)
 
     async def route(self, path: str) -> Route:
-        """Where a path belongs now; a version, where its object does. Raises NoQuorum."""
+        """Return the exclusive origins that serve a path now. A version has the same route as its object.
+
+        System paths and the paths of shared buckets get NO_ROUTE. Raises NoQuorum if the bucket cannot be read.
+        """
         if object_of(path).startswith(SYSTEM_START):
             return NO_ROUTE
         if not (bucket := self.bucket_of(path)):
@@ -146,27 +161,35 @@ class Resolver:
         return known[1]
 
     def follow(self, on_attached: Callable[[str], None]) -> None:
-        """Call this function with the name of each bucket that is found to have a new or changed origin."""
+        """Register a callback for the name of each bucket that is found to have a new or changed exclusive origin."""
         self._followers.append(on_attached)
 
     def hides(self, tier: OriginTier, seen: Seen) -> bool:
-        """Return whether an object is neither to be read nor replaced, because only our own ones are looked up."""
+        """Return whether an origin's object must be neither imported nor replaced.
+
+        That applies to objects which Amberio has not shipped, unless `Origin.lookups` is `all`.
+        """
         return tier.origin.lookups != "all" and not seen.write
 
     async def is_stale(self, tier: OriginTier, path: str, seen: Seen) -> bool:
-        """Has a lost site shipped this object or record before its bucket left the default origin? Raises NoQuorum."""
+        """Return whether an object or record at the default origin is an outdated copy that must not be imported.
+
+        It is outdated if a lost site shipped it before its bucket left the default origin. Raises NoQuorum if the
+        bucket's cutoff cannot be read.
+        """
         if tier.bucket or not seen.is_inherited or not (bucket := self.bucket_of(path)):
             return False
         return 0 < seen.modified_at_ms <= cutoff_in(await self._read_bucket(CUTOFFS_START + bucket)).until_ms
 
     def is_in_memory(self, path: str) -> bool:
-        """Whether `route` needs no other node now."""
+        """Return whether `route` can resolve a path now without asking another node."""
         return not (bucket := self.bucket_of(path)) or self._is_leased(BUCKETS_START + bucket)
 
     async def find(self, path: str, head: Head) -> OriginTier | None:
-        """The origin of a head; None if it has none, or one that was detached. Raises NoQuorum.
+        """Return the open origin that a head names, or None if it names none or one that was detached.
 
-        The default origin stands in for earlier ones, of which it may be a copy. What is read from it is verified.
+        The default origin stands in for earlier default origins, of which it may be a copy. That is safe because the
+        bytes that are read from it are verified. Raises NoQuorum if the bucket cannot be read.
         """
         if not head.origin:
             return None
@@ -175,25 +198,34 @@ class Resolver:
         return next((tier for tier in (await self.route(path)).tiers if tier.id == head.origin), None)
 
     async def holding(self, path: str, head: Head) -> OriginTier:
-        """As `find`, but raises NotAtOrigin if there is none."""
+        """Return the open origin that a head names. Raises NotAtOrigin if there is none, and NoQuorum like `find`."""
         if (tier := await self.find(path, head)) is None:
             raise NotAtOrigin(f"{path!r} has no origin, or one that was detached")
         return tier
 
     async def may_release(self, path: str, head: Head) -> bool:
-        """May a head's body or register be left to its origin? Not while it is detached. Raises NoQuorum."""
+        """Return whether a head's origin will keep serving its path, so that its body or register may be evicted.
+
+        The result is false during a detachment. Raises NoQuorum if the bucket cannot be read.
+        """
         route = await self.route(path)
         is_staying = route.former is None or route.transfer == "move"
         return route.target is not None and route.target.id == head.origin and is_staying
 
     def latest(self, path: str) -> OriginTier | None:
-        """A path's origin as it was last resolved. For scheduling and reports, never for safety."""
+        """Return a path's origin as it was last resolved, or None if it has none.
+
+        The result may be outdated. Use it for scheduling and reports, and never where safety depends on it.
+        """
         bucket, slash, _ = object_of(path).partition("/")
         known = self.attached.get(bucket) if slash else None
         return self.default if known is None else next((tier for tier in known[1].tiers if tier.bucket), self.default)
 
     def holder_of(self, origin_id: str) -> Holder:
-        """Return an origin together with the account that owned its bucket when that was last resolved."""
+        """Return the account and the origin id by which an origin's fair share of the cache is computed.
+
+        The account is the one that owned the origin's bucket when that was last resolved, or "".
+        """
         return Holder(self._owners.get(origin_id, ""), origin_id)
 
     def failed(self, path: str, error: OriginError) -> None:
@@ -202,12 +234,12 @@ class Resolver:
             tier.monitor.failed(error)
 
     def tiers(self) -> list[OriginTier]:
-        """All origins in use, the default one first."""
+        """Return all exclusive origins that this node is using, with the default origin first."""
         own = [tier for _, route in self.attached.values() for tier in route.tiers if tier.bucket]
         return own if self.default is None else [self.default, *own]
 
     def endangered(self) -> list[str]:
-        """A line for each origin that may delete the bodies of versions."""
+        """Return a warning for each origin whose own settings may delete the only copies of old versions."""
         return [
             f"{tier.title} has the only copies of old versions, and may not keep them; "
             "enable its versioning, remove its lifecycle rules for noncurrent versions, and let the cluster read them"
@@ -216,7 +248,7 @@ class Resolver:
         ]
 
     def fenced(self) -> list[str]:
-        """Return a line for each origin whose fence has refused this node, or is unchecked because of trouble."""
+        """Return a warning for each origin whose fence has refused this site, or could not be read since the start."""
         fenced = (tier for tier in self.tiers() if tier.fence.refusal)
         unchecked = (tier for tier in self._written() if tier.fence.is_unchecked and tier.trouble)
         return [
@@ -238,7 +270,7 @@ class Resolver:
 
     @asynccontextmanager
     async def fence_of(self, bucket: str, origin: Origin) -> AsyncIterator[OriginFence]:
-        """The fence of an origin that is being attached or detached."""
+        """Open an origin that is being attached or detached, and yield its fence for claiming or releasing it."""
 
         origin_bucket = self._origins.open(bucket, lambda: origin)
         try:
@@ -278,7 +310,7 @@ class Resolver:
             log.warning("the origin does not respond; abandoning requests in progress", waited_s=CLOSE_S)
 
     def bucket_of(self, path: str) -> str:
-        """The name of a path's bucket; "" if it can have none."""
+        """Return the first segment of a path if that could be the name of an S3 bucket, and otherwise ""."""
         bucket, slash, _ = object_of(path).partition("/")
         return bucket if slash and len(bucket) in BUCKET_CHARS and self._context.settings.s3.enabled else ""
 

@@ -54,7 +54,7 @@ BRING_BACK_ATTEMPTS: Final = 10
 
 
 class BodyReader(Protocol):
-    """Reads bodies that may be at an origin."""
+    """The interface through which a `Restorer` reads bodies that only an origin may have."""
 
     def read(self, path: str, head: Head, start: int, end: int) -> Pieces:
         """Yield the bytes [start, end) of a body."""
@@ -64,7 +64,10 @@ class BodyReader(Protocol):
 
 
 class Restorer:
-    """Restores bodies for one node. Each method raises what reads, writes and requests to an origin do."""
+    """The component that copies bodies from origins back to the cluster's disks, and verifies the origins' copies.
+
+    Each method may raise the errors of reading and writing registers, and OriginError.
+    """
 
     def __init__(
         self,
@@ -87,10 +90,15 @@ class Restorer:
         self._bodies = bodies
 
     async def restore(self, path: str) -> int:
-        """Bring a path's body back to the disks of its replicas; returns its size in bytes.
+        """Copy a path's body from its origin back to the disks of its replicas, and return its size in bytes.
 
-        On return, a write quorum has stored each part that the head names, with its digest verified. Raises
-        NeverWritten, ChecksumMismatch if there is no intact copy, ForeignObject, NoQuorum, DiskFull, Overloaded.
+        On return, a write quorum has stored each part that the head names, with its digest verified.
+
+        Raises:
+            NeverWritten: The path has no object.
+            ChecksumMismatch: There is no intact copy of the body.
+            ForeignObject: Someone else wrote the object to the origin, where shipping it again could lose properties.
+            NoQuorum, DiskFull, Overloaded: The cluster cannot store the body now.
         """
         restored = None
         for _ in range(BRING_BACK_ATTEMPTS):
@@ -116,9 +124,10 @@ class Restorer:
         raise Overloaded(f"{path!r} is changing too often; slow down")
 
     async def tag_foreign(self, path: str, change: Amend) -> None:
-        """If a change gives a foreign object other tags, set them at the origin. Call this before making the change.
+        """Set the tags at the origin, if a change alters the tags of an object that someone else wrote there.
 
-        Of two concurrent changes, one is then refused by its condition. Its retry sets its tags at the origin again.
+        Call this before applying the change. Of two concurrent changes, one is then refused by its condition, and its
+        retry sets its tags at the origin again.
         """
         if (await self._resolver.route(path)).lookup is None:
             return
@@ -133,12 +142,14 @@ class Restorer:
             await tier.origin_bucket.put_tags(about.key, attribute(change.attributes, labels.TAGS), about.version)
 
     async def bring_back(self, path: str, change: Write) -> Write:
-        """Before a new version is written, bring back the current body if only the origin may hold it.
+        """Restore the current body to the disks if a change adds a version and only the origin may have that body.
 
-        The origin keeps one version for each key, so the next shipment replaces this one. The current version is
-        written again with its parts on our disks, so it is not evicted before that write is shipped and finalized.
+        The origin keeps one object for each key, so the next shipment replaces the body there. The current version is
+        therefore written again with its parts on the cluster's disks, where they stay until that write is shipped and
+        finalized.
 
-        Returns the change to make: if it expects the generation that was found, it now expects the next one.
+        Returns:
+            The change to apply. If it expected the generation that was written again, it now expects the new one.
         """
         if not adds_version(change) or not (await self._resolver.route(path)).tiers:
             return change
@@ -160,8 +171,9 @@ class Restorer:
         raise Overloaded(f"{path!r} is changing too often; slow down")
 
     async def write_again(self, path: str, head: Head, *, is_blind: bool = False) -> int | None:
-        """Write the current version again, unchanged, with its body on our disks; a concurrent write wins.
+        """Write a head's current version again, unchanged, but with its body on the cluster's disks.
 
+        If `is_blind` is true, the write does not count as a read that allows another writer's object to be replaced.
         Returns the new generation, or None if another write came first.
         """
         slot, group = self._locate(path)
@@ -188,10 +200,14 @@ class Restorer:
         return applied.generation if chosen.outcome == "applied" and applied is not None else None
 
     async def verify(self, path: str, generation: int) -> bool:
-        """Read the origin's copy of this generation of a path. False if the path has been changed or deleted since.
+        """Read the origin's copy of a generation of a path, and return True if it is intact.
 
-        If its register was evicted meanwhile, the same object is back as an import with a later generation.
-        Raises ChecksumMismatch if the copy is missing or damaged, and OriginError or NoQuorum if that is unknown.
+        Returns False if the path has been changed or deleted since. An import with a later generation is still
+        verified, because it is the same object after its register was evicted.
+
+        Raises:
+            ChecksumMismatch: The copy is missing or damaged.
+            OriginError, NoQuorum: The state of the copy is unknown.
         """
         head = await self._lookup.head(path)
         if head is None or head.deleted or (head.generation != generation and not head.is_imported):

@@ -62,35 +62,42 @@ from impl.protocol.versions import ENTRY, has_history
 from impl.storage.steps import Committed
 
 PROBES_MAX: Final = 8
-"""How often one shipment probes the origin, if others write there at the same time."""
+"""The maximum number of times that one shipment probes the origin while others write there concurrently."""
 HEAD_AGE_S_MAX: Final = 1.0
-"""A head that was read longer ago is read again: a newer one may have overtaken it."""
+"""The age at which a head is read again before it is shipped, because a newer head may have overtaken it."""
 
 
 BeforeRemoval = Callable[[str, Head], Awaitable[None]]
-"""Returns once the origin may lose the object at a path. Raises Overloaded if that takes too long."""
+"""A function that waits until the removal of a path may be shipped. It raises Overloaded if that takes too long."""
 
 
 class ShipmentTotals(msgspec.Struct):
-    """The shipments of one node since its start, and the bytes in them."""
+    """The number and the total size of the heads that a node has shipped to origins since its start."""
 
     objects: int = 0
     size_bytes: int = 0
 
 
 class ShipResult(msgspec.Struct, frozen=True):
-    """The origin holds this generation or a newer one, as trace event `event` shows. 0: the path has no head."""
+    """The result of a shipment: the origin holds `generation` of the path, or a newer one.
+
+    `generation` is 0 if the path has no head. `event` is the id of the trace event that shows the result, or "".
+    """
 
     generation: int
     event: str
     sent: Head | None = None
-    """The head, if this very shipment has sent it."""
+    """The head that this very shipment has sent, or None if nothing had to be sent."""
     is_imported: bool = False
-    """Then the head itself shows it, and no event."""
+    """Whether the head was imported from the origin, which shows without any event that the origin holds it."""
 
 
 class ProbeResult(msgspec.Struct, frozen=True):
-    """A head, and what the origin held for it; `began_s` is that of `ChosenHead`."""
+    """A head, together with the object that a probe has found under its key at the origin.
+
+    `event` is the id of the Probe trace event. `began_s` is the monotonic time at which the read or write that returned
+    the head began.
+    """
 
     head: Head
     seen: Seen
@@ -99,12 +106,12 @@ class ProbeResult(msgspec.Struct, frozen=True):
 
     @property
     def is_held(self) -> bool:
-        """Does the origin hold the head?"""
+        """Whether the origin holds the head or a newer one. A deleted head is held if there is no object."""
         return holds(self.head, self.seen)
 
 
 class Shipper:
-    """Ships for one node, one shipment at a time for each path."""
+    """The component that writes heads to their exclusive origins. On one node, shipments of a path run in turn."""
 
     def __init__(
         self,
@@ -143,12 +150,21 @@ class Shipper:
         self._totals = totals
 
     async def ship(self, path: str, may_send: bool = True, *, trusts_record: bool = False) -> ShipResult | None:
-        """Make the origin hold the path's head; None if it does not, and `may_send` is false.
+        """Bring the origin up to date with a path's head, and record that on the replicas.
 
-        With `trusts_record`, a head that is recorded as shipped takes no request.
+        This takes the steps Probe, Ship and Confirm of Tiering.tla.
 
-        Raises what OriginBucket does, and what reading the head and the body does. After OriginUnavailable the head may
-        have been stored, or may still arrive. Raises OriginConflict if another writer's object is in its place.
+        Args:
+            may_send: Whether the head may be written to the origin. If false, the origin is only probed.
+            trusts_record: Whether to skip all requests for a head that is already recorded as shipped.
+
+        Returns:
+            The result, or None if the origin lacks the head and `may_send` is false.
+
+        Raises:
+            OriginConflict: Another writer's object is under the key.
+            OriginUnavailable: The origin has failed. The head may have been stored, or may still arrive.
+            AmberioError: The origin has refused a request, or the head or its body cannot be read.
         """
         for _ in range(PROBES_MAX):
             # not within the turn, for which the shipments that come first may wait
@@ -162,7 +178,11 @@ class Shipper:
         raise OriginUnavailable(f"{path!r} keeps changing; try again")
 
     async def ship_version(self, path: str) -> Head | None:
-        """For `order`: as `ship`, with nothing before it. Returns the register's head; None if it has no version."""
+        """Ship a version's register, without the shipments that `ShipmentOrder` would put before it.
+
+        A register that is recorded as shipped takes no request. Returns its head, or None without shipping anything if
+        it is missing or deleted. Raises the errors of `ship`.
+        """
         async with self._turn(path):
             if (head := (known := await self._known(path)).head) is None or head.deleted:
                 return None
@@ -171,13 +191,16 @@ class Shipper:
             return head
 
     async def resolve(self, path: str) -> None:
-        """Have a head that only a minority has accepted either chosen or replaced. Raises what a write does."""
+        """Run a consensus round, so that a head which only a minority has accepted is either chosen or replaced.
+
+        Raises the errors of a write, such as NoQuorum.
+        """
         await self._reader.chosen_again(path)
 
     async def through(self, path: str, known: ChosenHead) -> None:
-        """Ship the head that a write has just chosen, before its client is answered.
+        """Ship the head that a write-through has just committed, while its client waits for the response.
 
-        Raises what `ship` does.
+        Raises the errors of `ship`.
         """
         async with self._turn(path):
             self._awaited_by_clients.add(path)
@@ -197,9 +220,17 @@ class Shipper:
             )
 
     async def finalize(self, path: str, archived: int, waited_s: float) -> bool | None:
-        """Check again what was recorded as shipped `waited_s` ago, and record the result (spec: Finalize, Invalidate).
+        """Check that the origin still holds a shipped generation, once no older request can arrive there any more.
 
-        True if the origin still holds it. False if not: then it is shipped again. None if there is a newer head.
+        The result is recorded in the register (Finalize or Invalidate in Tiering.tla).
+
+        Args:
+            archived: The generation that is recorded as shipped.
+            waited_s: The time since it was recorded.
+
+        Returns:
+            True if the origin holds the generation. False if it does not, in which case the head is queued again. None
+            if there is nothing to check, because there is a newer head or another replica has finalized this one.
         """
         async with self._turn(path):
             if (await self._registers.read(path)).is_finalized:
@@ -231,19 +262,23 @@ class Shipper:
             return True
 
     async def is_held(self, path: str, head: Head) -> bool:
-        """Does the origin hold this very head now? Nothing is recorded. Raises what OriginBucket does."""
+        """Ask the origin whether it holds this head now, and record nothing. Raises OriginError if that fails."""
         return is_held_as(head, await self.seen(path, head))
 
     async def seen(self, path: str, head: Head) -> Seen:
-        """What the origin holds now in the place of this head. Nothing is recorded. Raises what OriginBucket does."""
+        """Return what the origin now holds under a head's key, and record nothing. Raises OriginError on failure.
+
+        An object that did not come from the head's register has the generation 0 in the result.
+        """
         return as_ours(head, await self._seen(path, head))
 
     async def _ship(
         self, path: str, known: ChosenHead, may_send: bool, *, may_delete: bool = True
     ) -> ShipResult | None:
-        """Conditions compare only bytes, so a request can undo a newer one that has overtaken it, as with new tags.
+        """Ship a head, and then ship again any newer head that this shipment may have undone.
 
-        Its sender then ships the newer head again. If it cannot, a flush or the finalization does.
+        The origin's conditions compare only bytes, so a request can undo a newer one that has overtaken it, as with a
+        change of tags. If this node cannot repair that, a flush or the finalization does.
         """
         for _ in range(PROBES_MAX):
             shipped = await self._ship_once(path, known, may_send, may_delete)
@@ -325,7 +360,7 @@ class Shipper:
         raise OriginUnavailable(f"{path!r} keeps changing in the origin; try again")
 
     async def _prepare(self, path: str, head: Head, may_send: bool) -> str:
-        """Give the origin what it must have before this head. Returns the link for a record, or ""."""
+        """Send the versions or the body that must precede a head. Return the `Record.link` for its record, or ""."""
         if not is_version(path):
             await self.order.before_object(path, head, may_send)
         elif may_send and not head.deleted and (tier := await self._resolver.holding(path, head)).can_hold(path):
@@ -334,9 +369,10 @@ class Shipper:
         return ""
 
     async def _note_deletion(self, path: str, head: Head, may_send: bool) -> bool:
-        """During a move, a recovery must tell a deleted path from one that has not moved yet. False if it still cannot.
+        """Write a note to the target of a move that a path is deleted. Return False if a needed note is missing.
 
-        The note only hides the former origin's copy, so it may arrive late, and stays if the path is written again.
+        A recovery needs the note to tell a deleted path from one that has not moved yet. The note only hides the former
+        origin's copy, so it may arrive late, and stays if the path is written again.
         """
         if not head.deleted or head.origin.startswith(DEFAULT_START):
             return True
@@ -350,7 +386,7 @@ class Shipper:
         return may_send
 
     async def _may_admit(self, tier: OriginTier, path: str, head: Head, seen: Seen) -> bool:
-        """May a head replace this object, which none of its register's shipments has made?"""
+        """Return whether a head may replace an object at the origin that its own register has not shipped."""
         if is_version(path):
             await self.records.displace(tier, path, seen.etag or "")
             return True
@@ -372,7 +408,10 @@ class Shipper:
     async def _upload_of(
         self, tier: OriginTier, path: str, head: Head, own: StagedUpload | None
     ) -> StagedUpload | None:
-        """The upload that is begun for a head; `own` is the one that this shipment has staged so far."""
+        """Return the multipart upload that has been begun for a head, or None.
+
+        `own` is the upload that this shipment has staged so far. It is aborted if it belongs to another head.
+        """
         if own is not None:
             if own.is_of(head):
                 return own
@@ -393,7 +432,10 @@ class Shipper:
             self.staging.remove(path)
 
     async def _known(self, path: str) -> ChosenHead:
-        """The head of a path. A deletion that only this replica remembers would wait for the origin forever."""
+        """Return a path's chosen head, after reassigning it if its origin has been detached.
+
+        A deletion that only this replica remembers is resolved by a new round, or it would stay queued forever.
+        """
         known = await self._reader.known(path)
         if known.head and known.head.origin and await self._resolver.find(path, known.head) is None:
             await self._assigner.assign(path)  # its origin was detached meanwhile
@@ -412,11 +454,14 @@ class Shipper:
         return self._clock.monotonic_s() - known.began_s > HEAD_AGE_S_MAX
 
     def _left_s(self, began_s: float) -> float:
-        """How long a head read at `began_s` may still be sent. Half a request lifetime later, no request is left."""
+        """Return the seconds for which a head that was read at `began_s` may still be sent.
+
+        The limit is half a request lifetime. The other half lets the last request arrive or die.
+        """
         return began_s + self._settings.request_lifetime_s / 2 - self._clock.monotonic_s()
 
     async def _probe(self, path: str, known: ChosenHead, head: Head) -> ProbeResult | None:
-        """What the origin holds for this head; None if there is a newer head, which must be read first."""
+        """Read and trace what the origin holds for a head. Return None if a newer head must be read first."""
         await self._registers.read_or_bypass(path)  # traces the register as this incarnation found it
         with in_exchange(known.event):
             seen = await self._seen(path, head, is_new=is_first(head))
@@ -559,7 +604,7 @@ class Shipper:
 
 
 def is_removal(head: Head) -> bool:
-    """Does shipping this head delete an object or a version, or hide it behind a delete marker?"""
+    """Return whether shipping a head deletes an object or a version, or hides it behind a delete marker."""
     return head.deleted or attribute(head.attributes, ENTRY).endswith("marker")
 
 

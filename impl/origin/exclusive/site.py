@@ -21,19 +21,22 @@ from impl.protocol.site_events import OpenSite
 
 SITE_PATH: Final = CONTROL_START + "site"
 LABEL_KEY_PATH: Final = CONTROL_START + "label-key"
-"""The register with a random key that never changes. It is in the sealed checkpoint, so a successor inherits it, and
-a rotation of master keys need not ship any label again."""
+"""The path of the register with the random key that signs labels and records, and never changes.
+
+The register is in the sealed checkpoint, so a successor inherits it, and a rotation of master keys need not ship any
+label again.
+"""
 
 
 class SiteRecord(msgspec.Struct, frozen=True):
-    """`is_open` unless it is being recovered."""
+    """The stored identity of this site (the cluster's disks). `is_open` is false until its recovery is complete."""
 
     identity: SiteIdentity
     is_open: bool = True
 
 
 class SiteRegister:
-    """The site's registers as one node uses them."""
+    """A node's access to the site's identity, which fences name, and to the key that signs rights at origins."""
 
     def __init__(self, context: NodeContext, node: ObjectNode) -> None:
         self._context = context
@@ -42,7 +45,7 @@ class SiteRegister:
         self._identity: SiteIdentity | None = None
         self._label_key = b""
         self.may_take = asyncio.Event()
-        """Until it is set, a recovered site leaves its origins alone."""
+        """The event that allows a recovered site to take over its origins. Until then, it leaves them alone."""
 
     def fence(
         self,
@@ -53,7 +56,11 @@ class SiteRegister:
         writes: bool = True,
         inspection: Inspection | None = None,
     ) -> OriginFence:
-        """The fence of an origin. One to which the cluster never `writes` has none."""
+        """Return a new `OriginFence` with which this site gets the right to write below a prefix of an origin.
+
+        If `writes` is false, or the cluster is not recoverable, the origin gets no fence and the result allows all
+        requests. The other arguments are those of `OriginFence`.
+        """
         settings = self._context.settings
         return OriginFence(
             origin_bucket,
@@ -78,7 +85,14 @@ class SiteRegister:
         )
 
     async def identity(self) -> SiteIdentity:
-        """A site of epoch 0 chooses it now if it has none; others have it from their recovery. Raises OriginError."""
+        """Return this site's identity. A site that was never recovered chooses one now if it has none.
+
+        A recovered site has its identity from the recovery, and first waits for `may_take`.
+
+        Raises:
+            OriginThrottled: The identity's register cannot be read or written now.
+            Fenced: A recovered site has lost its identity, or the setting `site.epoch` does not match the disks.
+        """
         if self._epoch:
             await self.may_take.wait()
         if self._identity is None:
@@ -94,12 +108,16 @@ class SiteRegister:
         return self._identity
 
     async def read(self) -> SiteRecord | None:
-        """Raises NoQuorum."""
+        """Return the site's record, or None if no identity has been chosen. Raises NoQuorum if it cannot be read."""
         head = await self._node.head(SITE_PATH)
         return msgspec.json.decode(head.body, type=SiteRecord) if head and head.body else None
 
     async def begin(self, lineage: str = "") -> SiteRecord:
-        """Choose an identity, unless another node has. A site that continues a `lineage` begins closed."""
+        """Choose and store the site's identity unless another node has done so, and return the stored record.
+
+        `lineage` is that of the site which is being recovered, or "" for a new cluster. A recovered site is closed
+        until `open` is called.
+        """
         token = self._context.random.token()
         record = SiteRecord(SiteIdentity(token, lineage or token, self._epoch), is_open=not lineage)
         await self._write(record, Condition("absent"))
@@ -113,7 +131,10 @@ class SiteRegister:
         await self._write(SiteRecord(await self.identity()), Condition())
 
     async def create_label_key(self) -> bytes:
-        """Return the label key, and choose it first if the site has none. Raises what reads and writes do."""
+        """Return the key that signs ACLs and locks at origins, and create it first if the site has none.
+
+        Raises NotReady, or the errors of reading and writing a register, such as NoQuorum.
+        """
         if not await self._read_label_key():
             key = (self._context.random.token() + self._context.random.token()).encode()
             await self._node.put(LABEL_KEY_PATH, key, condition=Condition("absent"), write_id=None, content_type="")
@@ -122,13 +143,19 @@ class SiteRegister:
         return chosen
 
     async def sign(self, path: str, head: Head) -> str:
-        """Return the signature for a head's label or record, or "" without rights. Raises as `create_label_key`."""
+        """Return the signature that is shipped with a head to authenticate its ACL and lock, or "" if it has none.
+
+        Raises the errors of `create_label_key`.
+        """
         if not has_rights(head):
             return ""
         return signature_of(await self.create_label_key(), path, record_of(path, head) if is_version(path) else head)
 
     async def authenticated(self, path: str, version: Signable, signature: str) -> Attributes:
-        """Return a version's attributes, with rights only if this site or a predecessor signed it. Raises NoQuorum."""
+        """Return a version's attributes, without its ACL and lock unless this site or a predecessor signed them.
+
+        Raises NoQuorum if the signing key cannot be read.
+        """
         if signature and is_signed(await self._read_label_key(), path, version, signature):
             return version.attributes
         return without_rights(version.attributes)

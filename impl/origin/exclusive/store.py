@@ -23,11 +23,14 @@ from impl.protocol.messages import LEASED
 from impl.protocol.operations import Amend, Condition, Write
 
 BeforeResponse = Callable[[str, Head], Awaitable[None]]
-"""Gets the head that a write has left, and returns once the write may be acknowledged. Raises OutcomeUnknown."""
+"""A function that waits until a write may be acknowledged, given its path and new head. Raises OutcomeUnknown."""
 
 
 class OriginStore:
-    """Implements `ObjectStore`, `ExternalCopies`, and the operations that `TieredNode` has for origins."""
+    """The `ObjectStore` that adds exclusive origins to a node's registers: it looks up reads and ships writes.
+
+    It also implements `ExternalCopies`, and the operations that `TieredNode` has for origins.
+    """
 
     def __init__(
         self, context: NodeContext, registers: RegisterStore, tiering: Tiering, before_response: BeforeResponse
@@ -99,7 +102,11 @@ class OriginStore:
                 return
 
     async def replace_copy(self, path: str) -> int:
-        """Ship a path again. An import, or a copy with the head's label, first needs a new generation for that."""
+        """Ship a path again to replace the origin's copy, and return the shipped generation.
+
+        If the head is imported, or the copy already has its label, the head first gets a new generation. Nothing would
+        be sent otherwise.
+        """
         if is_version(path):
             return await self._replace_record(path)
         head = await self.head(path)
@@ -114,16 +121,21 @@ class OriginStore:
         return (await self.tiering.ship_now(path))[0]
 
     async def await_origin(self, path: str, head: Head, applied: Applied) -> None:
-        """See `TieredNode.await_origin`."""
+        """Wait until a retried write, which `head` remembers as `applied`, may be acknowledged.
+
+        In write-through mode, the origin must have the write. See `TieredNode.await_origin`.
+        """
         await self.tiering.through_again(path, head, applied)
         await self._before_response(path, head)
 
     async def confirm_upload_part(self, path: str, stored: Stored) -> None:
-        """See `TieredNode.confirm_upload_part`.
+        """Store a part of a client's multipart upload again once its record exists, to protect it from eviction.
 
-        Until the part's record exists, an evictor may take the part for that of a shipped object with the same bytes.
-        Later passes see the record, and storing the part again withdraws it from the passes in progress
+        Until the record exists, an evictor may take the part for that of a shipped object with the same bytes. Later
+        passes see the record, and storing the part again withdraws it from the passes in progress
         (impl/storage/uses.py).
+
+        Raises NotReady if the part has already been evicted, so that the client must upload it again.
         """
         if not (self.tiering.evicts or self.tiering.resolver.attached):
             return

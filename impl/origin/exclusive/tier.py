@@ -45,9 +45,9 @@ from impl.protocol.site_events import AdmitWrite
 from impl.storage.records import NodeRecords
 
 DISCOVERED_START: Final = SYSTEM_START + "discovered/"
-"""Followed by the default origin's id: a register that exists once its buckets do."""
+"""The path prefix of a register that exists once the default origin's buckets are created. The origin's id follows."""
 OPAQUE_START: Final = SYSTEM_START + "opaque-entries/"
-"""Followed by an origin's id: a register that exists once any entry in its lists may differ from the evicted head."""
+"""The path prefix of a register that exists once an origin's lists may differ from evicted heads. Its id follows."""
 PROBE_EVERY_S: Final = 5.0
 FEATURES_PASSES: Final = 12
 WATCH_PASSES: Final = 600
@@ -59,7 +59,10 @@ _EMPTY_MD5: Final = "d41d8cd98f00b204e9800998ecf8427e"
 
 @dataclass(frozen=True)
 class OriginTier:
-    """An exclusive origin that a node has opened. `bucket` is the bucket that it serves, or "" for all buckets."""
+    """An exclusive origin that a node has opened, with the mapping from the cluster's paths to its keys.
+
+    `bucket` is the cluster's bucket that the origin serves, or "" for the default origin.
+    """
 
     origin: Origin
     bucket: str
@@ -85,16 +88,20 @@ class OriginTier:
 
     @property
     def title(self) -> str:
-        """How messages name the origin."""
+        """The name of the origin in messages, such as `the origin of photos`."""
         return f"the origin of {self.bucket}" if self.bucket else "the default origin"
 
     @property
     def trouble(self) -> str | None:
-        """Why nothing can be shipped there; None if all is well."""
+        """The reason why nothing can be shipped to the origin, or None if no problem is known."""
         return self.fence.refusal or self.fence.read_failure or self.monitor.link.traffic.trouble
 
     async def refuse_if_fenced(self, *, renews: bool = False) -> None:
-        """Call this before a write. See `OriginFence.await_inspection` and `OriginFence.check`."""
+        """Raise Fenced if the origin is known to belong to another site. Call this before accepting a write.
+
+        The call first waits for this node's initial read of the fence, and may raise the errors of
+        `OriginFence.await_inspection`. If `renews` is true, an expired lease is renewed, except in an outage.
+        """
         may_inspect = self.fence.may_inspect
         await self.fence.await_inspection()
         await self.fence.check(renews=renews and not self.monitor.has_failed)
@@ -102,18 +109,24 @@ class OriginTier:
             self.fence.trace.step(AdmitWrite)
 
     async def hold_fence(self) -> None:
-        """Call this before a client learns that the origin has its write. Raises OriginError."""
+        """Wait for a lease that shows that this site still owns the origin. Raises Fenced or another OriginError.
+
+        Call this before telling a client that the origin has its write.
+        """
         await self.fence.hold()
 
     def mode_of(self, path: str) -> Mode:
-        """Return when a write to this path is shipped. The cluster's own registers, such as buckets, never are."""
+        """Return the mode in which writes to a path are shipped. It is `none` for the cluster's own registers."""
         path, mode = object_of(path), self.origin.mode
         if path.startswith(SYSTEM_START) or mode == "shared":
             return "none"
         return mode_by_rules(self.origin.rules, self.relative_key(path), mode)
 
     def ships_imports(self, path: str) -> bool:
-        """Return whether changes of an imported object are shipped. With `init_scan`, the mode `none` ships none."""
+        """Return whether changes to an imported object at this path are shipped back to the origin.
+
+        They are, except in the mode `none` at a default origin with `init_scan`.
+        """
         return bool(self.bucket) or self.origin.lookups != "all" or self.mode_of(path) != "none"
 
     def modes_below(self, prefix: str) -> set[Mode]:
@@ -126,7 +139,7 @@ class OriginTier:
         return path.partition("/")[2] if self.bucket else path
 
     def checks_conditions(self, operations: set[str]) -> bool:
-        """Does it check all conditions of these S3 operations?
+        """Return whether the origin is known to enforce all conditions of these S3 operations, such as `PutObject`.
 
         An origin that was not tested in advance is tested by the monitor, and only with PutObject.
         """
@@ -135,51 +148,69 @@ class OriginTier:
         return operations.isdisjoint(name.split()[0] for name in self.origin.ignored_conditions)
 
     def key_of(self, path: str) -> str:
-        """The key of a path at the origin; for a version's register, that of its record."""
+        """Return a path's full key at the origin. For a version's register, this is the key of its record."""
         if is_version(path):
             return self.version_key("versions", path)
         return self.prefix + self.relative_key(path)
 
     @property
     def reserved_prefix(self) -> str:
-        """The beginning of the keys at the origin that are no objects."""
+        """The full key prefix of the folder `.amberio/`, which holds the cluster's own data and no client's objects."""
         return self.prefix + RESERVED
 
     def folder(self, name: records.Folder) -> str:
-        """The beginning of such keys. What an earlier attachment has left may have been deleted since."""
+        """Return the full key prefix of a reserved folder for the current attachment of this origin.
+
+        Each attachment has its own folders, because the versions of an earlier one may have been deleted since.
+        """
         return self.prefix + records.folder(name, self.id if self.bucket else records.DEFAULT_ATTACHMENT)
 
     def version_key(self, name: records.Folder, path: str) -> str:
-        """The place of a version's register in one of these folders."""
+        """Return the full key that belongs to the version register `path` in the reserved folder `name`."""
         return self.folder(name) + records.folder_of(path) + records.suffix_of(version_id_of(path))
 
     def body_key(self, path: str, head: Head) -> str:
-        """The key of the object that begins with the body of a version: its register's, or an object's current one."""
+        """Return the key under which a version's body is stored: a separate object if it is large, or its record.
+
+        `path` and `head` are those of a version's register, or of an object whose current version is meant.
+        """
         path = path if is_version(path) else version_path(path, head.version)
         return self.named_body_key(path, records.name_of(head), head.stored_bytes)
 
     def named_body_key(self, path: str, name: str, stored_bytes: int) -> str:
-        """The same by the name and size of the body in a version's register."""
+        """Return the key for the body of the version register `path`, given its size and its `records.name_of`.
+
+        A large body has a separate object. A small body is at the beginning of the version's record.
+        """
         return f"{self.version_key('bodies', path)}/{name}" if records.is_separate(stored_bytes) else self.key_of(path)
 
     def label_key(self, path: str, name: str) -> str:
-        """The key of the record that the label of a path's object refers to."""
+        """Return the key of the record for properties that do not fit into the metadata of a path's object.
+
+        `name` is the result of `labels.record_name`.
+        """
         return f"{self.prefix}{records.LABELS}{records.folder_of(path)}{name}"
 
     def deletion_key(self, path: str) -> str:
-        """The key of the note that an object or a version was deleted while its bucket moved here."""
+        """Return the key of the note that an object or a version was deleted while its bucket moved to this origin."""
         if is_version(path):
             return self.version_key("deleted", path)
         return f"{self.folder('deleted')}{records.folder_of(path)}object"
 
     async def find(self, key: str, version: str = "") -> OriginObject | None:
-        """An object, or a native version of it, if it exists. Raises OriginError."""
+        """Return the properties of the object with a full key, or None if there is none. Raises OriginError.
+
+        `version` is an id in the origin's own versioning, or "" for the current version.
+        """
         with suppress(NotAtOrigin):
             return await self.origin_bucket.head(key, version)
         return None
 
     async def find_unexpected(self, key: str) -> OriginObject | None:
-        """Like `find`, for a key that probably has no object. A GET shows that in one request, and a HEAD needs two."""
+        """Return an object's properties or None, as `find` does, but more cheaply if the key probably has no object.
+
+        A GET shows an absence in one request, whereas the 404 of a HEAD needs a second request to confirm it.
+        """
         try:
             return (await self.origin_bucket.get(key, 0, 1)).about
         except NotAtOrigin:
@@ -190,17 +221,28 @@ class OriginTier:
             return await self.find(key)
 
     async def links(self, head: Head) -> bool:
-        """Is a version's record to link to the ordinary object, which must then come first? Raises OriginError."""
+        """Return whether a version's record should link to the origin's own version of the ordinary object.
+
+        The ordinary object must then be shipped first. Raises OriginError if the origin's settings cannot be read.
+        """
         features = await self.monitor.features()
         return features.keeps_old if records.is_separate(head.stored_bytes) else features.has_versioning
 
     async def link_of(self, path: str, name: str) -> str | None:
-        """The link in the record of a version's register; None unless that has this body. Raises OriginError."""
+        """Return the origin's own version id to which the record of the version register `path` links.
+
+        Returns "" if the record has no link, and None if there is no record for the body `name` (`records.name_of`).
+        Raises OriginError if the request fails.
+        """
         record = await self.find(self.key_of(path))
         return record.metadata.get(labels.LINK, "") if record and record.metadata.get(labels.VERSION) == name else None
 
     async def separate_body(self, path: str, head: Head) -> OriginEntry | None:
-        """The object or native version that has a large body, for a head as in `body_key`. Raises OriginError."""
+        """Return the object, or the origin's own version, that holds a version's large body, or None if none does.
+
+        `path` and `head` are those of a version's register, or of an object whose current version is meant. Raises
+        OriginError if a request fails.
+        """
         path, name = path if is_version(path) else version_path(path, head.version), records.name_of(head)
         about, link = await self.find(self.body_key(path, head)), None
         if about is None and (link := await self.link_of(path, name)):
@@ -212,7 +254,11 @@ class OriginTier:
         return OriginEntry(about.key, about.size_bytes, about.etag, about.modified_at_ms, link or "")
 
     async def get_body(self, path: str, name: str, stored_bytes: int, span: range) -> Fetched:
-        """These bytes of the body in a version's register, wherever that is. Raises NotAtOrigin, OriginError."""
+        """Begin to read a range of a version's body from its record, its separate object or its linked version.
+
+        `path` is the version's register. `name` (`records.name_of`) and `stored_bytes` identify the body. Raises
+        NotAtOrigin if the origin does not have that body, and another OriginError if a request fails.
+        """
         key = self.named_body_key(path, name, stored_bytes)
         is_likely_linked = self.monitor.known_features.keeps_old and records.is_separate(stored_bytes)
         for is_linked in (is_likely_linked, not is_likely_linked):
@@ -228,12 +274,15 @@ class OriginTier:
         raise NotAtOrigin(f"the origin does not have the body {name} of {object_of(path)!r}")
 
     async def read_record(self, key: str) -> tuple[OriginObject, records.Record, bytes]:
-        """An object, and the record and the body in it. Raises NotAtOrigin, OriginCorrupted, OriginError."""
+        """Fetch a record, and return the properties of its object, the parsed record, and its inline body or b"".
+
+        Raises NotAtOrigin if the record is missing, OriginCorrupted if it is damaged, or another OriginError.
+        """
         fetched = await self.origin_bucket.get(key, 0, records.RECORD_BYTES_MAX)
         return fetched.about, *records.decode(key, await fetched.read(records.RECORD_BYTES_MAX))
 
     def is_reserved(self, path: str) -> bool:
-        """Would a client's path have such a key?"""
+        """Return whether a path's key would be in the folder `.amberio/`, which is reserved for the cluster."""
         return is_reserved(self.relative_key(path))
 
     def escapes(self, path: str) -> bool:
@@ -241,7 +290,10 @@ class OriginTier:
         return (not self.is_directory and self.origin.may_mistake(path.partition("/")[2])) or not self.key_of(path)
 
     async def lists_unaddressable(self, path: str) -> bool:
-        """Return whether the origin has an object whose key `escapes`. Only a list can ask for such a key safely."""
+        """Return whether a path has a key that the origin could take for another, and an object exists under it.
+
+        Only a list can ask for such a key safely.
+        """
         if is_version(path) or not self.escapes(path) or self.excess_bytes(path) > 0:
             return False
         with suppress(ObjectRefused):
@@ -250,9 +302,10 @@ class OriginTier:
         return False
 
     async def exclusive_since_ms(self, reader: Reader) -> int:
-        """The time after which only this cluster should have written there; 0 until then. Raises NoQuorum.
+        """Return the time after which only this cluster should have written to the origin, or 0 if there is none yet.
 
-        For the default origin, that is the end of the search for its buckets (discovery.py).
+        For the default origin, that is the end of the search for its buckets (discovery.py). Raises NoQuorum if the
+        record of that search cannot be read.
         """
         if self.bucket:
             return self.origin.exclusive_since_ms
@@ -261,39 +314,52 @@ class OriginTier:
         return self.monitor.discovered_at_ms
 
     def may_be_own(self, modified_at_ms: int) -> bool:
-        """May an object with this time have been shipped under this attachment?"""
+        """Return whether an object with this Last-Modified may have been shipped during the current attachment."""
         return not self.bucket or 0 < self.origin.exclusive_since_ms < modified_at_ms
 
     def has_other_bytes(self, origin_etag: str, etag: str, attributes: Attributes) -> bool:
-        """Does the origin's ETag show that an object is not the body with this etag and these attributes?"""
+        """Return whether `origin_etag` proves that the origin's object differs from the body with the ETag `etag`.
+
+        That requires both ETags to be MD5s, and `attributes` to show that the cluster has not encrypted the body.
+        """
         has_md5_etags = self.origin.may_have_md5_etags and not attribute(attributes, ENVELOPE)
         return has_md5_etags and is_md5(origin_etag) and is_md5(etag) and origin_etag != etag
 
     async def has_opaque_entries(self, reader: Reader) -> bool:
-        """Does the register OPAQUE_START exist? Raises NoQuorum."""
+        """Return whether the origin's lists may show another ETag, size or storage class than an evicted head had.
+
+        Encrypted objects are an example. The evictor records this in a register below OPAQUE_START. Raises NoQuorum if
+        that register cannot be read.
+        """
         if not self.monitor.has_opaque_entries and await reader.head(OPAQUE_START + self.id):
             self.monitor.has_opaque_entries = True
         return self.monitor.has_opaque_entries
 
     def may_be_directory(self, path: str) -> bool:
-        """May the store keep this key as a directory? It then drops a body, or stores it under another key."""
+        """Return whether the origin may store a path as a directory, because it ends with a slash.
+
+        Such an origin drops the body, or stores it under another key.
+        """
         return self.origin.merges_slashes and path.endswith("/")
 
     def is_folder(self, path: str, etag: str | None) -> bool:
-        """Is this object an empty folder marker, in a store that may keep it as a directory and drop its label?"""
+        """Return whether an object is an empty folder marker that the origin may keep as a directory, without label."""
         return self.may_be_directory(path) and etag == _EMPTY_MD5
 
     def excess_bytes(self, path: str) -> int:
-        """By how many bytes a path's key exceeds the limit of every origin; 0 or less if it fits."""
+        """Return the number of bytes by which a path's key exceeds KEY_BYTES_MAX, which is 0 or less if it fits."""
         return len(self.key_of(path).encode()) - KEY_BYTES_MAX
 
     def can_hold(self, path: str) -> bool:
-        """Does the path have a key at the origin? If not, no request is sent for it, and `no_key` says why."""
+        """Return whether a path's key can be used at the origin: it is not too long, ambiguous or reserved.
+
+        Otherwise no request is sent for the path, and `no_key` explains why.
+        """
         path = object_of(path)
         return self.excess_bytes(path) <= 0 and not self.escapes(path) and not self.is_reserved(path)
 
     def no_key(self, path: str) -> str:
-        """The error message for a path that the origin cannot hold."""
+        """Return the error message that explains why the origin cannot store a path; see `can_hold`."""
         path = object_of(path)
         if self.is_reserved(path):
             return f"this path goes to an origin, where {RESERVED} is reserved for the cluster: use another key"
@@ -306,7 +372,10 @@ class OriginTier:
 
 
 class OriginMonitor:
-    """Tests what an exclusive origin supports, and whether it is back after a failure. `link` has its health."""
+    """The component that tests what an exclusive origin supports, and whether it is back after a failure.
+
+    The origin's health is recorded in `link`.
+    """
 
     def __init__(
         self,
@@ -318,7 +387,12 @@ class OriginMonitor:
         was_there: bool,
         is_cache: bool,
     ) -> None:
-        """`was_there` is as in `was_there_before`. If `is_cache` is true, bodies are evicted once they are shipped."""
+        """Create the monitor without sending a request.
+
+        Args:
+            was_there: Whether the cluster may have used the origin before; see `was_there_before`.
+            is_cache: Whether bodies may be evicted once they are shipped.
+        """
         self._prefix = origin.location.prefix
         self._record_key = _record_key(origin)
         self._tests_puts = is_cache and not origin.is_tested and not origin.location.directory
@@ -335,13 +409,17 @@ class OriginMonitor:
         self.has_opaque_entries = False
         self.known_features = NO_FEATURES
         self._features_passes = 0
-        """For how many more passes `known_features` count."""
+        """The number of passes for which `known_features` remains valid."""
         self._has_links = False
         self.checks_puts: bool | None = None
-        """Whether `try_write` has failed on its condition; None until that is known."""
+        """Whether `try_write` has shown that the origin enforces If-Match on a PUT, or None until that is known."""
 
     async def run_pass(self) -> None:
-        """Probe the origin, unless it has answered and nothing failed since. Raises DiskFull, InternalError."""
+        """Probe the origin if it has not responded yet or has failed since, and update its health.
+
+        Errors of the origin are only recorded. Raises DiskFull or InternalError if this node cannot record on its disks
+        that the origin exists.
+        """
         if not self._has_responded or self.has_failed or (self._is_directory and self.link.needs_probe):
             await self._try_list()
         if self._is_read_only:
@@ -355,7 +433,10 @@ class OriginMonitor:
                 self.checks_puts = False if isinstance(error, OriginRefused) else None
 
     async def features(self) -> NativeFeatures:
-        """What the origin has switched on, as of a minute ago at most. Raises OriginError."""
+        """Return the origin's versioning and object lock settings, which are cached for about a minute.
+
+        Raises OriginError if they cannot be read.
+        """
         if self._features_passes <= 0:
             prefix = self._prefix
             found = await read_features(
@@ -368,13 +449,20 @@ class OriginMonitor:
         return self.known_features
 
     async def note_link(self) -> None:
-        """Call this before a record first relies on a native version. Raises OriginError."""
+        """Write the marker which says that the origin's own old versions hold bodies that the cluster needs.
+
+        Call this before a record relies on such a version. Raises OriginError if the marker cannot be written.
+        """
         if not self._has_links:
             await self._origin_bucket.put(self._prefix + LINKED_KEY, b"")
             self._has_links = True
 
     async def watch_features(self) -> None:
-        """Call this in every pass. Where bodies are linked, it notices a new lifecycle rule within an hour."""
+        """Age the cached settings of the origin, and read them again if they are due. Call this in every pass.
+
+        Only an origin whose own old versions hold needed bodies is read again here, so that a new lifecycle rule is
+        noticed within an hour.
+        """
         self._features_passes -= 1
         if self._has_links and self._features_passes < -WATCH_PASSES:
             with suppress(OriginError):
@@ -382,11 +470,14 @@ class OriginMonitor:
 
     @property
     def endangers_links(self) -> bool:
-        """May a lifecycle rule of the origin delete the only copy of an old version?"""
+        """Whether the origin's own old versions hold the only copies of bodies, and the origin may not keep them."""
         return self._has_links and not self.known_features.keeps_old
 
     async def takes_writes(self) -> bool:
-        """Test whether the origin takes any write, after a shipment has failed. The link reports the result."""
+        """Send a test write after a failed shipment, and return whether the origin accepts any writes.
+
+        The result is also recorded in the origin's health.
+        """
         try:
             await self.try_write()
         except OriginError as error:
@@ -398,7 +489,10 @@ class OriginMonitor:
         return True
 
     async def try_write(self) -> None:
-        """Write with a condition that never holds. Raises OriginError unless the origin takes writes."""
+        """Send a PUT whose condition never holds, and record in `checks_puts` whether the origin enforces it.
+
+        Raises OriginError if the write fails for any reason other than its condition.
+        """
         key = self._prefix + PROBE_KEY
         try:
             await self._origin_bucket.put(key, b"", if_match=_NO_ETAG)

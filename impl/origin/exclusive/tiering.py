@@ -82,9 +82,12 @@ from impl.protocol.site_events import AcknowledgeWrite
 from impl.protocol.versions import has_history, is_flushed
 
 NAMED_MAX: Final = 10
-"""The quarantined paths in a node's report on a bucket."""
+"""The maximum number of quarantined objects, and of versions, that a node names in its report on a bucket."""
 THROUGH_S: Final = 30.0
-"""How long a client waits for the origin, apart from the parts of a large body, which have timeouts of their own."""
+"""The maximum time for which a write-through waits for the origin, apart from sending the parts of a large body.
+
+Those parts have timeouts of their own.
+"""
 
 
 class ObjectBodies:
@@ -97,14 +100,14 @@ class ObjectBodies:
         self.report_missing = conflicts.report
 
     def read(self, path: str, head: Head, start: int, end: int) -> Pieces:
-        """Yield the bytes [start, end) of a body that may be at its origin. Raises what `watching` does."""
+        """Yield the bytes [start, end) of a body that only its origin may have. Raises the errors of `watching`."""
         if self._settings.is_cache(head.origin):
             self._limit.begin()
         return watching(path, head, self._paged.read(path, head, start, end), self.report_missing)
 
 
 class Tiering(Job):
-    """Builds the parts of the exclusive modes on one node, and runs their background work."""
+    """The job that builds and runs a node's components for exclusive origins: lookups, shipping and eviction."""
 
     def __init__(
         self,
@@ -180,7 +183,7 @@ class Tiering(Job):
         super().start()
 
     def ships(self) -> int:
-        """Shipments in progress."""
+        """Return the number of write-back shipments that are in progress on this node."""
         return self._lanes.total(lambda lane: lane.ships)
 
     async def close(self) -> None:
@@ -195,7 +198,13 @@ class Tiering(Job):
         await self.resolver.close()
 
     async def check_free_space(self, path: str) -> None:
-        """Raises KeyTooLong if the path can never be shipped, Overloaded while its origin's backlog is too large."""
+        """Check that a write to a path can be accepted for its origin, and wait briefly if eviction is behind.
+
+        Raises:
+            KeyTooLong, InvalidArgument: The origin can never store this path.
+            Overloaded: The origin's backlog is too large, or its share of the cache is full.
+            OriginReadOnly, Fenced: The cluster may not write to the origin.
+        """
         tier = (await self.writer.writable_route(path)).target
         if tier is not None and (tier.bucket or tier.mode_of(path) != "none"):
             require_key(tier, path)
@@ -206,21 +215,25 @@ class Tiering(Job):
             await self.limit.admit_write(tier.id)
 
     async def check_backlog(self, path: str) -> None:
-        """Raises Overloaded if the path is written back, and its origin's backlog is too large."""
+        """Raise Overloaded if a path is in write-back mode, and too much is waiting to be shipped to its origin."""
         tier = (await self.resolver.route(path)).target
         if tier is not None and tier.mode_of(path) == "write_back":
             self._lanes.scheduler_of(path).check_free_space(self._lanes.pending(path)[1])
 
     def source(self, path: str, head: Head) -> Source | None:
-        """A source for those parts of a path's current version that no replica has."""
+        """Return a function that fetches a head's parts from its origin, or None if it has no parts or no origin."""
         return self._fetcher.source(path, head)
 
     async def through(self, path: str, change: Write, chosen: Chosen, began_s: float) -> None:
-        """If the path's mode is write-through, return once the origin has what was written, or something newer.
+        """Wait until the origin has a committed write or something newer, if the path is in write-through mode.
 
-        `began_s` is when the write began. Raises OutcomeUnknown if the origin takes too long or fails: then the write
-        is chosen, and shipped later. Raises NotShipped if it refuses this object, and OriginConflict if it has another
-        writer's; the write is chosen, and quarantined.
+        In any mode, the head is first reassigned if its bucket's origin has changed. `began_s` is the monotonic time at
+        which the write began. The write stays committed in the cluster after each of the errors.
+
+        Raises:
+            OutcomeUnknown: The origin has failed or takes too long. The write is shipped later.
+            NotShipped: The origin refuses this object. The head is quarantined.
+            OriginConflict: The origin has another writer's object. The head is quarantined.
         """
         head = present(chosen.result.head)  # a deletion is forgotten only once it is finalized in the origin
         # an imported head is never shipped; `Restorer.tag_foreign` has given the origin any new tags
@@ -245,7 +258,10 @@ class Tiering(Job):
         await self._await_shipment(path, head, self._with_version(path, head, version, shipment))
 
     async def through_again(self, path: str, head: Head, applied: Applied) -> None:
-        """Like `through`, for a retry that is answered from a head that was read."""
+        """Wait until the origin has a write that a client has retried, if the path is in write-through mode.
+
+        `applied` is the entry for that write in `head`, which has just been read. Raises the errors of `through`.
+        """
         tier = (await self.resolver.route(path)).target
         if tier is not None and tier.mode_of(path) == "write_through":
             again = self._with_version(path, head, applied.version, self._shipper.ship(path))
@@ -258,18 +274,24 @@ class Tiering(Job):
             await self._shipper.ship(version_path(path, version), trusts_record=True)
 
     def may_have_origin(self, path: str) -> bool:
-        """Were a path's writes shipped when it was last resolved?"""
+        """Return whether writes to a path are shipped to an origin, as of the last time that it was resolved."""
         return (tier := self.resolver.latest(path)) is not None and tier.mode_of(path) != "none"
 
     async def queue_versions(self, path: str, head: Head) -> None:
-        """Flush all versions of a chosen head, if they go to an origin. Raises what a flush does."""
+        """Write all versions of a chosen head to their own registers, which queues them for the path's origin.
+
+        Does nothing if the path is not shipped. Raises the errors of `Flusher.flush_all`.
+        """
         if is_flushed(head) or head.is_imported:
             return
         if (await self.resolver.route(path)).origin_for(path, head.origin):
             await self._shipper.order.flush_all(path, head)
 
     async def replace_body(self, path: str, head: Head) -> None:
-        """Send the body in a version's register again, as the origin's is damaged. Raises what a shipment does."""
+        """Send the body of a version's register again, to replace a damaged copy at the origin.
+
+        Raises OriginError, and the errors of reading the body.
+        """
         await self._shipper.records.send_body(await self.resolver.holding(path, head), path, head)
 
     async def _await_shipment(self, path: str, head: Head, shipment: Coroutine[None, None, object]) -> None:
@@ -304,7 +326,10 @@ class Tiering(Job):
             tier.fence.trace.use_lease(AcknowledgeWrite, needed_s)
 
     async def _until_done(self, path: str, shipping: asyncio.Task[object]) -> None:
-        """Raises TimeoutError, or what the shipment does. A client that disconnects or times out does not cancel it."""
+        """Wait for a shipment and raise its error, or raise TimeoutError after THROUGH_S without sending parts.
+
+        The shipment continues if its client disconnects or times out.
+        """
         async with asyncio.timeout(THROUGH_S) as deadline:
             while not shipping.done():
                 if path in map(object_of, self._shipper.staging):
@@ -325,7 +350,11 @@ class Tiering(Job):
             task.exception()  # mark it as retrieved: the caller got it, and the write-back scheduler retries
 
     async def ship_now(self, path: str) -> tuple[int, str]:
-        """Ship a path's head now; returns its generation and key. Raises NeverWritten, and what Shipper does."""
+        """Ship a path's head now, in any exclusive mode. Return its generation and its key at the origin.
+
+        Raises NoSuchRoute if the path has no exclusive origin, NeverWritten if it has no head, and otherwise the errors
+        of `Shipper.ship`.
+        """
         if (tier := (await self.writer.writable_route(path)).target) is None:
             raise NoSuchRoute(f"{path[:200]!r} has no exclusive origin; see docs/operate/origins.md")
         await self.lookup.head(path)
@@ -334,11 +363,14 @@ class Tiering(Job):
         return shipped.generation, tier.key_of(path)
 
     async def is_held(self, path: str, head: Head) -> bool:
-        """Whether the origin's copy of a path is labelled as this head's. Raises OriginError."""
+        """Return whether the origin now holds this head, judging by its object's metadata. Raises OriginError."""
         return bool(head.origin) and await self._shipper.is_held(path, head)
 
     async def verify(self, path: str, generation: int) -> bool:
-        """See `Restorer.verify`."""
+        """Read the origin's copy of a generation, and return True if it is intact or False if the path has changed.
+
+        Raises ChecksumMismatch if the copy is missing or damaged. See `Restorer.verify`.
+        """
         return await self.restorer.verify(path, generation)
 
     async def has_amended_body(self, path: str) -> bool:
@@ -359,7 +391,10 @@ class Tiering(Job):
         return True
 
     async def envelope(self, path: str) -> str:
-        """The envelope of the origin's copy of a path; "" unless there is an encrypted one. Raises OriginError."""
+        """Return the encryption envelope of the origin's copy of a path, or "" if there is no encrypted copy.
+
+        Raises OriginError if a request fails.
+        """
         tier = (await self.resolver.route(path)).target
         if tier is None or not tier.can_hold(path):
             return ""
@@ -374,19 +409,24 @@ class Tiering(Job):
 
     @property
     def evicts(self) -> bool:
-        """Has the operator allowed bodies to be in the origin alone?"""
+        """Whether `archive.evict` is set, which allows evicting the bodies that the default origin has."""
         return self._settings.evict
 
     def evict_transitioned(self) -> None:
-        """Soon evict this node's parts of what lifecycle rules have transitioned, as far as that is finalized."""
+        """Make the next eviction pass remove this node's parts of objects that lifecycle rules have transitioned.
+
+        Only bodies that their origin safely has are evicted.
+        """
         self.limit.parts.evicts_transitioned = True
         if self.resolver.attached:
             self.limit.begin()
 
     async def drop(self, prefix: str, with_bodies: bool) -> int:
-        """Evict the clean bodies below a prefix and return their bytes, or else forget what lookups have found there.
+        """Evict cached bodies below a path prefix, or forget the results of lookups there. Return the bytes freed.
 
-        Raises AmberioError.
+        If `with_bodies` is true, the unpinned bodies that the origin safely has are evicted. Otherwise imported heads
+        and known absences are forgotten, so that they are looked up again, and the result is 0. Raises AmberioError if
+        the registers cannot be read or written.
         """
         if with_bodies:
             return await self.limit.evict_below(prefix)
@@ -395,15 +435,21 @@ class Tiering(Job):
         return 0
 
     async def look_up(self, path: str) -> float:
-        """See `Lookup.with_first_pages`."""
+        """Look a path up for another node, and return the seconds for which it counts as missing, or 0 if it is not.
+
+        See `Lookup.with_first_pages`.
+        """
         return await self.lookup.with_first_pages(path)
 
     async def usage_of(self, bucket: str) -> Usage:
-        """The bodies of a bucket that this node has as their replica. Raises InternalError."""
+        """Return the size of a bucket's bodies that this node stores as their replica; see `ReplicaUsage.of`."""
         return await self.limit.usage.of(bucket)
 
     async def index(self, prefix: str, after: str | None, limit: int) -> tuple[list[OriginRecord], str | None]:
-        """What this node has recorded for the next paths, and the last path scanned if there are more."""
+        """Return this node's shipping state for up to `limit` paths with a prefix, beginning after `after`.
+
+        The second result is the `after` for the next page, or None on the last page.
+        """
         rows = await self._queries.scan(prefix, after, limit)
         found = []
         for path, register in rows.registers:
@@ -421,7 +467,7 @@ class Tiering(Job):
         return found, _cursor_after(rows.registers[-1][0]) if rows.has_more and rows.registers else None
 
     def lag(self) -> Lag:
-        """The backlog on this node."""
+        """Return a summary of this node's unshipped writes, and of the health of its exclusive origins."""
         return Lag(
             pending=self._backlog.registers,
             pending_bytes=self._backlog.size_bytes,
@@ -435,7 +481,11 @@ class Tiering(Job):
         )
 
     async def lag_of(self, bucket: str) -> OriginLag | None:
-        """Return the backlog for the exclusive origin of a bucket or of ALL_BUCKETS, or None. Raises NoQuorum."""
+        """Return this node's unshipped writes and the fence's state for a bucket's own exclusive origin.
+
+        ALL_BUCKETS names the default origin. Returns None for a bucket without an exclusive origin of its own. Raises
+        NoQuorum if the bucket cannot be read.
+        """
         prefix = "" if bucket == ALL_BUCKETS else f"{bucket}/"
         tier = (await self.resolver.route(prefix)).target
         if prefix and bucket not in self.resolver.attached:
@@ -456,7 +506,7 @@ class Tiering(Job):
         return replace(lag, fenced=tier.fence.refusal or None, is_fence_unchecked=tier.fence.is_unchecked)
 
     def collect(self) -> Iterator[Metric]:
-        """The metrics of tiering, for Prometheus."""
+        """Yield the Prometheus metrics of shipping, fetching and eviction, if the node uses any exclusive origin."""
         if not self.resolver.tiers():
             return
         lag = self.lag()
@@ -475,5 +525,8 @@ class Tiering(Job):
 
 
 def _cursor_after(path: str) -> str:
-    """A system path may be too long for a client's cursor. The index shows none, so it continues after all of them."""
+    """Return the cursor with which `Tiering.index` continues after a path.
+
+    A system path may be too long for a client's cursor. The index shows no system paths, so it skips all of them.
+    """
     return SYSTEM_START + "\U0010ffff" if path.startswith(SYSTEM_START) else path

@@ -25,7 +25,7 @@ NEVER_ASKED: Final = Asked(-math.inf)
 
 
 class LookupTrace:
-    """The trace of one node's lookups. `subject` is always a path, or the prefix of a list."""
+    """The writer of a node's trace events for Lookup.tla. A `subject` is a path, or the prefix of a list."""
 
     def __init__(self, context: NodeContext) -> None:
         self._tracer = context.tracer
@@ -39,16 +39,20 @@ class LookupTrace:
     def ask(
         self, asked: Asked, subject: str, source: events.Source, etag: str | None = None, *, is_hidden: bool = False
     ) -> None:
-        """Record the response to a request."""
+        """Emit the event Ask for the response to a lookup or a list of `subject`.
+
+        `etag` is that of the object found, or None. `is_hidden` is true if the cluster ignores that object.
+        """
         if asked.id:
             self._tracer.emit(
                 events.Ask(lookup=asked.id, subject=subject, source=source, etag=etag, is_hidden=is_hidden)
             )
 
     def answer(self, asked: Asked, subject: str, read_s: float, overruled: Iterable[tuple[Head | None, str]]) -> None:
-        """Record that a response is used.
+        """Emit the event Answer, which says that an origin's response is used in place of registers.
 
-        `overruled` has the head of each of its paths, with the id of the origin. They had been read by `read_s`.
+        `overruled` has the head that was found for each path of the response, with the id of the origin. Those heads
+        had been read by the monotonic time `read_s`.
         """
         if asked.id:
             answer = events.Answer(
@@ -61,10 +65,10 @@ class LookupTrace:
             self._tracer.emit(answer)
 
     def imported(self, asked: Asked, path: str, seen: Head | None, result: Result, vacant_at_s: float | None) -> None:
-        """Record an import, if it has taken effect.
+        """Emit the event Import, if `result` shows that the import of a path has taken effect.
 
-        `seen` is the head before the lookup. `vacant_at_s` is when the coordinator last found that the register may
-        have been forgotten, or None if it never did.
+        `seen` is the head before the lookup. `vacant_at_s` is the monotonic time at which the coordinator last found
+        that the register may have been forgotten, or None if it never did.
         """
         if asked.id and result.outcome == "applied" and (head := result.head):
             event = events.Import(
@@ -79,7 +83,7 @@ class LookupTrace:
             self._tracer.emit(event)
 
     def forget(self, path: str, waited_s: float) -> None:
-        """Record the eviction of a register whose shipment had been finalized for this long."""
+        """Emit the event Forget for the eviction of a register whose shipment was finalized `waited_s` ago."""
         if eviction := self._tracer.new_id():
             self._tracer.emit(
                 events.Forget(lookup=eviction, subject=path, age_ms=_ms(waited_s), lifetime_ms=self._lifetime_ms)

@@ -25,27 +25,29 @@ from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.shipper import Shipper
 
 POLL_S: Final = 1.0
-"""How often to scan the queue when nothing new has arrived: for failures, and for what another node had to ship."""
+"""The interval at which a queue without new entries is scanned, for failed shipments and those of other nodes."""
 THROUGH_S: Final = 5.0
-"""How long a write-through is left to the node that serves it."""
+"""The time for which the shipment of a write-through is left to the node that serves its client."""
 REPORT_S: Final = 1.0
-"""How long to wait for another node to ship and report, before we ask it."""
+"""The time for which a replica waits for another node to report a shipment, before asking that node."""
 LEFT_S: Final = 10.0
-"""How long to wait after asking, before we check the origin ourselves."""
+"""The time for which a replica waits after asking the responsible node, before it probes the origin itself."""
 UNCHOSEN_S: Final = 5.0
-"""How long a head that is accepted here, but not chosen, is left to its writer, which a full round would interrupt."""
+"""The time for which an accepted but unchosen head is left to its writer, which a full round would interrupt."""
 PAUSE_FIRST_S: Final = 0.1
 PAUSE_MOST_S: Final = 5.0
 AGAIN_FIRST_S: Final = 0.5
 AGAIN_MOST_S: Final = 30.0
-"""Backoff after a failure on this side, such as a full disk. It doubles, so a path waits about as long as the cause
-lasted."""
+"""The longest backoff of a path after a failure within the cluster, such as a full disk.
+
+The backoff doubles from AGAIN_FIRST_S, so a path waits about as long as the cause has lasted.
+"""
 
 log = structlog.get_logger(__name__)
 
 
 class _Again(NamedTuple):
-    """When to retry a path, and the backoff that led to it."""
+    """The monotonic time at which a path is retried, and the backoff that led to that time."""
 
     at_s: float
     wait_s: float
@@ -64,7 +66,10 @@ class CountingSemaphore(asyncio.Semaphore):
 
 
 class WriteBackScheduler:
-    """Ships and finalizes, for one node, the paths for which `is_in_lane` is true."""
+    """The background shipping of a node's queued writes to one origin, and the later check that they stayed there.
+
+    It handles only the paths for which `is_in_lane` returns true.
+    """
 
     def __init__(
         self,
@@ -115,9 +120,9 @@ class WriteBackScheduler:
 
     @property
     def oldest_s(self) -> float:
-        """Age of the oldest unshipped head, by the wall clock of the node that wrote it.
+        """The age of the oldest unshipped head, by the wall clock of the node that wrote it, or 0 if there is none.
 
-        Capped at the time this node knows the queue to have been non-empty, in case that clock was wrong.
+        In case that clock was wrong, the age is limited to the time since this node last saw the queue empty.
         """
         if self._oldest_ms is None:
             return 0.0
@@ -125,7 +130,10 @@ class WriteBackScheduler:
         return age_s if self._is_left_over else min(age_s, self._clock.monotonic_s() - self._waiting_since_s)
 
     def check_free_space(self, size_bytes: int) -> None:
-        """Raises Overloaded if the lane's backlog, of this size, is too large or too old to take more writes."""
+        """Raise Overloaded if the backlog exceeds `archive.lag_bytes_max`, or is older than `archive.lag_s_max`.
+
+        `size_bytes` is the size of this origin's backlog, and not that of the new write.
+        """
         if size_bytes > self._settings.lag_bytes_max:
             raise Overloaded(
                 f"{size_bytes} bytes wait for the origin, archive.lag_bytes_max is {self._settings.lag_bytes_max}; "
@@ -140,9 +148,9 @@ class WriteBackScheduler:
     # -- shipping
 
     async def ship_due(self) -> None:
-        """Start shipping what is due, oldest first; stop early if the origin is in trouble.
+        """Start a background shipment for each queued path that is due, oldest first.
 
-        Raises InternalError if the queue cannot be read.
+        The scan stops early if shipping is paused after a failure. Raises InternalError if the queue cannot be read.
         """
         self._store.registers.backlog.grew.clear()
         after = NOTHING_AFTER
@@ -179,7 +187,7 @@ class WriteBackScheduler:
 
     @property
     def ships(self) -> int:
-        """Shipments in progress."""
+        """The number of shipments that this scheduler has in progress."""
         return self._limit.taken
 
     async def until_more(self) -> None:
@@ -197,7 +205,7 @@ class WriteBackScheduler:
         return self._liveness.first_live(self._locate(row.path)[1].nodes) == self._node_id
 
     def _is_due(self, row: Unshipped) -> bool:
-        """Is it time to ship this, or to check whether another node has?"""
+        """Return whether it is time to ship a queued path, or to check whether another node has shipped it."""
         if row.path in self._shipping or not self._is_in_lane(row.path):
             return False
         now_s = self._clock.monotonic_s()
@@ -225,7 +233,7 @@ class WriteBackScheduler:
         self._limit.release()
 
     async def _ask(self, path: str) -> None:
-        """Ask the node that should ship: it may have done so while its report could not reach us."""
+        """Ask the responsible node whether it has shipped a path, because its report may have been lost."""
         self._asked.add(path)
         self._waits_since_s[path] = self._clock.monotonic_s()
         ships = self._liveness.first_live(self._locate(path)[1].nodes)
@@ -264,14 +272,20 @@ class WriteBackScheduler:
                 self._left.add(path)
 
     async def _has_origin_in_lane(self, path: str, register: Register) -> bool:
-        """A bucket gets its lane when its origin is first resolved on this node. Raises NoQuorum."""
+        """Return whether a register has an origin, and this scheduler is the one for it. Raises NoQuorum.
+
+        The origin is resolved first, because only then does its bucket get a scheduler on this node.
+        """
         if register.head is None or not register.head.origin:
             return False
         await self._resolver.find(path, register.head)
         return self._is_in_lane(path)
 
     async def _resolve_if_abandoned(self, path: str, generation: int) -> None:
-        """The head here is newer than the chosen one. If its write has failed, no shipment takes it off the queue."""
+        """Run a consensus round for a local head that has been newer than the chosen head for UNCHOSEN_S.
+
+        If its write has failed, no shipment would ever take the head off the queue.
+        """
         now_s = self._clock.monotonic_s()
         noted = self._unchosen_since.get(path)
         if noted is not None and noted[0] == generation:
@@ -312,11 +326,15 @@ class WriteBackScheduler:
 
     @property
     def finalize_every_s(self) -> float:
-        """Roughly how often `finalize_due` finds something to do."""
+        """The interval at which `finalize_due` should run: a quarter of the request lifetime, or at most a minute."""
         return min(self._settings.request_lifetime_s / 4, 60.0)
 
     async def finalize_due(self) -> None:
-        """Check again what was recorded as shipped more than a request lifetime ago. Raises AmberioError."""
+        """Check that the origin still has each head that was recorded as shipped at least a request lifetime ago.
+
+        No older request can overwrite such a head any more, so it is finalized. A missing head is queued again. Raises
+        AmberioError if the origin is unavailable or throttles requests, or if the queue cannot be read.
+        """
         after = ""
         seen: set[str] = set()
         while True:
@@ -359,7 +377,7 @@ class WriteBackScheduler:
             return path in self._confirmed_since  # a failure of one path must not block the others
 
     def _is_left_to_another(self, path: str, waited_s: float) -> bool:
-        """One probe is enough, so the other replicas wait some passes for the report of the first."""
+        """Return whether to wait for the first live replica to finalize a path, because one probe is enough."""
         is_first = self._liveness.first_live(self._locate(path)[1].nodes) == self._node_id
         return not is_first and waited_s < self._settings.request_lifetime_s + 3 * self.finalize_every_s
 

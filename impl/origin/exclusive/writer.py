@@ -11,7 +11,7 @@ from impl.protocol.operations import Write, with_terms
 
 
 class OriginWriter:
-    """Runs the writes of one node on paths that may have an exclusive origin."""
+    """The component that commits writes in the cluster, each marked with the origin to which it must be shipped."""
 
     def __init__(self, resolver: Resolver, assigner: Assigner, lookup: Lookup) -> None:
         self._resolver = resolver
@@ -19,7 +19,10 @@ class OriginWriter:
         self._lookup = lookup
 
     async def run(self, path: str, change: Write) -> Chosen:
-        """Make a change, and queue it for the path's origin. Raises what `Lookup.run` does."""
+        """Commit a change in the cluster and queue it for the path's origin, without waiting for its shipment.
+
+        Raises the errors of `writable_route`, `require_key` and `Lookup.run`.
+        """
         route = await self.writable_route(path)
         if route.transfer in ("fetch", "leave"):
             change = await self._assigner.detached(path, change)
@@ -31,7 +34,10 @@ class OriginWriter:
         return await self._lookup.run(path, with_terms(change, origin=origin) if origin else change)
 
     async def writable_route(self, path: str) -> Route:
-        """Return the route of a path. Raises OriginReadOnly or Fenced if the cluster may not write to its origin."""
+        """Return the origins of a path that is about to be written.
+
+        Raises OriginReadOnly if its origin is read-only, and Fenced if the origin belongs to another site.
+        """
         route = await self._resolver.route(path)
         if (tier := route.target) and tier.origin.is_read_only:
             raise OriginReadOnly(f"the origin of {tier.bucket} is read-only; nothing was written")
@@ -40,9 +46,10 @@ class OriginWriter:
         return route
 
     async def _inherited_origin(self, route: Route, path: str, change: Write) -> str:
-        """Return the origin of a write in the mode `none`: that which already has the key, or else "".
+        """Return the origin id for a write in the mode `none`: that of the origin which already has the key, or "".
 
-        The successor of an imported head inherits no origin by itself. What `init_scan` imports is left as it is.
+        The successor of an imported head inherits no origin by itself. Objects that `init_scan` has imported are left
+        unchanged at the origin.
         """
         tier = route.lookup
         if tier is None or tier is not route.target or not tier.ships_imports(path):
@@ -55,7 +62,7 @@ class OriginWriter:
 
 
 def require_key(tier: OriginTier, path: str) -> None:
-    """Raise KeyTooLong or InvalidArgument if the origin can have no object for this path."""
+    """Raise KeyTooLong if a path's key is too long for the origin, or InvalidArgument if it is reserved or unsafe."""
     if tier.excess_bytes(path) > 0:
         raise KeyTooLong(f"{tier.no_key(path)}; nothing was written")
     if not tier.can_hold(path):

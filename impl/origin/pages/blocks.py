@@ -27,25 +27,35 @@ from impl.origin.pages.trace import PageTrace
 from impl.tracing.tracer import Tracer
 
 FETCHES_MAX: Final = 32
-"""Concurrent fetches from one origin. Each holds up to a block in memory, and a copy while that is stored."""
+"""The maximum number of concurrent fetches from one origin.
+
+Each fetch holds up to a block in memory, and a copy of the block while that is stored.
+"""
 PENDING_PAGES_MAX: Final = 65_536
-"""The pages of all fetches, of which each origin gets a fair share."""
+"""The maximum number of pages in all queued and running fetches. Each origin gets a fair share of it."""
 REPEAT_S: Final = 1.0
-"""How long a call waits for a queued fetch before its reader has to repeat it."""
+"""The time for which a call waits for a queued fetch, before its reader has to repeat the call."""
 WANTED_S: Final = 2 * REPEAT_S
-"""How long a queued fetch stays wanted after a call."""
+"""The time after a reader's last call for which its queued fetch is kept."""
 PROMPT_S: Final = 0.1
 
 Pieces = AsyncGenerator[bytes, None]
 FetchRange = Callable[[Body, int, int], Pieces]
-"""Reads the bytes [start, stop) at the origin. Raises ReplacedMeanwhile if that has another object now, or none."""
+"""A function that yields the bytes [start, stop) of a body from its origin.
+
+It raises ReplacedMeanwhile if the origin now has another object under the key, or none.
+"""
 _Page = bytes | memoryview
 _Pending = asyncio.Future[_Page | AmberioError | None]
-"""The result is None if the page's fetch was dropped."""
+"""The future of a page that is being fetched. Its result is the page, an error, or None if the fetch was dropped."""
 
 
 async def fetch_range(origins: Origins, body: Body, start: int, stop: int) -> Pieces:
-    """The `FetchRange` of a bucket's S3 origin."""
+    """Yield the bytes [start, stop) of a body from a shared bucket's origin, with one conditional GET.
+
+    Raises ReplacedMeanwhile if the origin no longer has an object with the body's ETag and size, and OriginError if the
+    request fails.
+    """
     client = await origins.current_client(body.bucket, body.origin_id)
     headers = {"range": f"bytes={start}-{stop - 1}", "if-match": f'"{body.etag}"'}
     replaced = ReplacedMeanwhile(f"{body.key!r} was replaced at the origin while it was read; try again")
@@ -62,7 +72,10 @@ async def fetch_range(origins: Origins, body: Body, start: int, stop: int) -> Pi
 
 
 class Blocks:
-    """Answers `ReadPages` and `PutPages`."""
+    """The serving side of the page cache: it stores this node's pages, and fetches missing ones from origins.
+
+    Concurrent readers of a page share one fetch.
+    """
 
     def __init__(
         self, store: CacheStore, calls: CacheCalls, fetch: FetchRange, advanced: AdvancedSettings, tracer: Tracer
@@ -81,7 +94,11 @@ class Blocks:
         self._fetches: dict[str, asyncio.Semaphore] = {}
 
     async def read(self, call: ReadPages) -> PagesRead:
-        """Returns once these bytes are here, even if their fetch goes on. Raises Overloaded, and as `FetchRange`."""
+        """Return a range of one block from this node's cache, fetching any missing pages from the origin.
+
+        The call returns as soon as its own pages have arrived, even if their fetch goes on. `ReadPages` says when the
+        result has no content. Raises Overloaded if too many pages wait for the origin, and the errors of `FetchRange`.
+        """
         names = self._names(call.body, call.start, call.stop)
         first, stop = names[0], self._end(call.body, names[-1])
         pending = {name: self._pending[name] for name in names if name in self._pending}
@@ -116,7 +133,7 @@ class Blocks:
         return PagesRead(self._send(call, first.start, [pages[name] for name in names]), is_hit)
 
     async def small_body(self, body: Body) -> bytes | None:
-        """The whole body, if it is one page and cached."""
+        """Return a whole body if it fits into one page that this node has cached, and otherwise None."""
         if not 0 < body.size_bytes <= self._page_bytes:
             return None
         name = self._name(body, 0)
@@ -125,7 +142,7 @@ class Blocks:
         return page
 
     async def put(self, call: PutPages) -> None:
-        """Cache bytes that another request has at hand."""
+        """Cache the whole pages among the call's bytes. The shorter last page of a body counts as whole."""
         start, stop = call.start + -call.start % self._page_bytes, call.start + len(call.content)
         if stop < call.body.size_bytes:
             stop -= stop % self._page_bytes
@@ -135,7 +152,11 @@ class Blocks:
             await self._store.put_behind({self._name(call.body, start): pages})
 
     def adopt(self, body: Body, span: range, pieces: Pieces) -> asyncio.Task[None]:
-        """Take over a response with whole pages of one block, as if it were a fetch of ours."""
+        """Cache the body of an origin's open response in the background, and return the task that does so.
+
+        `pieces` must yield the bytes `span`, which are whole pages of one block. Readers wait for them as for any
+        fetch.
+        """
         return self._begin(body, self._names(body, span.start, span.stop), pieces)
 
     def _send(self, call: ReadPages, start: int, pages: Sequence[_Page]) -> bytes:
@@ -184,7 +205,10 @@ class Blocks:
     async def _resuming(
         self, body: Body, names: list[Name], adopted: Pieces | None
     ) -> AsyncGenerator[tuple[Name, _Page], None]:
-        """These consecutive pages. A response that breaks off is continued, as long as each brings a page."""
+        """Fetch consecutive pages, and yield each with its name.
+
+        A response that breaks off is continued by a new request, as long as each request brings at least one page.
+        """
         while names:
             start, stop = names[0].start, self._end(body, names[-1])
             begun, at = bytearray(), start

@@ -1,4 +1,4 @@
-"""What nodes ask each other's caches, and how. A call to the node itself is a plain function call."""
+"""The calls between the caches of nodes, and their transport. A call to the node itself is a plain function call."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
@@ -17,13 +17,13 @@ from impl.protocol.cache import Description, Note, ranked
 
 BRIEF_S: Final = 3.0
 LONG_S: Final = 600.0
-"""For calls that wait for an origin, perhaps on a slow link. A node that is down is noticed sooner, by its silence."""
+"""The timeout of calls that wait for an origin, perhaps on a slow link. A node that is down is noticed sooner."""
 
 T = TypeVar("T")
 
 
 class Key(msgspec.Struct, frozen=True, array_like=True):
-    """A key of a bucket, at the origin with this `Origin.id`."""
+    """The name of an object in the cache: the cluster's bucket, the `Origin.id` of its origin, and the key."""
 
     bucket: str
     origin_id: str
@@ -31,10 +31,11 @@ class Key(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Body(Key, frozen=True):
-    """The bytes that the origin has there under an ETag of its own.
+    """The name of one version of an object's bytes in the page cache: its key, the origin's ETag, and its size.
 
-    At an exclusive origin, `path` is the object's. If it `is_labelled`, `etag` is a `labels.body_id` instead,
-    or for the path of a version its `records.name_of`.
+    `path` is the path in the cluster if the origin is exclusive, and otherwise "". If `is_labelled` is true, `etag` is
+    instead an identifier from the metadata that the cluster shipped: `labels.body_id` for an object, or
+    `records.name_of` for a version.
     """
 
     etag: str
@@ -44,15 +45,25 @@ class Body(Key, frozen=True):
 
 
 class Wanted(msgspec.Struct, frozen=True, array_like=True):
-    """The bytes that a reader wants of an object whose size it does not know, as in a slice: a negative `start` counts
-    from the end."""
+    """The range of bytes that a reader wants of an object whose size it does not know yet.
+
+    As in a slice, a negative `start` counts from the end, and a `stop` of None means the end.
+    """
 
     start: int = 0
     stop: int | None = None
 
 
 class Found(msgspec.Struct, frozen=True, array_like=True):
-    """The result of a lookup. `body` is the whole of a small one, if it is at hand."""
+    """The result of looking up a key of a shared bucket.
+
+    Attributes:
+        description: The object's ETag, size and headers. The ETag is None if the key has no object.
+        body: The whole body of a small object if it is readily available, and otherwise None.
+        age_s: The age of the cache entry that was used.
+        is_hit: Whether the result comes from the cache.
+        is_stale: Whether an expired entry was used because the origin is unavailable.
+    """
 
     description: Description
     body: bytes | None = None
@@ -62,7 +73,7 @@ class Found(msgspec.Struct, frozen=True, array_like=True):
 
 
 class PagesRead(msgspec.Struct, frozen=True, array_like=True):
-    """The result of `ReadPages`. It is a hit if none of them had to come from the origin."""
+    """The response to `ReadPages`. `is_hit` is true if the call did not have to wait for the origin."""
 
     content: bytes
     is_hit: bool
@@ -71,9 +82,10 @@ class PagesRead(msgspec.Struct, frozen=True, array_like=True):
 
 
 class OriginLag(msgspec.Struct, frozen=True):
-    """The changes on one node that an exclusive origin does not have yet, their bytes, and the age of the oldest.
+    """The changes on one node that an exclusive origin does not have yet.
 
-    They exclude conflicts and what the origin refuses: `quarantined` has the first such paths, with the reasons.
+    `pending` is their number, `pending_bytes` is their size, and `oldest_s` is the age of the oldest. They exclude
+    conflicts and objects that the origin refuses. `quarantined` maps the first few such paths to the reasons.
     """
 
     pending: int
@@ -81,17 +93,24 @@ class OriginLag(msgspec.Struct, frozen=True):
     oldest_s: float
     quarantined: dict[str, str]
     fenced: str | None = None
-    """Why this site may not write there, if so."""
+    """The reason why the origin's fence forbids this site to write, or None."""
     dirty_bytes: dict[str, int] = {}
     """The bytes that cannot be evicted yet, by the reason: `unshipped`, `quarantined` or `unfinalized`."""
     throttled: str | None = None
-    """Why writes are refused, if those bytes have used up the origin's share of the cache."""
+    """The reason why writes are refused, or None.
+
+    The origin's share of the cache is full, or its fence is unreadable.
+    """
     is_fence_unchecked: bool = False
     """Whether the node has been unable to read the origin's fence since its start."""
 
 
 class NodeReport(msgspec.Struct, frozen=True):
-    """One node's cache: what concerns one bucket, and then what all buckets share."""
+    """A node's report on its cache for one bucket.
+
+    `traffic`, `usage` and `lag` concern that bucket. `used_bytes`, `limit_bytes` and `disk_trouble` concern the node's
+    whole cache, which all buckets share.
+    """
 
     traffic: Traffic
     usage: Usage
@@ -102,10 +121,13 @@ class NodeReport(msgspec.Struct, frozen=True):
 
 
 class BarrierState(msgspec.Struct, frozen=True):
-    """Whether a node has passed a `Barrier`.
+    """A node's response to a `Barrier`.
 
-    If it has not, `quarantined` may name a needed path that the origin refuses. If it has, `overtaken` is a checksum of
-    the waiting deletions whose objects were never shipped, and `shipped` changes with each shipment of the node.
+    Attributes:
+        is_passed: Whether the writes that the node had queued at the barrier's first call have been shipped.
+        quarantined: A needed path that the origin refuses, so that the barrier cannot be passed, or "".
+        overtaken: Once the barrier is passed, a checksum of the queued deletions whose objects were never shipped.
+        shipped: Once the barrier is passed, the number of the node's shipments since its start.
     """
 
     is_passed: bool
@@ -115,7 +137,11 @@ class BarrierState(msgspec.Struct, frozen=True):
 
 
 class NodeBacklog(msgspec.Struct, frozen=True):
-    """The first paths that origins lack, each since which time in ms (0: unknown), and how many more there are."""
+    """The first of a node's paths that are queued for origins, and of those that are quarantined.
+
+    Each mapping gives the time of a path's oldest unshipped write in milliseconds since 1970, or 0 if it is unknown.
+    `more_waiting` and `more_quarantined` count the paths that are not listed.
+    """
 
     waiting: dict[str, int]
     quarantined: dict[str, int]
@@ -124,11 +150,19 @@ class NodeBacklog(msgspec.Struct, frozen=True):
 
 
 class _Call(msgspec.Struct, frozen=True, tag=True, array_like=True):
-    """Where a call has a `request`, that is its name in traces."""
+    """The base of all calls between caches. A call's field `request`, if it has one, is its id in traces."""
 
 
 class Lookup(_Call, frozen=True):
-    """To the owner in `term`: describe a key, by an entry younger than `ttl_s` or by the origin. Returns `Found`."""
+    """A call that asks the node which owns a key's cache entry to describe the object. The response is `Found`.
+
+    Attributes:
+        term: The number of the assignment under which the node owns the entry.
+        ttl_s: The maximum age of an entry that may be used without asking the origin.
+        may_be_stale: Whether an expired entry may be used if the origin is unavailable.
+        wanted: The bytes that the reader will want, so that a miss can fetch them too, or None.
+        needs_checksum: Whether an entry that may lack the object's checksum counts as a miss.
+    """
 
     key: Key
     term: int
@@ -140,7 +174,10 @@ class Lookup(_Call, frozen=True):
 
 
 class TakeNote(_Call, frozen=True):
-    """To the owner in `term`, before a write. Returns a `Note`."""
+    """A call that asks the owner of a key's cache entry for a `Note` of its state, before a write to the origin.
+
+    A later `Publish` uses the note to detect concurrent changes. `term` numbers the owner's assignment.
+    """
 
     key: Key
     term: int
@@ -148,7 +185,11 @@ class TakeNote(_Call, frozen=True):
 
 
 class Publish(_Call, frozen=True):
-    """To the owner in `term`: the origin has said this after `note`."""
+    """A call that gives the owner of a key's cache entry the origin's description of the object, to be cached.
+
+    `note` was taken before the origin was asked. `term` numbers the owner's assignment. If `is_durable` is true, the
+    owner syncs the entry to disk before it responds.
+    """
 
     key: Key
     term: int
@@ -158,7 +199,10 @@ class Publish(_Call, frozen=True):
 
 
 class Invalidate(_Call, frozen=True):
-    """To their owner: invalidate the entries of these keys, except those that have the given ETag."""
+    """A call that makes the owner of some keys discard their cache entries.
+
+    An entry is kept if it has the ETag that `etags` gives for its key. An ETag of None discards it in any case.
+    """
 
     etags: list[tuple[Key, str | None]]
     is_durable: bool
@@ -166,9 +210,10 @@ class Invalidate(_Call, frozen=True):
 
 
 class ReadPages(_Call, frozen=True):
-    """Returns `PagesRead` with the bytes [start, stop), which are in one block. A prefetch gets no bytes.
+    """A call for the bytes [start, stop) of a body, which must be in one block. The response is `PagesRead`.
 
-    Nor does a call that `is_prompt`, if the origin keeps it waiting; the fetch goes on.
+    If `is_prefetch` is true, the bytes are only cached, and the response has no content. If `is_prompt` is true, the
+    call returns without content when the origin keeps it waiting, and the fetch goes on.
     """
 
     body: Body
@@ -181,7 +226,7 @@ class ReadPages(_Call, frozen=True):
 
 
 class PutPages(_Call, frozen=True):
-    """Cache the whole pages among these bytes from `start` on, which are in one block."""
+    """A call that makes a node cache the whole pages in `content`, which begins at `start` and is in one block."""
 
     body: Body
     start: int
@@ -189,20 +234,29 @@ class PutPages(_Call, frozen=True):
 
 
 class LookUpPath(_Call, frozen=True, tag="Import"):
-    """To the node that keeps the first block of an exclusive path: see `Lookup.with_first_pages`."""
+    """A call that makes the node which caches a path's first block look the path up at its exclusive origin.
+
+    The response is the seconds for which the path counts as missing, or 0; see `Lookup.with_first_pages`.
+    """
 
     path: str
 
 
 class Drop(_Call, frozen=True):
-    """See `CacheStore.drop`, whose result it returns."""
+    """A call that makes a node discard its cache entries below a prefix. The response is the bytes freed.
+
+    If `with_pages` is true, the node instead discards all unpinned entries and bodies there. See `CacheStore.drop`.
+    """
 
     prefix: Key
     with_pages: bool
 
 
 class Report(_Call, frozen=True):
-    """Returns a `NodeReport`. The node tries the origin first if the call `probes`, or if its last request failed."""
+    """A call for a node's `NodeReport` on one bucket.
+
+    The node first tests the origin if `probes` is true, or if its last request there has failed.
+    """
 
     bucket: str
     origin_id: str
@@ -210,7 +264,10 @@ class Report(_Call, frozen=True):
 
 
 class Barrier(_Call, frozen=True):
-    """Is all shipped that waited when `token` was first seen? Returns `BarrierState`; see `Backlogs.drain`."""
+    """A call that asks whether all writes are shipped that a node had queued when it first received `token`.
+
+    The response is `BarrierState`. `Backlogs.drain` repeats the call until it passes, and explains the other fields.
+    """
 
     token: str
     bucket: str
@@ -219,7 +276,7 @@ class Barrier(_Call, frozen=True):
 
 
 class ListBacklog(_Call, frozen=True):
-    """Returns a `NodeBacklog`."""
+    """A call for a node's unshipped and quarantined paths. The response is `NodeBacklog`."""
 
 
 CacheCall = Lookup | TakeNote | Publish | Invalidate | ReadPages | PutPages
@@ -252,7 +309,10 @@ class _Failure(msgspec.Struct, frozen=True, array_like=True):
 
 
 class NodeCalls(Generic[Call]):
-    """Both ends of the calls, and the tasks that outlive them. `respond` answers a call on this node."""
+    """The client and the server for calls between the caches of nodes, and the owner of their background tasks.
+
+    `respond` executes a call on this node.
+    """
 
     def __init__(self, context: NodeContext, respond: Callable[[Call], Awaitable[object]]) -> None:
         self.node_id = context.topology.node_id
@@ -263,21 +323,27 @@ class NodeCalls(Generic[Call]):
         self._tasks: dict[asyncio.Task[Any], None] = {}
 
     def nodes(self) -> tuple[str, ...]:
-        """All nodes that have a cache."""
+        """Return the ids of all nodes, whether they are up or not, beginning with this node."""
         return (self.node_id, *self._topology.others)
 
     def by_preference(self, partition: int) -> list[str]:
-        """The nodes that seem to be up, in the order in which they should serve a partition. Never empty."""
+        """Return the nodes that seem to be up, in the order in which they should serve a partition of the cache.
+
+        The result always includes this node.
+        """
         return [node for node in ranked(partition, self.nodes()) if node == self.node_id or self._is_up(node)]
 
     async def ask(self, node: str, call: Call, response_type: type[T]) -> T:
-        """Raises PeerError if the node does not answer; otherwise what the call raises there."""
+        """Execute a call on a node, which may be this one, and return its response.
+
+        Raises PeerError if another node does not respond or cannot serve, and otherwise the error that the call raises.
+        """
         if node == self.node_id:
             return cast(T, await self._respond(call))
         return await self.ask_other(node, call, response_type)
 
     async def ask_other(self, node: str, call: OriginCall, response_type: type[T]) -> T:
-        """Send a call of any kind to another node. Raises what `ask` does."""
+        """Send a call of any kind to another node, and return its response. Raises the errors of `ask`."""
         timeout_s = LONG_S if isinstance(call, Lookup | LookUpPath | ReadPages | Drop | Report | Barrier) else BRIEF_S
         is_brief = not isinstance(call, ReadPages | PutPages)
         payload, pages = await self._peers.call_cache(node, wire.encode(call), timeout_s, is_brief=is_brief)
@@ -290,7 +356,7 @@ class NodeCalls(Generic[Call]):
         raise failure.error()
 
     async def ask_each(self, calls: Mapping[str, Call], response_type: type[T]) -> tuple[dict[str, T], dict[str, str]]:
-        """Ask several nodes concurrently. Returns the responses, and why the others have none, by node."""
+        """Send each node its call concurrently. Return the responses and the error messages, both by node id."""
         responses: dict[str, T] = {}
         failures: dict[str, str] = {}
 
@@ -304,7 +370,11 @@ class NodeCalls(Generic[Call]):
         return responses, failures
 
     async def serve(self, payload: bytes) -> tuple[bytes, bytes]:
-        """Answer another node. Pages are returned apart, as each layer of encoding would copy them."""
+        """Execute another node's encoded call, and return the encoded response or error, and any page content.
+
+        Pages are returned separately, because each layer of encoding would copy them. Errors which mean that this node
+        cannot serve are raised instead, so that the caller turns to another node.
+        """
         try:
             result = await self._respond(_decode_call(payload))
         except (errors.NotReady, errors.NoQuorum, errors.DiskFailed, errors.KeyUnavailable):
@@ -316,14 +386,17 @@ class NodeCalls(Generic[Call]):
         return wire.encode((None, result)), b""
 
     def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
-        """Run work that several requests may wait for, or none. Its AmberioError is of interest only to them."""
+        """Start a background task that any number of requests may await, and that `close` cancels.
+
+        An AmberioError of the task is reported only to the requests that await it.
+        """
         task = asyncio.get_running_loop().create_task(work)
         self._tasks[task] = None
         task.add_done_callback(self._ended)
         return task
 
     async def close(self) -> None:
-        """Cancel all such work."""
+        """Cancel all tasks that `spawn` has started, and wait for them to end."""
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)

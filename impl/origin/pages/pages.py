@@ -24,9 +24,9 @@ from impl.origin.pages.calls import Body, CacheCalls, PagesRead, PutPages, ReadP
 from impl.protocol.cache import partition_of
 
 FIRST_PAGES: Final = 4
-"""A long read asks for these separately, so that its client gets them while the rest of the block arrives."""
+"""The number of pages that a long read asks for first, so that its client gets them while the rest arrives."""
 SEQUENTIAL_READS: Final = 3
-"""After this many reads of adjacent ranges, the following bytes are prefetched."""
+"""The number of reads of adjacent ranges after which the following bytes are prefetched."""
 SEQUENCES_MAX: Final = 1024
 
 
@@ -40,9 +40,10 @@ class _Sequence(msgspec.Struct):
 
 
 class _LentBlock(LentPart):
-    """While it waits for the origin, others may have its memory: a slow origin must not hold up warm reads.
+    """A block that is being read, whose memory other readers may take while it waits for the origin.
 
-    Its reader then waits without memory until the block is cached, and asks for both again.
+    A slow origin must not hold up reads of cached data. A reader that has lost its memory waits until the block is
+    cached, and then asks for the memory and the block again.
     """
 
     def __init__(self, budget: Budget, call: ReadPages, ask: Callable[[ReadPages], Awaitable[bytes]]) -> None:
@@ -60,7 +61,10 @@ class _LentBlock(LentPart):
         return await super().piece(start, end, wait_s)
 
     async def _fetch_unless_recalled(self) -> bytes:
-        """Raises TimeoutError if it is recalled. That happens only once, as the cache may have no space."""
+        """Return the block's bytes, or raise TimeoutError if its memory is recalled during the wait for the origin.
+
+        The memory is recalled only once, because the cache may have no space to keep the block.
+        """
         if content := await self._ask(replace(self._call, is_prompt=not self._was_recalled)):
             return content
         try:
@@ -82,7 +86,10 @@ class _LentBlock(LentPart):
 
 
 class Pages:
-    """The reading side. Blocks in memory count against `budget`."""
+    """The reading side of the page cache, which gets each block of a body from the node that caches it.
+
+    The blocks that readers hold in memory count against `budget`.
+    """
 
     def __init__(self, context: NodeContext, calls: CacheCalls, budget: Budget) -> None:
         self._advanced = advanced = context.settings.advanced
@@ -95,7 +102,13 @@ class Pages:
         self.block_bytes = advanced.cache_page_bytes * advanced.cache_block_pages
 
     async def read(self, body: Body, start: int, stop: int) -> AsyncGenerator[bytes, None]:
-        """The bytes [start, stop). Raises Overloaded, and what a `FetchRange` does."""
+        """Yield the bytes [start, stop) of a body from the cluster's page cache, which fetches any that it lacks.
+
+        Raises:
+            ReplacedMeanwhile: Some bytes are not cached, and the origin no longer has this version.
+            Overloaded: Too many reads are waiting for memory or for the origin.
+            OriginError: A fetch has failed.
+        """
         self._follow(body, start, stop)
         first_bytes = FIRST_PAGES * self.page_bytes
         split = start - start % self.page_bytes + first_bytes if stop - start > 4 * first_bytes else start
@@ -126,13 +139,16 @@ class Pages:
                 part.close()
 
     async def prefetch(self, body: Body, start: int, stop: int) -> None:
-        """Have the bytes [start, stop) cached. Raises as `read`."""
+        """Load the bytes [start, stop) of a body into the page cache, and wait for that. Raises as `read` does."""
         spans = self._by_block(start, stop)
         while batch := list(islice(spans, self._advanced.cache_read_ahead_blocks)):
             await asyncio.gather(*(self._ask(ReadPages(body, span.start, span.stop, True)) for span in batch))
 
     async def put(self, body: Body, start: int, content: bytes) -> None:
-        """Cache bytes that are at hand, as far as that is possible now."""
+        """Send bytes of a body, which begin at the offset `start`, to the nodes that cache them.
+
+        Only whole pages are cached. Failures are ignored, because a later read fetches the bytes from the origin.
+        """
         for span in self._by_block(start, start + len(content)):
             call = PutPages(body, span.start, content[span.start - start : span.stop - start])
             with suppress(AmberioError):  # they are fetched when they are read
@@ -140,7 +156,7 @@ class Pages:
                     await self.calls.ask(self.nodes_for(body, span.start)[0], call, type(None))
 
     def nodes_for(self, body: Body, offset: int) -> list[str]:
-        """The node that keeps the block at an offset, and its substitutes."""
+        """Return the id of the node that caches the block at a byte offset, followed by its fallbacks in order."""
         return self.calls.by_preference(partition_of(body.origin_id, body.key, offset // self.block_bytes))
 
     async def _read_block(self, call: ReadPages) -> bytes:
@@ -167,7 +183,7 @@ class Pages:
         return await self.calls.ask(last, call, PagesRead)
 
     def _follow(self, body: Body, start: int, stop: int) -> None:
-        """If a client reads range after range, stay ahead of it by as much as it has read."""
+        """Detect reads of consecutive ranges, and prefetch as far ahead as the client has read, up to a limit."""
         sequence = self._sequences.pop(body, None)
         if stop == body.size_bytes:
             return

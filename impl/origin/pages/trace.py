@@ -12,11 +12,14 @@ from impl.protocol import origin_events as events
 from impl.tracing.tracer import Tracer
 
 REGION_BYTES: Final = 16 * 1024 * 1024
-"""Each region of an object is replayed separately, which bounds the size of TLC's states."""
+"""The size of the regions of an object that are replayed separately, which bounds the size of TLC's states."""
 
 
 class PageTrace:
-    """The trace of one node's pages. In each method, `content` consists of whole pages from the offset `start` on."""
+    """The writer of a node's trace events for Pages.tla.
+
+    In each method, `content` consists of whole pages that begin at the offset `start`.
+    """
 
     def __init__(self, tracer: Tracer, node_id: str, page_bytes: int) -> None:
         self._tracer = tracer
@@ -24,7 +27,11 @@ class PageTrace:
         self._page_bytes = page_bytes
 
     def fetched(self, body: Body, start: int, content: bytes | memoryview, exchange: str = "") -> None:
-        """Record pages before they are stored or served. The event is flushed, as they may outlive this process."""
+        """Emit Fetch events for pages that enter the cache. Call this before they are stored or served.
+
+        The events are flushed, because the pages may outlive this process. `exchange` is the id of the request to the
+        origin that brought them, or "".
+        """
         if not self._tracer.is_complete:
             return
         for region, places in self._by_region(body, start, content):
@@ -40,7 +47,7 @@ class PageTrace:
         self._tracer.flush()
 
     def sent(self, body: Body, start: int, content: bytes) -> None:
-        """Record the pages from which a reader of `body` is served."""
+        """Emit Send events for the pages, beginning at the offset `start`, from which a reader is served."""
         if self._tracer.is_complete:
             for region, places in self._by_region(body, start, content):
                 self._tracer.emit(events.Send(region=region, version=body.etag, places=places))

@@ -25,11 +25,11 @@ from impl.origin.shared.trace import CacheTrace
 from impl.protocol.cache import Description, Note
 
 _ABOUT_OBJECT: Final = (404, 409, 412, 416)
-"""The refusals that tell a client something about the current object."""
+"""The HTTP error statuses that reveal something about the current object to a client."""
 
 
 class WrittenObject(NamedTuple):
-    """What a write has left at the origin, with the first bytes of its body."""
+    """The description of the object that a write has left at the origin, and the first bytes of its body to cache."""
 
     description: Description
     content: bytes = b""
@@ -37,7 +37,11 @@ class WrittenObject(NamedTuple):
 
 @dataclass(frozen=True)
 class SharedBucket:
-    """Every method raises what `Owners` and `OriginClient.open` do."""
+    """A request's access to a bucket in shared mode: reads use the cache, and writes go to the origin first.
+
+    Each method may raise OriginError. It may also raise NoQuorum, DiskFull or NotReady if no node can be found to own a
+    cache entry.
+    """
 
     name: str
     origin: Origin
@@ -48,15 +52,21 @@ class SharedBucket:
 
     @property
     def traffic(self) -> Traffic:
-        """This node's counters."""
+        """This node's counters of reads, misses and origin requests for the bucket."""
         return self.origins.link(self.name).traffic
 
     async def call(self, request: OriginRequest) -> tuple[OriginResponse, bytes]:
-        """Pass on a request that changes no object. If it shows current ones, call `observed` before answering."""
+        """Send a request that changes no object to the origin, and return the response and its whole body.
+
+        If the response shows current objects, as a list does, call `observed` before responding to the client.
+        """
         return await unless_client_leaves((await self.origins.client(self.name, self.origin)).call(request))
 
     async def bypass(self, request: OriginRequest) -> OriginResponse:
-        """Pass on a read of one object. Later reads are not older than what it shows."""
+        """Send a read of one object directly to the origin. The caller must read the response or close it.
+
+        Unless the read names a version, the key's cache entry is invalidated, so that later reads show nothing older.
+        """
         assert request.key is not None
         note_miss()
         is_current = "versionId" not in request.query
@@ -77,7 +87,14 @@ class SharedBucket:
     async def lookup(
         self, key: str, wanted: Wanted | None, max_age_s: float | None = None, *, needs_checksum: bool = False
     ) -> Found:
-        """Describe a key, and on a miss fetch the first `wanted` bytes. With `max_age_s`, it is never stale."""
+        """Return an object's ETag, size and headers, or that it is missing, from the cache or else the origin.
+
+        Args:
+            wanted: The bytes that the caller will read, the first of which a miss fetches too, or None.
+            max_age_s: A limit on the entry's age in addition to the TTL. If it is given, an expired entry is not used
+                even in an outage.
+            needs_checksum: Whether an entry that may lack the object's checksum counts as a miss.
+        """
         ttl_s = self.origin.ttl_s if max_age_s is None else min(max_age_s, self.origin.ttl_s)
         named, may_be_stale = self._key(key), self.origin.serves_stale and max_age_s is None
         begun = self._begin(named)
@@ -96,7 +113,10 @@ class SharedBucket:
         return found
 
     async def read(self, key: str, found: Found, start: int, stop: int) -> AsyncGenerator[bytes, None]:
-        """The bytes [start, stop) of what a lookup has found. Raises ReplacedMeanwhile if some are gone."""
+        """Yield the bytes [start, stop) of the version of an object that `lookup` has found.
+
+        Raises ReplacedMeanwhile if some bytes are not cached, and the origin no longer has that version.
+        """
         if found.body is not None:
             yield found.body[start:stop]
             return
@@ -109,13 +129,17 @@ class SharedBucket:
             raise
 
     async def prefetch(self, key: str, found: Found, start: int, stop: int) -> None:
-        """Have the same bytes cached, without reading them."""
+        """Load the bytes [start, stop) of the object that `lookup` has found into the cache, without returning them."""
         await self.pages.prefetch(body_of(self._key(key), found.description), start, stop)
 
     async def write(
         self, request: OriginRequest, result_of: Callable[[OriginResponse], WrittenObject]
     ) -> OriginResponse:
-        """Change a key at the origin, and cache the result (spec: Note, Ask, Route, Publish)."""
+        """Send a write or delete of one key to the origin, cache its result, and return the origin's response.
+
+        `result_of` derives the new state of the object from that response. Raises OutcomeUnknown if the origin may have
+        the write but the cache could not be updated. Spec: Note, Ask, Route and Publish in Cache.tla.
+        """
         assert request.key is not None
         named, is_durable = self._key(request.key), self.origin.serves_stale
         begun = self._begin(named)
@@ -136,14 +160,22 @@ class SharedBucket:
         return response
 
     async def change(self, keys: list[str], request: OriginRequest) -> tuple[OriginResponse, bytes]:
-        """The same if the response does not describe the objects: their entries are invalidated."""
+        """Send a request that changes these keys to the origin, and invalidate their cache entries.
+
+        Use this instead of `write` if the response does not describe the resulting objects. Returns the response and
+        its body. Raises OutcomeUnknown if the origin may have the change but the entries could not be invalidated.
+        """
         await self.owners.current()  # without a quorum, fail before anything is changed
         result = await self._ask(keys, request)
         await _after_write(self._invalidate(keys))
         return result
 
     async def observed(self, etags: Mapping[str, str | None]) -> None:
-        """Call this before a client sees the current ETags of these keys, past the cache; None for any other state."""
+        """Invalidate the cache entries that differ from what the origin has just shown.
+
+        Call this before a client sees a response that has bypassed the cache, so that its later reads show nothing
+        older. `etags` maps each key to its current ETag, or to None to invalidate its entry in any case.
+        """
         await self.owners.invalidate([(self._key(key), etag) for key, etag in etags.items()], is_durable=False)
 
     async def _ask(self, keys: list[str], request: OriginRequest) -> tuple[OriginResponse, bytes]:

@@ -20,9 +20,9 @@ from impl.origin.shared.trace import CacheTrace, horizon_us, noted_us
 from impl.protocol.cache import Description, Entry, Generations, Note, age_s, is_fresh, is_unchanged, may_serve_stale
 
 STALE_AFTER_S: Final = 2.0
-"""How long a reader waits for the origin, if it may have an expired entry instead."""
+"""The time for which a reader waits for the origin, if it may be served an expired entry instead."""
 STALE_IN_OUTAGE_AFTER_S: Final = 0.25
-"""The same if the last request to the origin has failed."""
+"""The time for which a reader waits before it gets an expired entry, if the last request to the origin has failed."""
 _decode: Final = msgspec.msgpack.Decoder(Entry).decode
 
 
@@ -32,7 +32,7 @@ class _Miss(NamedTuple):
 
 
 class Entries:
-    """Answers the calls that go to the owner of a key."""
+    """The handler of lookups and updates for the cache entries (object metadata) that this node owns."""
 
     def __init__(
         self,
@@ -60,13 +60,20 @@ class Entries:
         self._in_progress: dict[Key, _Miss] = {}
 
     def note(self, call: TakeNote | Lookup) -> Note:
-        """Spec: Note."""
+        """Return a note of this owner's current state and time, before the origin is asked (Note in Cache.tla).
+
+        `publish` uses the note to detect concurrent changes, and the entry's age is counted from it.
+        """
         note = self._now(call.term, exchange := self._trace.new_id())
         self._emit("Note", call, exchange=exchange, at_us=noted_us(note))
         return note
 
     async def lookup(self, call: Lookup) -> Found:
-        """Spec: Hit, Join, ServeStale. Raises what `Misses.ask` and `Owners.ask` do."""
+        """Describe a key from its cache entry if that is fresh, and otherwise ask the origin and cache the result.
+
+        Concurrent misses share one request. If the call allows it, an expired entry is used while the origin is
+        unavailable. Raises the errors of `Misses.ask` and `Owners.ask`. Spec: Hit, Join and ServeStale in Cache.tla.
+        """
         entry = await self._entry(call)
         if entry is None or entry.note is None:
             return await asyncio.shield(self._miss(call, entry))
@@ -81,7 +88,11 @@ class Entries:
         return await asyncio.shield(miss)
 
     async def publish(self, call: Publish) -> None:
-        """Spec: Publish."""
+        """Replace a key's cache entry with the origin's description of the object (Publish in Cache.tla).
+
+        If the entry or its owner has changed since the call's note, the description may be outdated. It is then kept
+        only as a hint, and the next lookup asks the origin.
+        """
         may_install = is_unchanged(call.note, self._now(call.term), self._generations.of(call.key))
         entry = Entry(call.description, call.note if may_install else None)
         self._generations.advance(call.key)
@@ -91,7 +102,10 @@ class Entries:
         await self._stored(update, exchange, [call.key], is_durable=call.is_durable)
 
     async def invalidate(self, call: Invalidate) -> None:
-        """Spec: Invalidate."""
+        """Delete the cache entries of the call's keys, except those with the given ETag (Invalidate in Cache.tla).
+
+        Responses of the origin that are still on their way can no longer become valid entries for these keys.
+        """
         update, keys = self._trace.new_id(), [key for key, _ in call.etags]
         for key in keys:
             self._generations.advance(key)  # first: what is installed from now on is newer than the caller's response
@@ -105,7 +119,10 @@ class Entries:
         await self._stored(update, call.request, keys, is_durable=call.is_durable)
 
     async def drop(self, call: Drop) -> int:
-        """Invalidate or evict what is below a prefix; returns its bytes."""
+        """Delete this node's cached items below a prefix as `CacheStore.drop` does, and return the bytes freed.
+
+        Responses of the origin that are still on their way can no longer become valid entries.
+        """
         self._generations.advance_all()
         return await self._store.drop(call.prefix.origin_id, call.prefix.key, with_pages=call.with_pages)
 
@@ -118,7 +135,10 @@ class Entries:
         self._trace.emit(event, call.key, response, request=call.request, term=call.term, **fields)
 
     async def _stored(self, update: str, exchange: str, keys: list[Key], *, is_durable: bool) -> None:
-        """Spec: Store. If a restart could bring the old entries back, their term must end instead."""
+        """Trace that an update is stored (spec: Store), or end this node's terms if a restart could undo it.
+
+        Terms are ended only for an update that must be durable.
+        """
         if is_durable and self._store.has_outdated_file:
             await self._owners.resign(exchange, keys)
             return
@@ -126,7 +146,7 @@ class Entries:
             self._trace.emit("Store", key, update=update, is_synced=is_durable)
 
     async def _entry(self, call: Lookup) -> Entry | None:
-        """Spec: Read."""
+        """Return the stored entry for a lookup's key, or None if there is none (spec: Read)."""
         name, generation = _name(call.key), self._generations.of(call.key)
         self._emit("Read", call)
         found = await self._store.get([name])
@@ -140,7 +160,7 @@ class Entries:
         return Found(entry.description, body, age, is_hit=True, is_stale=is_stale)
 
     def _miss(self, call: Lookup, hint: Entry | None) -> asyncio.Task[Found]:
-        """Join a miss that is as good as a new one, or begin one."""
+        """Return the task that asks the origin about a key. A running task is shared if it is as good as a new one."""
         now, miss = self._now(call.term), self._in_progress.get(call.key)
         if miss is not None and not call.needs_checksum:
             is_current = is_unchanged(miss.note, now, self._generations.of(call.key))
@@ -167,7 +187,10 @@ class Entries:
             del self._in_progress[key]
 
     async def _is_unavailable(self, key: Key, miss: asyncio.Task[Found]) -> bool:
-        """Wait briefly for a miss. A refusal is an answer: revoked access must not be served from the cache."""
+        """Wait briefly for a miss, and return whether the origin is too slow or unavailable.
+
+        A refusal does not count, because an object must not be served from the cache once access to it is revoked.
+        """
         is_outage = self._origins.link(key.bucket).outage is not None
         await asyncio.wait((miss,), timeout=STALE_IN_OUTAGE_AFTER_S if is_outage else STALE_AFTER_S)
         if not miss.done():

@@ -18,9 +18,9 @@ from impl.protocol.cache import Description
 
 CHECKSUM_START: Final = "x-amz-checksum-"
 ARRIVING_BYTES_MAX: Final = 128 * 1024 * 1024
-"""The size of all responses that misses receive at once. Beyond it, readers fetch their pages in turn."""
+"""The maximum total size of the bodies that misses receive at once. Beyond it, readers fetch their pages in turn."""
 MISSES_MAX: Final = 2048
-"""The misses in progress, of which each origin gets a fair share. A miss goes on if its readers leave."""
+"""The maximum number of misses in progress, shared fairly among origins. A miss goes on if its readers leave."""
 _OF_OBJECTS: Final = (
     *("cache-control", "content-disposition", "content-encoding", "content-language", "content-type", "expires"),
     *("last-modified", "x-amz-meta-", "x-amz-version-id", "x-amz-delete-marker", "x-amz-storage-class"),
@@ -45,12 +45,12 @@ def refuse_ciphertext(origin: Origin, response: OriginResponse) -> None:
 
 
 def body_of(key: Key, description: Description) -> Body:
-    """The name of an object's bytes."""
+    """Return the `Body` that identifies the described version of an object in the page cache."""
     return Body(key.bucket, key.origin_id, key.key, description.etag or "", description.size_bytes)
 
 
 class Misses:
-    """The misses of one node."""
+    """The component that asks shared origins about keys without a fresh cache entry, and caches their first bytes."""
 
     def __init__(self, node_id: str, blocks: Blocks, pages: Pages) -> None:
         self._node_id = node_id
@@ -60,10 +60,14 @@ class Misses:
         self._in_progress = Shares()
 
     async def ask(self, client: OriginClient, key: Key, wanted: Wanted | None, hint: Description | None) -> Found:
-        """What the origin has under a key now. `hint` is what it had. Raises OriginUnavailable, NegativeResponse.
+        """Ask the origin what it has under a key now, and cache the first `wanted` bytes with the same request.
 
-        A large object that was cached is revalidated by HEAD, not by If-None-Match: metadata can change under one ETag.
-        Raises Overloaded if the origin has used up its share of MISSES_MAX.
+        The result for a missing key has the ETag None. `hint` is the key's earlier description, or None. If it shows a
+        large object, a HEAD is sent. If-None-Match would not do, because metadata can change under the same ETag.
+
+        Raises:
+            OriginUnavailable, NegativeResponse: The origin has failed, or has refused the request.
+            Overloaded: The origin has used up its share of MISSES_MAX.
         """
         holder = Holder(origin=key.origin_id)
         if not self._in_progress.may_take(holder, MISSES_MAX):
@@ -94,7 +98,10 @@ class Misses:
         return Found(description, await self._keep(body_of(key, description), response))
 
     def _first_range(self, wanted: Wanted) -> str | None:
-        """Whole pages, of about a block at most. None if the wanted bytes are better fetched by several nodes."""
+        """Return the HTTP range that a miss fetches, such as `0-65535`: whole pages, of at most about one block.
+
+        Returns None if the wanted bytes are better fetched by several nodes.
+        """
         page_bytes, block_bytes = self._pages.page_bytes, self._pages.block_bytes
         if wanted.start < 0:  # where pages begin depends on the size
             return f"-{page_bytes - wanted.start - 1}" if -wanted.start <= block_bytes else None
@@ -105,7 +112,7 @@ class Misses:
         return f"{start}-{block_bytes - 1}" if start < block_bytes else None
 
     async def _keep(self, body: Body, response: OriginResponse) -> bytes | None:
-        """Cache the bytes of a response. Returns them if they are the whole of a small object."""
+        """Cache the body of a response if possible. Return it if it is a whole small object, and otherwise None."""
         span, page_bytes, block_bytes = response.extent()[0], self._pages.page_bytes, self._pages.block_bytes
         ignores_ranges = len(span) > block_bytes + page_bytes
         if ignores_ranges or (len(span) > page_bytes and sum(self._arriving.values()) >= ARRIVING_BYTES_MAX):

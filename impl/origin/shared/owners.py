@@ -23,14 +23,17 @@ from impl.protocol.operations import Condition
 PATH: Final = CONTROL_START + "cache-owners"
 ATTEMPTS_MAX: Final = 8
 SETTLED_S: Final = 10.0
-"""How long assignments stay before partitions go back to a node that has returned, or to a new one."""
+"""The time for which assignments must be unchanged before partitions move to a new or returned node."""
 _UNSETTLED: Final = "the owners of cache entries keep changing; check the links between the nodes"
 
 T = TypeVar("T")
 
 
 class Owners:
-    """All methods raise NoQuorum, DiskFull, and NotReady if no owner can be reached or appointed."""
+    """The router that finds the node which owns a key's cache entry, and replaces owners that do not respond.
+
+    All methods raise NoQuorum, DiskFull or NotReady if no owner can be reached or appointed.
+    """
 
     def __init__(
         self, registers: ObjectWriter, calls: CacheCalls, clock: Clock, random: Random, trace: CacheTrace
@@ -45,7 +48,14 @@ class Owners:
         self._changed_s = clock.monotonic_s()
 
     async def ask(self, traced_as: str, key: Key, call_in: Callable[[int], CacheCall], response_type: type[T]) -> T:
-        """Send the key's current owner a call for its term. Raises what the call does, too."""
+        """Send a call to the node that owns a key's cache entry, and return its response or raise its error.
+
+        An owner that does not respond is replaced, and the call is sent to its successor.
+
+        Args:
+            traced_as: The id of the calling request in the trace.
+            call_in: Builds the call for the owner's term, which is the number of its assignment.
+        """
         partition, failed = partition_of(key.origin_id, key.key), set[str]()
         for _ in range(ATTEMPTS_MAX):
             (owner,) = await self._route(traced_as, [key], without=failed)
@@ -58,7 +68,11 @@ class Owners:
         raise NotReady(f"the caches of {', '.join(sorted(failed))} do not answer; try again")
 
     async def invalidate(self, etags: Sequence[tuple[Key, str | None]], *, is_durable: bool) -> None:
-        """Have the owners of these keys do `Invalidate`."""
+        """Make the owners of some keys discard their cache entries, and replace any owner that fails to do so.
+
+        An entry is kept if it has the ETag given with its key. An ETag of None discards it in any case. If `is_durable`
+        is true, the invalidation survives a power cut.
+        """
         request, keys = self._trace.new_id(), [key for key, _ in etags]
         for key, etag in etags:
             self._trace.emit("Observe", key, request=request, etag=etag or ANY_ETAG, is_durable=is_durable)
@@ -72,7 +86,10 @@ class Owners:
             self._trace.emit("Show", key, request=request)
 
     async def resign(self, traced_as: str, keys: Sequence[Key]) -> None:
-        """End all terms of this node, as it cannot invalidate the entries of these keys. It may get new ones."""
+        """End all of this node's terms as an owner of cache entries, which invalidates all its entries.
+
+        Call this if the node cannot durably invalidate the entries of `keys`. It may be appointed again in new terms.
+        """
         ending = {owner for owner in await self.current() if owner.node == self._calls.node_id}
         for _ in range(ATTEMPTS_MAX):
             generation, owners = await self._read()
@@ -83,7 +100,10 @@ class Owners:
         raise NotReady(_UNSETTLED)
 
     async def current(self, without: Collection[str] = ()) -> Sequence[Assignment]:
-        """The assignment of each partition, after replacing these owners."""
+        """Return the owner and term of each partition of the cache entries, after replacing the nodes in `without`.
+
+        Owners are appointed first if there are none yet.
+        """
         for _ in range(ATTEMPTS_MAX):
             generation, owners = await self._read()
             if generation and not (without and any(owner.node in without for owner in owners)):

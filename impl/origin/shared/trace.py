@@ -12,11 +12,11 @@ from impl.protocol.cache import Description, Note
 from impl.tracing.tracer import SharedTrace
 
 ANY_ETAG: Final = "*"
-"""Spec: Unknown."""
+"""The ETag in the trace of an invalidation that applies whatever ETag the entry has (Unknown in Cache.tla)."""
 
 
 class CacheTrace:
-    """The trace of one process. Each key of each origin is a behaviour of its own."""
+    """The writer of one process's trace events for Cache.tla. Each key of each origin is checked separately."""
 
     def __init__(self, trace: SharedTrace, random: Random) -> None:
         self._trace = trace
@@ -24,11 +24,14 @@ class CacheTrace:
         self._keys: set[str] = set()
 
     def new_id(self) -> str:
-        """A name for a request, an exchange or an update; "" if tracing is off."""
+        """Return a random id for a request, an exchange or an update in the trace, or "" if tracing is off."""
         return self._random.token()[:12] if self._trace.is_on else ""
 
     def emit(self, event: str, key: Key, response: Description | None = None, **fields: object) -> None:
-        """Write an event, with a digest of its `response`."""
+        """Write a trace event for a key, with the ETag and a digest of any `response`, if tracing is on.
+
+        The first event of this process for each key is preceded by a Restart event.
+        """
         if not self._trace.is_on:
             return
         if response is not None:
@@ -41,10 +44,13 @@ class CacheTrace:
 
 
 def noted_us(note: Note) -> int:
-    """When a note was taken. This and `horizon_us` are rounded so that a fresh note never looks expired."""
+    """Return the monotonic time at which a note was taken, in microseconds, for the trace.
+
+    It is rounded up and `horizon_us` is rounded down, so that a fresh note never looks expired.
+    """
     return math.ceil(note.monotonic_s * 1e6)
 
 
 def horizon_us(now: Note, ttl_s: float) -> int:
-    """Only later notes are fresh."""
+    """Return the monotonic time, in microseconds, after which a note must have been taken to be within the TTL."""
     return math.floor((now.monotonic_s - ttl_s) * 1e6)

@@ -1,4 +1,7 @@
-"""The checks of certificates. Chains and names are left to OpenSSL, in a handshake without a socket. All block."""
+"""The checks of TLS certificates for `amberio doctor`.
+
+OpenSSL verifies chains and host names in an in-memory handshake. All checks block, so run them in a thread.
+"""
 
 import os
 import ssl
@@ -24,12 +27,17 @@ from impl.config.tls import (
 
 CERTIFICATES: Final = Check("certificates")
 EXPIRING_S: Final = 14 * 86_400
-"""As in the alert AmberioCertificateExpiring."""
+"""The remaining validity below which a certificate gets a warning, as in the alert AmberioCertificateExpiring."""
 _RELOAD: Final = "amberio cluster reload"
 
 
 def check_certificates(settings: Settings, me: NodeSettings, in_use: Mapping[str, float]) -> Iterator[Finding]:
-    """Check each section that names a certificate. `in_use` has the expiry of those that a running node has loaded."""
+    """Check every TLS certificate that is configured for a node, and yield the findings.
+
+    Args:
+        in_use: The Unix time at which each certificate that the running node has loaded expires, by configuration
+            section. Empty if the node is not running.
+    """
     sections = {"tls": me.tls_bind_addr and settings.tls, "peer_tls": settings.peer_tls}
     sections |= _of_components(settings, me)
     if not any(sections.values()):
@@ -78,7 +86,11 @@ def _check_expiry(section: str, expires_at_s: float | None, remedy: str) -> Find
 
 
 def _check_for_clients(context: TlsContext, files: TlsSettings, host: str) -> Iterator[Finding]:
-    """Clients may trust other authorities than this machine, and may use another name; so these are warnings."""
+    """Yield a finding for each reason why clients might refuse the node's certificate.
+
+    An unknown authority or a wrong host name is only a warning, because clients may trust other authorities than this
+    machine does, and may use another name.
+    """
     trusting = ssl.create_default_context(cafile=files.certificate_file)
     trusting.verify_flags = ssl.VERIFY_X509_PARTIAL_CHAIN
     trusting.check_hostname = False

@@ -56,11 +56,11 @@ def doctor(
 ) -> None:
     """Check disks, clocks, file limits, certificates, peers and origins, and say how to fix what is wrong.
 
-    With --config, it checks the machine that it runs on, also before the first start. Run it as the node's user, with
-    the node's environment. Otherwise every node of a running cluster checks itself; that needs a key with
+    With --config, the command checks this machine, even before the node's first start. Run it as the node's user, with
+    the node's environment. Without --config, every node of a running cluster checks itself, which requires a key with
     admin:GetCluster and admin:ExamineNode.
 
-    It writes a temporary file to each disk, and a temporary key to each origin that is not read-only.
+    The checks write a temporary file to each disk, and a temporary key to each origin that is not read-only.
     """
     with progress("checking"):
         if config is not None:
@@ -97,7 +97,7 @@ def _of_cluster(session: Session, only: str | None) -> dict[str, list[Finding]]:
 
 
 def _ask(session: Session, method: str, member: Mapping[str, Any]) -> list[Finding] | None:
-    """The findings of a node; None while it is being examined."""
+    """Start (POST) or poll (GET) the checks of a node, and return its findings, or None while the checks run."""
     there = "run amberio doctor --config on its machine"
     try:
         examination = msgspec.convert(session.admin(method, f"/nodes/{member['node']}/examination"), Examination)
@@ -112,7 +112,10 @@ def _ask(session: Session, method: str, member: Mapping[str, Any]) -> list[Findi
 
 
 def _problems(member: Mapping[str, Any]) -> Iterator[Finding]:
-    """What a node reports anyway, such as a failed disk: a cluster that has problems must not look fine here."""
+    """Yield a finding for each failed disk or other problem in a node's regular status report.
+
+    Without these findings, a cluster with known problems could appear healthy.
+    """
     if (report := member["report"]) is None:
         return
     for disk in report["disks"]:

@@ -1,4 +1,4 @@
-"""All checks of one node: before its start, from its configuration file, or in the running node."""
+"""Runs all checks of `amberio doctor` for one node, either from its configuration file or inside the running node."""
 
 import asyncio
 import os
@@ -50,7 +50,11 @@ Checking = Awaitable[Sequence[Finding]]
 
 
 async def before_start(file: Path, node: str | None) -> tuple[str, list[Finding]]:
-    """The id of a node with this configuration, and what it would find on this machine. It may be running."""
+    """Check this machine against a node's configuration file, and return the node's id and the findings.
+
+    The node may or may not be running. `node` may be None if the file lists only one node. An invalid configuration is
+    reported as a finding.
+    """
     try:
         settings = load(file, os.environ)
         me = settings.node(node)
@@ -80,9 +84,13 @@ async def while_running(
     reread: Callable[[], Settings] | None,
     expiries_s: Mapping[str, float],
 ) -> list[Finding]:
-    """The findings of this process. `expiries_s` are those of the certificates that it uses.
+    """Run all checks of `amberio doctor` inside a running node, and return the findings.
 
-    Most of the `reloaded` settings take effect only after a restart, so those of the start are checked.
+    Args:
+        reloaded: The most recently loaded settings. Only their certificates and limits are used. Most other settings
+            take effect only after a restart, so the values with which the node started are checked.
+        reread: A function that loads the configuration file again, or None if there is no file.
+        expiries_s: The Unix time at which each certificate in use expires, by configuration section.
     """
     node, context = runtime.node, runtime.context
     others = [member.node_id for member in node.members() if member.node_id != node.node_id]
@@ -120,7 +128,7 @@ def _of_any_node(
 
 
 def _check_absent(found: FoundDisks) -> Iterator[Finding]:
-    """The disks without whose data the node would start."""
+    """Yield an error for each disk in the node's disk table that is missing or has become empty."""
     for disk in found.table.disks if found.table else ():
         if disk.number in found.missing:
             text = f"disk {disk.number}, {disk.path}: {found.missing[disk.number]}"
@@ -131,7 +139,7 @@ def _check_absent(found: FoundDisks) -> Iterator[Finding]:
 
 
 def _check_configuration(read: Callable[[], Settings], node_id: str) -> Iterator[Finding]:
-    """What else a start checks. Certificates have their own findings."""
+    """Validate the configuration as a starting node would, except for certificates, which are checked separately."""
     try:
         settings = read()
         read_keys(settings.s3.credentials_file)
@@ -153,7 +161,12 @@ def _check_configuration(read: Callable[[], Settings], node_id: str) -> Iterator
 async def _check_peers(
     settings: Settings, node_id: str, cluster_id: str, dialled: Mapping[str, Address], errors: Mapping[str, str] | None
 ) -> list[Finding]:
-    """`errors` are those of a running node's links."""
+    """Check that each node in `dialled` accepts a link from this node, and compare their clocks.
+
+    Args:
+        errors: The error of each broken link of the running node, by peer id. None if the check does not run inside a
+            node.
+    """
     if not dialled:
         return [PEERS("skipped", "the cluster has no other node")]
     try:
@@ -175,7 +188,7 @@ async def _check_peers(
 
 
 async def _check_buckets(runtime: NodeRuntime, origins_in_use: Origins) -> list[Finding]:
-    """The origins of all buckets, with this node's credentials and network."""
+    """Test the origin of every attached bucket, using this node's credentials and network."""
     turn = asyncio.Semaphore(ORIGINS_CONCURRENCY)
 
     async def test(name: str, origin: Origin) -> Sequence[Finding]:
@@ -205,7 +218,7 @@ async def _gathered(*checks: Checking) -> list[Finding]:
 
 
 def _finished(found: Sequence[Finding]) -> list[Finding]:
-    """In the order of their checks. A URL may have a password or a token."""
+    """Group findings by check, and reduce their URLs to hosts, because a URL may contain a password or token."""
     checks = list(dict.fromkeys(each.check for each in found))
     hidden = (replace(each, text=only_hosts(each.text), remedy=only_hosts(each.remedy)) for each in found)
     return sorted(hidden, key=lambda each: checks.index(each.check))

@@ -1,4 +1,4 @@
-"""The checks of disks and of the limit on open files. All block."""
+"""The checks of disks and of the open-file limit for `amberio doctor`. They block, so run them in a thread."""
 
 import os
 import re
@@ -22,11 +22,11 @@ FSYNC: Final = Check("fsync")
 FILES: Final = Check("files")
 SYNCS: Final = 20
 SYNCS_S: Final = 2.0
-"""On a slower disk, fewer are made."""
+"""The time after which the measurement of fsync stops, even if fewer than SYNCS calls have been made."""
 SYNC_S_MAX: Final = 0.05
-"""A few rotations of a hard disk."""
+"""The median fsync time above which a disk is reported as slow. It equals a few rotations of a hard disk."""
 SYNC_S_MIN: Final = 10e-6
-"""Less than one round trip to an NVMe device."""
+"""The median fsync time below which flushes are presumably ignored. Even a round trip to NVMe takes longer."""
 FREE_SHARE_MIN: Final = 0.1
 _IN_MEMORY: Final = ("tmpfs", "ramfs", "devtmpfs")
 _OVERLAYS: Final = ("overlay", "aufs", "fuse.fuse-overlayfs")
@@ -36,7 +36,7 @@ _LOCAL_DISK: Final = "use a directory on a local disk with ext4 or XFS"
 
 
 class Mount(NamedTuple):
-    """A mounted file system: where, its type, and its options."""
+    """The mount point, type and options of a mounted file system."""
 
     point: Path
     kind: str
@@ -44,7 +44,11 @@ class Mount(NamedTuple):
 
 
 def check_directory(directory: Path, *, may_be_remote: bool = False) -> Iterator[Finding]:
-    """Check a directory for data. If it does not exist yet, the one in which it will be made is checked."""
+    """Yield findings on the permissions, free space, fsync time and file system of a data directory.
+
+    If the directory does not exist yet, its nearest existing ancestor is checked. A network file system causes a
+    warning unless `may_be_remote` is true.
+    """
     try:
         existing = _nearest_existing(directory)
         yield from _check_access(directory, existing)
@@ -66,7 +70,7 @@ def check_directory(directory: Path, *, may_be_remote: bool = False) -> Iterator
 
 
 def check_latency(directory: Path, median_s: float) -> Finding:
-    """Whether this is a plausible time for an fsync."""
+    """Return a finding on a median fsync time: a warning if it is too slow or implausibly fast, and otherwise ok."""
     text = f"{directory}: fsync takes {1000 * median_s:.3g} ms"
     if median_s > SYNC_S_MAX:
         remedy = "use a faster disk, or take other load off it (iostat -x)"
@@ -78,7 +82,15 @@ def check_latency(directory: Path, median_s: float) -> Finding:
 
 
 def mount_of(path: Path, mountinfo: str) -> Mount:
-    """The file system of a resolved path, by the format of proc_pid_mountinfo(5). Raises LookupError."""
+    """Return the mount that contains a path.
+
+    Args:
+        path: An absolute path without symbolic links.
+        mountinfo: The mount table, in the format of proc_pid_mountinfo(5).
+
+    Raises:
+        LookupError: No mount contains the path.
+    """
     found = []
     for line in mountinfo.splitlines():
         of_mount, of_file_system = (half.split(" ") for half in line.split(" - ", 1))
@@ -89,7 +101,10 @@ def mount_of(path: Path, mountinfo: str) -> Mount:
 
 
 def check_mount(directory: Path, mount: Mount, *, may_be_remote: bool = False) -> Iterator[Finding]:
-    """Why an fsync on this file system may not make data durable."""
+    """Yield a finding for each reason why fsync on a file system may not make data durable.
+
+    A network file system counts as a reason unless `may_be_remote` is true.
+    """
     text = f"{directory} is on {mount.kind}"
     if mount.kind in _IN_MEMORY:
         yield FSYNC("error", f"{text}, so a reboot loses its data", _LOCAL_DISK)
@@ -103,7 +118,7 @@ def check_mount(directory: Path, mount: Mount, *, may_be_remote: bool = False) -
 
 
 def check_devices(disks: Sequence[Path]) -> Iterator[Finding]:
-    """Whether the disks of a node can fail separately."""
+    """Yield a warning for each device that holds several disks of a node, because those disks fail together."""
     by_device = defaultdict[str, list[str]](list)
     for disk in disks:
         by_device[_device_of(_nearest_existing(disk))].append(str(disk))
@@ -114,7 +129,10 @@ def check_devices(disks: Sequence[Path]) -> Iterator[Finding]:
 
 
 def check_file_limit(connections_max: int) -> Finding:
-    """The hard limit counts, as a node raises its soft one."""
+    """Return a finding on whether the limit on open files allows the given number of connections.
+
+    The hard limit is checked, because a node raises its own soft limit.
+    """
     hard, wanted = resource.getrlimit(resource.RLIMIT_NOFILE)[1], connections_max + FILES_BESIDE
     if hard == resource.RLIM_INFINITY or hard >= wanted:
         return FILES("ok", f"the limit on open files allows {connections_max} connections")
@@ -152,7 +170,10 @@ def _check_space(directory: Path, existing: Path) -> Iterator[Finding]:
 
 
 def _time_syncs(directory: Path) -> list[float]:
-    """The durations of appending a page and syncing it, as a commit does. The file has no name, so none is left."""
+    """Repeatedly append a page to a file and sync it, as a commit does, and return the seconds of each fsync.
+
+    The file has no name, so it cannot be left behind.
+    """
     durations_s: list[float] = []
     with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
         while len(durations_s) < SYNCS and sum(durations_s) < SYNCS_S:
@@ -164,7 +185,7 @@ def _time_syncs(directory: Path) -> list[float]:
 
 
 def _device_of(path: Path) -> str:
-    """The name of the block device, the same for all its partitions; or the file system's number if it has none."""
+    """Return the name of the whole block device that holds a path, or "major:minor" if there is no such device."""
     number = path.stat().st_dev
     device = Path(f"/sys/dev/block/{os.major(number)}:{os.minor(number)}").resolve()
     return (device.parent if (device / "partition").exists() else device).name

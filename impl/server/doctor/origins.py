@@ -1,4 +1,4 @@
-"""The checks of what is behind the cluster: its origins, and the registry."""
+"""The checks of origins and of the external registry for `amberio doctor`."""
 
 import secrets
 import time
@@ -27,7 +27,11 @@ _PERMISSIONS: Final = "s3:ListBucket, GetObject, PutObject, DeleteObject and Abo
 
 
 async def check_origin(name: str, origin: Origin, key: AccessKey | None) -> Sequence[Finding]:
-    """Repeat the test that attaching makes. It has its own connections, so the node's state and metrics stay."""
+    """Test an origin in the same way as when a bucket is attached, and return the findings.
+
+    The test opens its own connections, so it does not affect the node's state or metrics. `name` identifies the origin
+    in the findings.
+    """
     if directory := origin.location.directory:
         return await ORIGINS.in_thread(name, partial(_check_directory, Path(directory), was_there=origin.is_tested))
     async with machine_connector() as connector:
@@ -62,7 +66,7 @@ async def _check_store(name: str, client: OriginClient) -> list[Finding]:
 
 
 def _check_directory(directory: Path, *, was_there: bool) -> Iterator[Finding]:
-    """Blocks."""
+    """Check an origin that is a directory. This function blocks."""
     try:
         check_root(directory, was_there=was_there)
     except AmberioError as error:
@@ -76,7 +80,7 @@ def _check_directory(directory: Path, *, was_there: bool) -> Iterator[Finding]:
 
 
 def check_registry(registry: ExternalRegistry, wanted: Wanted) -> Iterator[Finding]:
-    """Blocks."""
+    """Check that the registry is readable, and that any cluster record in it matches `wanted`. This blocks."""
     try:
         if (record := registry.read()) is not None:
             understood(record, wanted)

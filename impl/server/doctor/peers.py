@@ -1,4 +1,4 @@
-"""The checks of other nodes: whether they accept a link from this one, and their clocks."""
+"""The checks of other nodes for `amberio doctor`: whether they accept a link, and whether their clocks agree."""
 
 import asyncio
 import re
@@ -22,12 +22,16 @@ from impl.config.settings import Settings
 PEERS: Final = Check("peers")
 ANSWER_S: Final = 10.0
 CHANNEL: Final = "doctor"
-"""A node keeps one link for each channel of another, so this name leaves those of a running node alone."""
+"""The channel name of test links.
+
+A node keeps only one link for each peer and channel, so a separate name keeps a test from replacing the links of a
+running node.
+"""
 _FAILURES: Final = (OSError, TimeoutError, PeerError)
 
 
 class Dialler:
-    """Connects to other nodes in the name of `node_id`."""
+    """A client that tests other nodes by connecting to them as the node `node_id`."""
 
     def __init__(self, settings: Settings, node_id: str, cluster_id: str, tls: ssl.SSLContext | None) -> None:
         self._settings = settings
@@ -36,7 +40,10 @@ class Dialler:
         self._tls = tls
 
     async def check_new(self, node: str, address: Address) -> list[Finding]:
-        """Check a node to which this one has no link yet. It may not have been started."""
+        """Open a test link to a peer, compare its clock, and return the findings.
+
+        An unreachable peer is reported as unchecked and not as an error, because it may not have been started yet.
+        """
         try:
             await self._greet(node, address)
         except LinkRefused as refused:
@@ -49,7 +56,12 @@ class Dialler:
         return [PEERS("ok", f"{node} at {address} accepts a link"), await self._check_clock(node, address)]
 
     async def check_member(self, node: str, address: Address, link_error: str | None) -> list[Finding]:
-        """Check a node that this one dials. Its `link_error` is vague, as it is public, so the cause is looked up."""
+        """Return the findings on a running node's link to a peer, and on that peer's clock.
+
+        Args:
+            link_error: The error of the existing link, or None if the link is up. This text is public and therefore
+                vague, so a test link is opened to find the exact cause.
+        """
         if link_error is None:
             return [PEERS("ok", f"{node} at {address} is linked"), await self._check_clock(node, address)]
         try:
@@ -61,7 +73,10 @@ class Dialler:
         return list(PEERS.of_error(f"{node} at {address}: {link_error}", "try again; if it lasts, see both logs"))
 
     async def _greet(self, node: str, address: Address) -> None:
-        """Open a link and close it. With disk generation 0, as of a node without data, the other records nothing."""
+        """Complete a handshake with a peer, and close the link.
+
+        The handshake claims disk generation 0, like a node without data, so the peer records nothing.
+        """
         nonce, agreed = secrets.token_hex(NONCE_CHARS // 2), agreed_values(self._settings)
         hello = Hello(self._cluster_id, self._node_id, node, CHANNEL, 0, 0, nonce, settings=agreed)
         dialled = Dialled(Dialling(Secret(self._settings.auth.cluster_secret), hello), address.host)
@@ -73,7 +88,7 @@ class Dialler:
             dialled.abandon()
 
     async def _check_clock(self, node: str, address: Address) -> Finding:
-        """Every response has a Date, also a refusal."""
+        """Compare the local clock with the Date header of a peer's health response, which even a refusal has."""
         sent_s = time.time()
         try:
             async with asyncio.timeout(ANSWER_S):
@@ -96,7 +111,7 @@ def _of_refusal(node: str, address: Address, refused: LinkRefused) -> list[Findi
 
 
 def _explained(node: str, address: Address, error: Exception) -> tuple[str, str]:
-    """What a failure to connect means, and its remedy."""
+    """Return a description of a connection failure, and its remedy."""
     subject = f"{node} at {address}"
     if isinstance(error, ssl.SSLError | PeerError):
         reason = getattr(error, "verify_message", None) or getattr(error, "reason", error)

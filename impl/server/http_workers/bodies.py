@@ -1,8 +1,8 @@
-"""A worker reads bodies from the node's disks itself where it can, so that their bytes do not pass through the node.
+"""Lets an HTTP worker read bodies directly from the node's disks, so that the bytes bypass the node's process.
 
-The node says where a part is, and gives the checksums of its blocks, which it has verified against the part's digest.
-The worker checks what it reads against those, and never changes a file. Whatever it cannot read so, because the part is
-elsewhere, gone or corrupt, the node streams, and repairs as usual.
+The node supplies the location of a part and the checksums of its blocks, which it has verified against the part's
+digest. The worker checks its reads against those checksums, and never changes a file. If a part is on another node,
+missing or corrupt, the node streams the rest of the body, and repairs the part as usual.
 """
 
 from collections.abc import AsyncGenerator
@@ -29,7 +29,7 @@ _LOCATED = cast("type[messages.LocalPart | None]", messages.LocalPart | None)
 
 
 class _Layout:
-    """A `PartLayout` of the slots that the node has named."""
+    """A `PartLayout` that knows only the slot directories which the node has reported to this worker."""
 
     def __init__(self) -> None:
         self.directories: dict[int, str] = {}
@@ -42,7 +42,10 @@ class _Layout:
 
 
 class Bodies:
-    """The bodies of objects, for one of `workers`, which has its share of the memory for downloads and hot pieces."""
+    """An HTTP worker's reader of object bodies.
+
+    The node's memory limits for downloads and for cached pieces are divided by `workers`, the number of workers.
+    """
 
     def __init__(self, link: NodeLink, settings: Settings, workers: int) -> None:
         advanced = replace(settings.advanced, hot_pieces_bytes_max=settings.advanced.hot_pieces_bytes_max // workers)
@@ -56,7 +59,10 @@ class Bodies:
         )
 
     async def read(self, path: str, head: Head, start: int, end: int) -> AsyncGenerator[Piece, None]:
-        """See `ObjectNode.body`."""
+        """Yield the bytes of a body from `start` up to but excluding `end`, like `ObjectNode.body`.
+
+        The bytes are read directly from disk for as long as possible, and the node streams the rest.
+        """
         is_plain = not (head.is_indexed or head.is_imported or head.origin)
         first = start
         with suppress(ChecksumMismatch):
@@ -72,7 +78,7 @@ class Bodies:
                     yield each
 
     async def _from_disk(self, path: str, ref: PartRef, span: range, wait_s: float) -> AsyncGenerator[bytes, None]:
-        """Raises ChecksumMismatch if the node's disks do not have the right bytes."""
+        """Yield a byte range of a part from the node's disks. Raises ChecksumMismatch if it is absent or corrupt."""
         local = None if ref.code else await self._link.ask(messages.LocatePart(path, ref.digest), _LOCATED)
         if local is None:
             raise ChecksumMismatch(f"part {ref.digest} is not verified on this node")

@@ -1,8 +1,8 @@
-"""Calls between two processes of one node, many at a time on one socket. Either side may begin one.
+"""Concurrent calls between a node and one of its HTTP workers, over one socket. Either side may begin a call.
 
 A call begins with a message, and ends with the callee's last piece or an error. In between, each side may stream pieces
-to the other, but only as the reader asks for them. So a slow client delays no other call, and the socket never holds
-more than WINDOW pieces of a stream. What is sent in one iteration of the event loop leaves in one write.
+to the other, but only as the reader requests them. A slow client therefore delays no other call, and the socket never
+holds more than WINDOW pieces of a stream. All frames from one iteration of the event loop are sent in one write.
 """
 
 import asyncio
@@ -21,26 +21,27 @@ from impl.job_processes.frames import pickled
 
 Piece = bytes | memoryview
 Serve = Callable[["Call", Piece], Awaitable[Piece]]
-"""Executes a call, given its first message, and returns its last piece."""
+"""A handler that executes a call, given the call's first message, and returns the last piece of the response."""
 
 HEADER: Final = struct.Struct("<QIB?")
-"""The number of the call, the size of the payload, the `Kind`, and the sender's `Call.has_missed`."""
+"""The header of a frame: the call's number, the payload's size, the `Kind`, and the sender's `Call.has_missed`."""
 BUFFER_BYTES: Final = 64 * 1024
-"""Frames are received into a buffer of this size; the rest of a longer payload goes directly into its own."""
+"""The size of the receive buffer. A payload that does not fit is received into a buffer of its own."""
 WINDOW: Final = 2
 
 log = structlog.get_logger(__name__)
 
 
 class NodeNeeded(BaseException):
-    """This request needs state that only the node's process has. It has had no effect so far, and is to be forwarded.
+    """The signal that an HTTP worker must forward the current request, which needs state that only the node has.
 
-    Like a cancellation, it is no `Exception`, so that no handler of errors makes a response of it.
+    The request must not have had any effect yet. Like a cancellation, this class is not an `Exception`, so that no
+    error handler turns it into a response.
     """
 
 
 class Kind(IntEnum):
-    """What a frame says."""
+    """The type of a frame on a channel."""
 
     BEGIN = 0
     PIECE = 1
@@ -53,9 +54,15 @@ class Kind(IntEnum):
 
 
 class Call:
-    """One side of a call. One task may read while another writes.
+    """The caller's or the callee's end of a call between a node and an HTTP worker.
 
-    `is_cancelled`: the caller's client has left. `waiting_since_s` is since when a write waits for the reader.
+    One task may read while another writes.
+
+    Attributes:
+        is_cancelled: Whether the HTTP client has disconnected, or the call was abandoned.
+        has_missed: Whether the callee had to wait for an origin.
+        waiting_since_s: The event loop's time at which a write began to wait for the reader, or None if no write is
+            waiting.
     """
 
     __slots__ = (
@@ -84,7 +91,10 @@ class Call:
         self._writable: asyncio.Future[None] | None = None
 
     async def result(self) -> Piece:
-        """The next piece, without asking for one: the last piece needs no request. Raises the other side's error."""
+        """Wait for the next piece without requesting it, and return it. Raises any error that the other side sent.
+
+        Use this method for a call with a single result, because the last piece is sent without a request.
+        """
         if not self._received and not self.has_ended:
             self._readable = self._channel.loop.create_future()
             await self._readable
@@ -94,14 +104,17 @@ class Call:
         return received
 
     async def read(self) -> Piece:
-        """The next piece of the other side's stream; an empty one at its end. Raises the other side's error."""
+        """Request and return the next piece of the other side's stream, or an empty piece at the stream's end.
+
+        Raises any error that the other side sent.
+        """
         for _ in range(1 if self._has_asked else WINDOW):
             self._send(Kind.WANT)
         self._has_asked = True
         return await self.result()
 
     async def is_wanted(self) -> bool:
-        """Wait until the other side asks for a piece; False if the call ends first."""
+        """Wait until the other side requests a piece, and return True. Return False if the call ends first."""
         if not self._credit and not self.has_ended:
             self.waiting_since_s, self._writable = self._channel.loop.time(), self._channel.loop.create_future()
             await self._writable
@@ -109,14 +122,21 @@ class Call:
         return not self.has_ended
 
     async def write(self, piece: Piece) -> None:
-        """Send a piece once it is wanted; an empty one ends the stream. Raises BodyCutShort if the call has ended."""
+        """Send a piece as soon as the other side requests one. An empty piece ends the stream.
+
+        Raises:
+            BodyCutShort: The call has ended.
+        """
         if not await self.is_wanted():
             raise _given_up()
         self._credit -= 1
         self._send(Kind.PIECE, piece)
 
     def note_miss(self) -> None:
-        """The callee has to wait for an origin (`impl.base.requester.note_miss`). Its next frame tells the caller."""
+        """Record that the callee must wait for an origin (see `impl.base.requester.note_miss`).
+
+        The caller learns of the cache miss with the next frame.
+        """
         self.has_missed = True
 
     def fail(self, error: AmberioError) -> None:
@@ -124,27 +144,27 @@ class Call:
         self._send(Kind.ERROR, pickled(error))
 
     def cancel(self) -> None:
-        """Tell the callee that the client has left. The call goes on."""
+        """Notify the callee that the HTTP client has disconnected, without ending the call."""
         self._send(Kind.CANCEL)
 
     def close(self) -> None:
-        """The caller wants nothing more. The callee is not interrupted, but its streams fail."""
+        """Abandon the call as its caller. The callee is not interrupted, but its reads and writes fail."""
         self._send(Kind.CLOSE)
         self._channel.calls.pop(self.number, None)
         self.end()
 
     def end(self) -> None:
-        """Make the streams fail on this side."""
+        """End the call on this side only, so that its reads and writes raise BodyCutShort."""
         if not self.has_ended:
             self.is_cancelled = True
             self.receive(_given_up(), is_last=True)
 
     def give_way(self) -> None:
-        """End the call, because others need its resources. With this method, a call is the `Peer` of a request."""
+        """End the call because other requests need its resources. This implements `Peer.give_way`."""
         self.end()
 
     def receive(self, received: Piece | BaseException, *, is_last: bool) -> None:
-        """For the channel: a piece or an error has arrived."""
+        """Queue an incoming piece or error for the reader. If `is_last` is true, the call ends."""
         self._received.append(received)
         _wake(self._readable)
         if is_last:
@@ -152,7 +172,7 @@ class Call:
             _wake(self._writable)
 
     def grant(self) -> None:
-        """For the channel: the other side asks for one more piece."""
+        """Allow one more write. The channel calls this method when the other side requests a piece."""
         self._credit += 1
         _wake(self._writable)
 
@@ -162,7 +182,14 @@ class Call:
 
 
 class Channel(asyncio.BufferedProtocol):
-    """One end of the socket. The two ends differ in `first_number`, 0 or 1. `before_bytes` runs before each write."""
+    """An endpoint of the socket that carries all calls between a node and one HTTP worker.
+
+    Args:
+        serve: The handler of calls that the other end begins.
+        first_number: 0 at one end and 1 at the other, so that their call numbers never collide.
+        on_lost: Called when the socket has closed.
+        before_bytes: Called before each write to the socket.
+    """
 
     def __init__(
         self,
@@ -187,7 +214,7 @@ class Channel(asyncio.BufferedProtocol):
         self._long: tuple[int, int, bool, memoryview] | None = None
 
     def begin(self, message: bytes) -> Call:
-        """Begin a call. It must be read to its end, or closed."""
+        """Send the first message of a new call, and return the call. Read it to its end, or close it."""
         call = Call(self, next(self._numbers))
         if self._is_lost:
             call.end()
@@ -197,7 +224,7 @@ class Channel(asyncio.BufferedProtocol):
         return call
 
     def send(self, call: Call, kind: Kind, payload: Piece) -> None:
-        """Queue a frame."""
+        """Queue a frame, to be written in the next iteration of the event loop."""
         if not self._unsent:
             self.loop.call_soon(self._flush)
         self._unsent.append(HEADER.pack(call.number, len(payload), kind, call.has_missed))

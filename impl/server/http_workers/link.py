@@ -1,4 +1,4 @@
-"""A worker's calls to its node: each says which request it is for. One of them forwards the whole request."""
+"""The calls that an HTTP worker makes to its node. Each call identifies the client request that it serves."""
 
 import asyncio
 from collections.abc import AsyncGenerator
@@ -18,13 +18,16 @@ _NO_ARRIVAL: Final = Arrival(0)
 
 
 class NodeLink:
-    """Calls to the node, on behalf of the current request. They raise the node's errors."""
+    """An HTTP worker's client for calling its node on behalf of the current request.
+
+    An error in the node is raised again in the worker.
+    """
 
     def __init__(self, channel: Channel) -> None:
         self._channel = channel
 
     def begin(self, message: ToNode) -> Call:
-        """Begin a call. Its result may be ignored."""
+        """Send a message to the node, and return the new call without waiting. The result may be ignored."""
         client, arrival, named = CLIENT.get(), ARRIVAL.get() or _NO_ARRIVAL, CLIENT_REQUEST.get()
         name = "" if named is None or named.is_finished else named.id
         caller = Caller(
@@ -33,7 +36,7 @@ class NodeLink:
         return self._channel.begin(encode((caller, message)))
 
     async def ask(self, message: ToNode, kind: type[T]) -> T:
-        """The result of a call."""
+        """Call the node, and return its result decoded as the type `kind`."""
         call = self.begin(message)
         watch = _watch(call)
         try:
@@ -45,7 +48,7 @@ class NodeLink:
                 note_miss()
 
     async def stream(self, message: ToNode) -> AsyncGenerator[Piece, None]:
-        """The pieces that a call returns."""
+        """Call the node, and yield the pieces that it streams in response."""
         call = self.begin(message)
         watch = _watch(call)
         try:
@@ -58,7 +61,7 @@ class NodeLink:
             call.close()
 
     async def forward(self, request: Request) -> Response:
-        """Have the node serve a request."""
+        """Forward a whole HTTP request to the node, and return the node's response."""
         body = request.body
         call = self.begin(_forward(request))
         sending = asyncio.create_task(_send_body(call, body)) if isinstance(body, BodyStream) else None

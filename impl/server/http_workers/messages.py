@@ -1,6 +1,7 @@
-"""What a node and its HTTP workers say to each other. Both run the same code as the same user, so nothing is versioned.
+"""The messages between a node and its HTTP workers.
 
-Frequent messages are MessagePack. Rare ones with arbitrary objects, such as settings and errors, are pickled.
+Both sides run the same code as the same user, so the messages are not versioned. Frequent messages use MessagePack.
+Rare ones that contain arbitrary objects, such as settings and errors, are pickled.
 """
 
 import mmap
@@ -26,9 +27,9 @@ from impl.server.http_workers.channel import Piece
 from impl.services.admin.audit_log import AuditEvent
 
 RELEASES: Final = 0
-"""The counter of read leases that the node has given up."""
+"""The index of the shared counter that the node increments when it releases a read lease."""
 RELOADS: Final = 1
-"""The counter of changes to `Configuration`."""
+"""The index of the shared counter that the node increments when the workers' `Configuration` changes."""
 _COUNTERS_BYTES: Final = 16
 
 encode: Final = msgspec.msgpack.Encoder().encode
@@ -36,33 +37,34 @@ _decoder: Final = cache(msgspec.msgpack.Decoder)
 
 
 def decoder(kind: Any) -> Callable[[Piece], Any]:
-    """The function that decodes a value of this type."""
+    """Return a function that decodes MessagePack into a value of the given type."""
     return _decoder(kind).decode
 
 
 def new_counters() -> BinaryIO:
-    """New shared memory, whose descriptor is for `counters_in`."""
+    """Create an anonymous file with zeroed shared counters. Pass its descriptor to `counters_in`."""
     return anonymous_file(bytes(_COUNTERS_BYTES))
 
 
 def counters_in(descriptor: int) -> memoryview:
-    """The counters RELEASES and RELOADS, which only the node raises.
+    """Map the shared counters into memory, and return them as an array indexed by RELEASES and RELOADS.
 
-    A worker uses its copy of something only while the counter is what it was when the copy was made. So a change takes
-    effect in all workers at the instant at which it does in the node, and the node never waits for a worker.
+    Only the node increments the counters. A worker uses a cached head or configuration only while the counter has not
+    changed since the copy was made. A change therefore takes effect in the node and all workers at the same instant,
+    and the node never waits for a worker.
     """
     return memoryview(mmap.mmap(descriptor, _COUNTERS_BYTES)).cast("Q")
 
 
 class Message(msgspec.Struct, frozen=True, array_like=True, tag=True):
-    """The first message of a call."""
+    """The base class of the messages that begin a call between a node and an HTTP worker."""
 
 
 # -- from a worker to the node
 
 
 class Caller(msgspec.Struct, frozen=True, array_like=True):
-    """The request that a call is made for: what impl/base/requester.py has of it."""
+    """The context of the client request for which a worker calls the node (see impl/base/requester.py)."""
 
     address: str
     account: str
@@ -74,14 +76,18 @@ class Caller(msgspec.Struct, frozen=True, array_like=True):
 
 
 class GetConfiguration(Message, frozen=True):
-    """Returns a pickled `Configuration`."""
+    """A worker's request for its current `Configuration`, which the node returns pickled."""
 
 
 class Configuration(msgspec.Struct, frozen=True, kw_only=True):
-    """What a worker serves by, as of the value `version` of RELOADS.
+    """The settings, keys and certificates that an HTTP worker gets from its node.
 
-    Of `reloaded`, only what a node applies without a restart counts. `pem` has its TLS certificates and key, if any.
-    `limited` are the keys and accounts with a rate limit.
+    Attributes:
+        version: The value of the RELOADS counter when this copy was made.
+        settings: The settings with which the node started.
+        reloaded: The most recently loaded settings. A worker uses only those that apply without a restart.
+        pem: The TLS certificates and private key. Empty if the node does not serve TLS.
+        limited: The access keys and accounts that have a rate limit.
     """
 
     version: int
@@ -99,19 +105,23 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ReadHead(Message, frozen=True):
-    """`ObjectNode.head`."""
+    """A worker's request for the head of a path. The node calls `ObjectNode.head`."""
 
     path: str
 
 
 class ReadLeased(Message, frozen=True):
-    """The same for a path that may be leased. Returns `Leased`."""
+    """A worker's request for a head that may be under a read lease. The node responds with `Leased`."""
 
     path: str
 
 
 class Leased(msgspec.Struct, frozen=True, array_like=True):
-    """A head that stays current for `valid_s` from the call on, unless the counter RELEASES leaves `releases`."""
+    """A head that a worker may cache, because the node holds a read lease on it.
+
+    The head is valid for `valid_s` seconds from the start of the call, and only while the RELEASES counter equals
+    `releases`. If the node has no lease, `valid_s` is 0.
+    """
 
     head: Head | None
     valid_s: float
@@ -119,7 +129,7 @@ class Leased(msgspec.Struct, frozen=True, array_like=True):
 
 
 class ReadBody(Message, frozen=True):
-    """`ObjectNode.body`, as a stream."""
+    """A worker's request for a byte range of a body. The node streams the result of `ObjectNode.body`."""
 
     path: str
     head: Head
@@ -128,14 +138,17 @@ class ReadBody(Message, frozen=True):
 
 
 class LocatePart(Message, frozen=True):
-    """Returns a `LocalPart`, or None unless the node has the part on a disk, and has verified it."""
+    """A worker's request for the location of a part's file.
+
+    The node responds with a `LocalPart` if it has a verified copy on one of its disks, and otherwise with None.
+    """
 
     path: str
     digest: str
 
 
 class LocalPart(msgspec.Struct, frozen=True, array_like=True):
-    """Where the file of a part is, and the checksums of its blocks."""
+    """The location of a part's file on this node, and the checksums of the part's blocks."""
 
     slot: int
     directory: str
@@ -143,7 +156,7 @@ class LocalPart(msgspec.Struct, frozen=True, array_like=True):
 
 
 class ListObjects(Message, frozen=True):
-    """`ObjectNode.list_objects`."""
+    """A worker's request for one page of a listing. The node calls `ObjectNode.list_objects`."""
 
     prefix: str
     limit: int
@@ -151,7 +164,7 @@ class ListObjects(Message, frozen=True):
 
 
 class Change(Message, frozen=True):
-    """What all changes have. They return `Written`."""
+    """The base class of a worker's requests to change an object. The node responds with `Written`."""
 
     path: str
     condition: Condition
@@ -159,7 +172,7 @@ class Change(Message, frozen=True):
 
 
 class Write(Change, frozen=True):
-    """`ObjectNode.write`."""
+    """A worker's request to write an object. The node calls `ObjectNode.write`."""
 
     stored: Stored
     content_type: str
@@ -168,21 +181,21 @@ class Write(Change, frozen=True):
 
 
 class Delete(Change, frozen=True):
-    """`ObjectNode.delete`."""
+    """A worker's request to delete a version of an object. The node calls `ObjectNode.delete`."""
 
     version: int
     bypass: bool
 
 
 class Mark(Change, frozen=True):
-    """`ObjectNode.mark`."""
+    """A worker's request to add a delete marker. The node calls `ObjectNode.mark`."""
 
     versioned: bool
     attributes: Attributes
 
 
 class LookUpShared(Message, frozen=True):
-    """`SharedBucket.lookup`."""
+    """A worker's request to look up a key in the cache of a shared bucket. The node calls `SharedBucket.lookup`."""
 
     bucket: str
     origin: Origin
@@ -193,7 +206,7 @@ class LookUpShared(Message, frozen=True):
 
 
 class ReadShared(Message, frozen=True):
-    """`SharedBucket.read`, as a stream."""
+    """A worker's request for a byte range of a cached object. The node streams the result of `SharedBucket.read`."""
 
     bucket: str
     origin: Origin
@@ -204,20 +217,23 @@ class ReadShared(Message, frozen=True):
 
 
 class Audit(Message, frozen=True):
-    """`AuditLog.add`."""
+    """A worker's request to add an event to the audit log. The node calls `AuditLog.add`."""
 
     event: AuditEvent
 
 
 class LogAccess(Message, frozen=True):
-    """`AccessLogs.add`, with the bucket pickled."""
+    """A worker's request to add a line to a bucket's access log (`AccessLogs.add`). The bucket is pickled."""
 
     bucket: bytes
     line: bytes
 
 
 class Forward(Message, frozen=True):
-    """A whole `Request`. If `body` is None, the worker streams it. The first piece in return is a `ResponseHead`."""
+    """A whole HTTP request that a worker forwards to its node.
+
+    If `body` is None, the worker streams the body. The first piece of the node's response is a `ResponseHead`.
+    """
 
     method: str
     path: str
@@ -234,7 +250,10 @@ class Forward(Message, frozen=True):
 
 
 class ResponseHead(msgspec.Struct, frozen=True, array_like=True):
-    """A `Response`, and what the node has set in its request. If `body` is None, it follows as a stream."""
+    """The node's response to a forwarded request, with the fields that the node has set on the `Request`.
+
+    If `body` is None, the body follows as a stream.
+    """
 
     status: int
     headers: HeaderPairs
@@ -267,17 +286,24 @@ ToNode = (
 
 
 class GetReport(Message, frozen=True):
-    """Returns a `Report`. The worker is to close `surplus` connections, each after its next response."""
+    """The node's request for a worker's `Report`.
+
+    To balance the load, the worker must also close `surplus` connections, each after its next response.
+    """
 
     surplus: int
 
 
 Samples = list[tuple[str, str, tuple[tuple[str, str], ...], float]]
-"""The name of its family, its own name, the labels and the value of each sample of some metrics."""
+"""A list of metric samples, each a tuple of family name, sample name, label pairs and value."""
 
 
 class Report(msgspec.Struct, frozen=True):
-    """A worker's state. `traffic`, by bucket, and `log` have only what is new since its last report."""
+    """The load, metrics and log lines that an HTTP worker reports to its node.
+
+    `gauged` has the samples of gauges, and `counted` those of all other metrics. `traffic`, which is keyed by bucket,
+    and `log` cover only the time since the previous report.
+    """
 
     connections: int = 0
     in_flight: int = 0
@@ -288,11 +314,11 @@ class Report(msgspec.Struct, frozen=True):
 
 
 class LeaveService(Message, frozen=True):
-    """`Listener.close_after_responses`."""
+    """The node's order to close each connection after its next response (`Listener.close_after_responses`)."""
 
 
 class Drain(Message, frozen=True):
-    """`Listener.drain`."""
+    """The node's order to finish all requests within `drain_s` and then close the connections (`Listener.drain`)."""
 
     drain_s: float
 

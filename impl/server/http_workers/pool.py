@@ -1,7 +1,7 @@
-"""A node's HTTP workers: starts them, restarts those that die or hang, and hands each new S3 connection to one.
+"""Starts a node's HTTP workers, restarts those that die or hang, and hands each new S3 connection to one of them.
 
-The node accepts all connections itself. So it can keep those of other nodes and of operators, spread the rest evenly,
-and serve them itself while no worker runs.
+The node accepts all connections itself. It can therefore keep the connections of other nodes and of operators, spread
+the rest evenly, and serve clients itself while no worker is running.
 """
 
 import asyncio
@@ -37,18 +37,30 @@ from impl.server.server import Server
 
 REPORT_EVERY_S: Final = 1.0
 REPORT_S: Final = 1.0
-"""A worker whose report takes longer gets no new connection until it arrives."""
+"""The timeout for a worker's report. A worker that exceeds it gets no new connections until the report arrives."""
 HUNG_REPORTS: Final = 30
-"""A worker is killed after so many periods without a report. Unlike time, they do not pass while the node is paused."""
+"""The number of reporting periods without a report after which a worker is killed.
+
+Periods are counted instead of seconds because they do not pass while the node itself is paused.
+"""
 RESTART_S: Final = (0.1, 30.0)
-"""The least and the most delay of a restart. It doubles while a worker lives less than the most."""
+"""The minimum and maximum delay before a worker is restarted.
+
+The delay doubles with each restart, and is reset once a worker has run for longer than the maximum.
+"""
 START_S: Final = 10.0
-"""For so long after the start, connections wait until all workers run: they stay where they are first served."""
+"""The time after the node's start during which new connections wait until all workers are running.
+
+A connection never moves to another process, so early connections would otherwise be spread unevenly.
+"""
 FIRST_BYTES_S: Final = 1.0
-"""How long a client has to show what its connection is for. After that, the node serves it."""
+"""The time to wait for the first bytes of a connection. If none arrive, the node serves the connection itself."""
 PEEK_BYTES: Final = 4096
 SURPLUS_FACTOR: Final = 1.25
-"""A worker closes its connections beyond this multiple of the mean, so that a restarted one gets its share again."""
+"""The multiple of the mean number of connections above which a worker closes its surplus connections.
+
+The clients then reconnect, so that a restarted worker gets its share again.
+"""
 
 _TARGET: Final = re.compile(rb"[A-Z]+ (/\S*) ")
 _OTHERS: Final = tuple(prefix.encode() for prefix in OTHERS)
@@ -58,7 +70,7 @@ log = structlog.get_logger(__name__)
 
 
 class _Process:
-    """One start of a worker. `connections` includes those that it got after its last report."""
+    """The node's handle on one worker process. `connections` includes those handed over since the last report."""
 
     def __init__(self, name: str, channel: Channel) -> None:
         self.name = name
@@ -70,7 +82,7 @@ class _Process:
         self.is_responsive = False
 
     async def start(self, counters_descriptor: int) -> None:
-        """Raises OSError. The channel is then lost, as the other end of its socket is closed."""
+        """Start the worker process. Raises OSError if that fails, and the channel is then lost."""
         ours, theirs = socket.socketpair()
         with theirs:
             await self.channel.loop.connect_accepted_socket(lambda: self.channel, ours)
@@ -80,14 +92,14 @@ class _Process:
                 self.process = _spawn(self.name, (theirs.fileno(), for_connections.fileno(), counters_descriptor))
 
     async def end(self) -> int:
-        """Kill it, and return its exit code."""
+        """Kill the worker process, and return its exit code."""
         self.process.kill()
         self.channel.close()
         self._socket.close()
         return await asyncio.to_thread(self.process.wait)
 
     def give(self, accepted: socket.socket, has_tls: bool) -> bool:
-        """Send it a connection; False if it takes none."""
+        """Send an accepted connection to the worker, and return whether that succeeded."""
         try:
             socket.send_fds(self._socket, [bytes([has_tls])], [accepted.fileno()])
         except OSError:
@@ -96,14 +108,19 @@ class _Process:
         return True
 
     async def ask(self, message: ToWorker, kind: Any) -> Any:
-        """The result of a call, which is of the type `kind`. Raises AmberioError if the worker ends."""
+        """Call the worker, and return its result decoded as `kind`. Raises AmberioError if the worker exits."""
         return messages.decoder(kind)(await self.channel.begin(messages.encode(message)).result())
 
 
 class HttpWorkers(Job):
-    """`count` workers for a server whose own clients `router` serves.
+    """The pool of processes that serve a node's S3 connections.
 
-    `configuration` returns what they serve by, given its version; call `reconfigure` whenever that changes.
+    Args:
+        count: The number of workers.
+        router: The node's own router for clients, which serves the requests that workers forward.
+        configuration: A function that returns the workers' current configuration, labelled with the given version. Call
+            `reconfigure` whenever its result changes.
+        has_http2: Whether the node also serves HTTP/2. Such connections stay in the node.
     """
 
     def __init__(
@@ -142,7 +159,10 @@ class HttpWorkers(Job):
         )
 
     async def take(self, accepted: socket.socket, has_tls: bool) -> bool:
-        """Give a new connection to a worker; False if the node is to serve it (`accepting.Take`)."""
+        """Offer a new connection to the least loaded worker, and return whether a worker took it.
+
+        If the result is False, the node must serve the connection itself. This method implements `accepting.Take`.
+        """
         if self._is_leaving or self._server.takeover.step:
             return False
         if (self._has_http2 or not has_tls) and not is_for_workers(await _first_bytes(accepted), has_tls):
@@ -154,7 +174,7 @@ class HttpWorkers(Job):
         return any(worker.give(accepted, has_tls) for worker in sorted(responsive, key=lambda each: each.connections))
 
     async def refresh(self) -> None:
-        """Wait until `in_flight`, the metrics and the logs have all that the responsive workers have done so far."""
+        """Fetch a report from each responsive worker, so that `in_flight`, the metrics and the logs are current."""
         asked_s = self._clock.monotonic_s()
         async with self._refreshing:
             if self._refreshed_s < asked_s:
@@ -162,17 +182,23 @@ class HttpWorkers(Job):
                 await self._get_reports(balances=False)
 
     def in_flight(self) -> int:
-        """The requests in progress at workers, as of their last reports."""
+        """Return the number of requests in progress in all workers, as of their last reports."""
         return sum(worker.report.in_flight for worker in self._running.values())
 
     def close_after_responses(self) -> None:
-        """See `Listener`. From now on, no worker gets a connection or is restarted."""
+        """Make the workers close each connection after its next response, in preparation for a shutdown.
+
+        From now on, no worker gets a new connection or is restarted.
+        """
         self._is_leaving = True
         for worker in self._running.values():
             worker.channel.begin(messages.encode(messages.LeaveService()))
 
     async def drain(self, drain_s: float, is_urgent: Callable[[], bool]) -> int:
-        """See `Listener`. The workers have ended on return."""
+        """Let the workers finish their requests, stop the workers, and return the number of connections cut.
+
+        The wait ends after about `drain_s`, or as soon as `is_urgent` returns true.
+        """
         self._is_leaving = True
         deadline_s = self._clock.monotonic_s() + drain_s + REPORT_S
         serving = [worker for worker in self._running.values() if worker.connections or worker.is_responsive]
@@ -192,7 +218,10 @@ class HttpWorkers(Job):
         return worker_metrics(serving, max(0, self._starts - self._count), self._calls.forwarded)
 
     def totals(self, families: Iterable[Metric]) -> Iterator[Metric]:
-        """The node's metrics with those of its workers added. Counters keep what ended workers had last reported."""
+        """Return the node's metrics with the workers' values added.
+
+        Counters include the last reports of workers that have exited, so they never decrease.
+        """
         reports = [worker.report for worker in self._running.values()]
         reported = (samples for report in reports for samples in (report.counted, report.gauged))
         return with_samples(families, summed(self._counted_by_ended, *reported))
@@ -280,7 +309,10 @@ class HttpWorkers(Job):
 
 
 def worker_metrics(serving: int = 0, restarts: int = 0, forwarded: int = 0) -> Iterator[Metric]:
-    """By default, those of a node without workers. Workers report their CPU time themselves."""
+    """Yield the metrics of the worker pool. The defaults describe a node without workers.
+
+    The CPU time is 0 here, because the workers add it in their own reports.
+    """
     yield metrics.HTTP_WORKERS.of(serving)
     yield metrics.HTTP_WORKER_RESTARTS.of(restarts)
     yield metrics.HTTP_WORKER_CPU_SECONDS.of(0)
@@ -288,7 +320,10 @@ def worker_metrics(serving: int = 0, restarts: int = 0, forwarded: int = 0) -> I
 
 
 def is_for_workers(first_bytes: bytes, has_tls: bool) -> bool:
-    """Is a connection that begins so for S3? If in doubt it is not, as the node can serve anything."""
+    """Return whether the first bytes of a connection suggest an S3 client, which a worker can serve.
+
+    In case of doubt the result is False, because the node can serve any connection.
+    """
     if has_tls:  # the protocols that a ClientHello offers are in plain text (RFC 7301), and gRPC offers only h2
         record_bytes = _TLS_HEADER_BYTES + int.from_bytes(first_bytes[3:_TLS_HEADER_BYTES])
         return b"\x08http/1.1" in first_bytes or (len(first_bytes) >= record_bytes and b"\x02h2" not in first_bytes)
@@ -307,7 +342,7 @@ def _spawn(name: str, descriptors: tuple[int, ...]) -> subprocess.Popen[bytes]:
 
 
 async def _first_bytes(accepted: socket.socket) -> bytes:
-    """What a client has sent so far, which stays in the socket; nothing if it is silent or gone."""
+    """Return a connection's first bytes without consuming them, or no bytes if the client is silent or has left."""
     loop, readable = asyncio.get_running_loop(), asyncio.Event()
     loop.add_reader(accepted.fileno(), readable.set)
     try:

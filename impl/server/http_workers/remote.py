@@ -1,7 +1,8 @@
-"""What a worker has in place of the node and its cache: objects that call the node's process.
+"""The proxies through which an HTTP worker uses the objects, cache and logs in its node's process.
 
-They have only what the operations in SERVED need. Any other attribute raises NodeNeeded, and the request is forwarded.
-That is harmless until a request has read its body or changed something, so `require_servable` decides on writes before.
+A proxy has only the attributes that the operations in SERVED need. Any other attribute raises NodeNeeded, and the
+request is forwarded. Forwarding is safe only until a request has read its body or made a change, so `require_servable`
+checks writes in advance.
 """
 
 from collections import defaultdict
@@ -38,9 +39,17 @@ _HEAD: Final = cast("type[Head | None]", Head | None)
 
 
 def require_servable(operation: str, call: S3Call | None) -> None:
-    """Raises NodeNeeded unless a worker may serve this. `call` is None until the request is admitted.
+    """Check that an HTTP worker can execute an S3 operation itself.
 
-    Quotas, outboxes, sealing keys and the audit log are in the node, and retentions and expiry dates need its time.
+    Only the node has quotas, outboxes, encryption keys, the audit log, and the time by which retention and expiry are
+    decided.
+
+    Args:
+        operation: The name of the operation, such as "PutObject".
+        call: The request, or None if it has not been admitted yet. Only the name is checked then.
+
+    Raises:
+        NodeNeeded: The request must be forwarded to the node.
     """
     if operation not in SERVED:
         raise NodeNeeded
@@ -65,17 +74,18 @@ def _lacks(call: S3Call, headers: tuple[str, ...]) -> bool:
 
 
 class OnlyInNode:
-    """Stands in for an object of which a worker has nothing, or only what a subclass defines."""
+    """The base class of a worker's proxies. Any attribute that a subclass does not define raises NodeNeeded."""
 
     def __getattr__(self, name: str) -> NoReturn:
         raise NodeNeeded
 
 
 class RemoteNode(OnlyInNode):
-    """See `ObjectNode`.
+    """An HTTP worker's proxy for the `ObjectNode` in the node's process.
 
-    A head that the node has under a read lease is kept here for a part of that lease, and only until the node gives up
-    any lease. To Leases.tla, a read here is thus a read by the node, at the instant at which the counter is compared.
+    If the node holds a read lease on a head, the proxy caches the head for part of that lease, and only until the node
+    releases any lease. In terms of Leases.tla, a cached read is therefore a read by the node, at the instant when the
+    proxy compares the RELEASES counter.
     """
 
     def __init__(
@@ -91,7 +101,7 @@ class RemoteNode(OnlyInNode):
         self._leased: dict[str, tuple[messages.Leased, float, int]] = {}
 
     def is_importing(self) -> bool:
-        """So a request for a bucket that does not exist goes to the node, which knows."""
+        """Return True always, so that a request for a missing bucket is forwarded to the node, which can decide."""
         return True
 
     async def head(self, path: str) -> Head | None:
@@ -152,7 +162,7 @@ class RemoteNode(OnlyInNode):
 
 
 class RemoteCache(OnlyInNode):
-    """See `Cache`. `counted` has the traffic that is not reported to the node yet, by bucket."""
+    """An HTTP worker's proxy for the node's `Cache`. `counted` has this worker's total traffic, by bucket."""
 
     def __init__(self, link: NodeLink) -> None:
         self._link = link
@@ -166,7 +176,7 @@ class RemoteCache(OnlyInNode):
 
 
 class _RemoteSharedBucket(OnlyInNode):
-    """See `SharedBucket`."""
+    """An HTTP worker's proxy for lookups and reads in a `SharedBucket` of the node."""
 
     def __init__(self, link: NodeLink, name: str, origin: Origin, traffic: Traffic) -> None:
         self._link = link
@@ -185,7 +195,7 @@ class _RemoteSharedBucket(OnlyInNode):
 
 
 class RemoteAuditLog(OnlyInNode):
-    """See `AuditLog`. What must be recorded durably is forwarded."""
+    """An HTTP worker's proxy for the node's `AuditLog`. Requests that need a durable record are forwarded instead."""
 
     def __init__(self, link: NodeLink) -> None:
         self._link = link
@@ -195,7 +205,7 @@ class RemoteAuditLog(OnlyInNode):
 
 
 class RemoteAccessLogs(OnlyInNode):
-    """See `AccessLogs`."""
+    """An HTTP worker's proxy for the node's `AccessLogs`, which sends lines without waiting for a response."""
 
     def __init__(self, link: NodeLink) -> None:
         self._link = link

@@ -1,4 +1,4 @@
-"""The node's side of its HTTP workers' calls. Each runs as part of the request that the worker has made it for."""
+"""Executes the calls of HTTP workers in the node, each in the context of the client request that caused it."""
 
 import asyncio
 import pickle
@@ -23,11 +23,14 @@ from impl.server.server import Server
 from impl.storage.engines import ENGINES
 
 SUBLEASE_S: Final = 0.25
-"""The longest that a worker keeps a leased head, so that its use has the node renew the lease in time."""
+"""The maximum time for which a worker caches a leased head. Its next request lets the node renew the lease in time."""
 
 
 class WorkerCalls:
-    """`router` is that of the node's own clients. `forwarded` counts the requests that it has served for workers."""
+    """The node's handler of the calls from its HTTP workers.
+
+    Forwarded requests are served by `router`, the node's own router for clients, and are counted in `forwarded`.
+    """
 
     def __init__(
         self, server: Server, router: Router, counters: memoryview, configuration: Callable[[], Configuration]
@@ -41,7 +44,7 @@ class WorkerCalls:
         self.forwarded = 0
 
     async def serve(self, call: Call, encoded: Piece) -> Piece:
-        """Execute a call (`channel.Serve`)."""
+        """Execute a worker's encoded call, and return the encoded result. This implements `channel.Serve`."""
         caller, message = self._decode(encoded)
         CLIENT.set(Client(caller.address, caller.account, caller.origin))
         ARRIVAL.set(arrival := Arrival(caller.arrived_ms, caller.method, caller.reads_all, on_miss=(call.note_miss,)))
@@ -90,7 +93,12 @@ class WorkerCalls:
         return b""
 
     async def _leased(self, path: str) -> messages.Leased:
-        """A request reads its bucket first, so one for a logged bucket ends here: it needs the log's viewpoint."""
+        """Read a head, and return it with the time for which a worker may cache it.
+
+        Raises:
+            NodeNeeded: The path is in the log tier, and only the node has the log's viewpoint. Every request reads its
+                bucket first, so all requests for logged buckets are forwarded at this point.
+        """
         if self._node.is_logged(path):
             raise NodeNeeded
         head = await self._node.head(path)
@@ -126,7 +134,11 @@ class WorkerCalls:
         )
 
     async def _count_against_quota(self, write: messages.Write) -> None:
-        """The bucket had no quota for the worker. If it had one before, its ledger must learn that it is incomplete."""
+        """Report a worker's write to the node's quota accounting.
+
+        The worker saw no quota on the bucket. If the bucket had one earlier, its ledger must learn that it is now
+        incomplete.
+        """
         buckets = self._server.services.buckets
         is_counted = buckets.quotas.has_ledgers and not write.path.startswith(SYSTEM_START)
         if is_counted and (bucket := await buckets.find(write.path.partition("/")[0])):
@@ -134,9 +146,10 @@ class WorkerCalls:
 
 
 class _Forwarded:
-    """One forwarded request, and its `Peer`. The worker applies the limits on its client, and counts it.
+    """A request that the node executes for an HTTP worker. The object also acts as the request's `Peer`.
 
-    The worker may not know the request's account and origin, so their fair shares are also applied here.
+    The worker applies the limits on the client, and counts the request. The worker may not know the request's account
+    and origin, so their fair shares are also applied here.
     """
 
     def __init__(self, router: Router, call: Call, forward: messages.Forward) -> None:
@@ -172,7 +185,7 @@ class _Forwarded:
             self._call.end()
 
     async def serve(self) -> ResponseHead | bytes:
-        """Returns the last piece: all of a small response, or nothing after one that was streamed."""
+        """Execute the request, and return the whole response, or empty bytes if the response has been streamed."""
         request, router = self._request, self._router
         operation = router.routes.find(request)
         try:
@@ -204,7 +217,7 @@ class _Forwarded:
         (self._may_read.clear if is_paused else self._may_read.set)()
 
     def _begin_receiving(self) -> None:
-        """Not before the operation reads, as the worker then sends `100 Continue`."""
+        """Start to receive the body. This waits for the first read, since the worker then sends `100 Continue`."""
         assert self._stream is not None
         self._may_read.set()
         self._receiving = asyncio.create_task(self._receive(self._stream))

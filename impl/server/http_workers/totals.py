@@ -1,4 +1,4 @@
-"""Adds the metrics of a node's HTTP workers to its own, so that it has one set however many they are."""
+"""Merges the metrics of HTTP workers into those of their node, so that a node exports a single set of metrics."""
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
@@ -9,7 +9,7 @@ from impl.server.http_workers.messages import Samples
 
 
 def samples_of(families: Iterable[Metric]) -> Samples:
-    """The samples of these metrics, as a worker reports them."""
+    """Flatten metric families into the list of samples that a worker reports."""
     return [
         (family.name, sample.name, tuple(sorted(sample.labels.items())), sample.value)
         for family in families
@@ -18,7 +18,7 @@ def samples_of(families: Iterable[Metric]) -> Samples:
 
 
 def summed(*sources: Samples) -> Samples:
-    """One sample for each name and labels, in the order of their first appearance."""
+    """Add up the samples that have the same name and labels, and return the sums in order of first appearance."""
     totals: dict[tuple[str, str, tuple[tuple[str, str], ...]], float] = defaultdict(float)
     for samples in sources:
         for family, name, labels, value in samples:
@@ -27,7 +27,7 @@ def summed(*sources: Samples) -> Samples:
 
 
 def with_samples(families: Iterable[Metric], more: Samples) -> Iterator[Metric]:
-    """The families, with these samples added to theirs."""
+    """Add samples to the matching metric families, in place, and yield every family."""
     by_family = defaultdict[str, Samples](list)
     for sample in more:
         by_family[sample[0]].append(sample)

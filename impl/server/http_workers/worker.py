@@ -1,5 +1,8 @@
-"""The program of an HTTP worker. Its arguments are its name, and the descriptors of its channel, its socket for
-connections and the shared counters. It ends when the node does, and ignores signals: the node decides how to stop.
+"""The main program of an HTTP worker.
+
+The arguments are the worker's name and three file descriptors: its channel, the socket on which it receives
+connections, and the shared counters. A worker exits when its node does. It ignores signals, because the node decides
+how to stop.
 """
 
 import asyncio
@@ -70,7 +73,7 @@ log = structlog.get_logger(__name__)
 
 
 class HttpWorker:
-    """Serves the connections that the node sends."""
+    """The HTTP server in a worker process, which serves the client connections that the node hands over."""
 
     def __init__(self, name: str, link: NodeLink, counters: memoryview, configuration: Configuration) -> None:
         settings = configuration.settings
@@ -87,7 +90,7 @@ class HttpWorker:
         self._process = ProcessMetrics(clock)
         self._freed_memory = FreedMemory(clock)
         self.limiter = RateLimiter()
-        """It stays empty, as requests with a rate limit are forwarded."""
+        """A rate limiter that stays empty, because requests with a rate limit are forwarded to the node."""
         self._certificate = Certificate(empty_server_context())
         self._ring = KeyRing()
         s3 = self._s3_api()
@@ -109,7 +112,10 @@ class HttpWorker:
         self._freed_memory.start()
 
     async def accept(self, connections: socket.socket) -> None:
-        """Serve the connections whose descriptors wait on this socket, each with a byte that says if it has TLS."""
+        """Receive a batch of client connections from the node's socket, and start to serve them.
+
+        Each file descriptor arrives with one byte that says whether the connection uses TLS.
+        """
         await self._reload()  # the certificate may be new
         with suppress(BlockingIOError):
             for _ in range(ACCEPT_BATCH):
@@ -119,7 +125,7 @@ class HttpWorker:
                     self._listener.adopt(socket.socket(fileno=descriptor), tls)
 
     async def serve(self, message: ToWorker) -> object:
-        """Execute a call of the node."""
+        """Execute a call from the node, and return its result."""
         match message:
             case messages.GetReport():
                 self._surplus = message.surplus
@@ -131,12 +137,12 @@ class HttpWorker:
         return None
 
     def admit(self, identity: Identity) -> None:
-        """Raises NodeNeeded for a key with a rate limit, which must be counted in one place (`RateLimits`)."""
+        """Raise NodeNeeded if an identity has a rate limit, because only the node's `RateLimits` can enforce it."""
         if self._configuration.limited and not self._configuration.limited.isdisjoint(subjects_of(identity)):
             raise NodeNeeded
 
     def _s3_api(self) -> S3Api:
-        """As in `Services`."""
+        """Build the S3 API as `Services` does, but on proxies for the node."""
         settings, clock, random = self._configuration.settings, self._clock, RealRandom()
         node: Any = remote.RemoteNode(self._link, self._bodies, self._counters, clock, self._configuration)
         s3, vault = settings.s3, settings.encryption.vault
@@ -239,7 +245,7 @@ class HttpWorker:
 
 
 async def configuration_from(link: NodeLink) -> Configuration:
-    """The node's current configuration."""
+    """Fetch the worker's current configuration from the node."""
     configuration: Configuration = pickle.loads(await link.begin(messages.GetConfiguration()).result())
     return configuration
 

@@ -1,4 +1,4 @@
-"""What administration needs below HTTP: the audit log, rate limits, backups, and the verification of a running cluster.
+"""The services behind the admin API: the audit log, rate limits, backups, and verification of a running cluster.
 
-`impl/api/admin` serves these, and `impl/cli` is their client.
+`impl/api/admin` serves them over HTTP, and `impl/cli` is the client.
 """

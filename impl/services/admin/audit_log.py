@@ -1,8 +1,10 @@
-"""One node's audit log: a SQLite database of its own, so that it works without a quorum.
+"""The audit log of one node, kept in a local SQLite database so that it works without a quorum.
 
-Each kind of event has its own bound, so a flood of denials never pushes out a change. Within a kind, space is taken
-from the source with the most events: one operation of one account. While the disk takes no writes, events wait in
-memory and requests continue: a key must be revocable on a full disk. Each change is a line of the node's log then, too.
+Each kind of event has its own size limit, so a flood of denials never displaces a change. When a kind exceeds its
+limit, the oldest events of its largest source are deleted. A source is one operation of one account.
+
+While the disk accepts no writes, events are queued in memory and requests continue, because it must be possible to
+revoke a key on a full disk. During that time, each change is also written to the node's ordinary log.
 """
 
 import asyncio
@@ -29,11 +31,11 @@ AuditKind = Literal["change", "denial", "object"]
 Result = TypeVar("Result")
 
 WAITING_MAX: Final = 20_000
-"""Events of one kind that wait for the disk; further ones are counted as lost."""
+"""The maximum number of unwritten events of one kind. Further events are dropped and counted as lost."""
 WAIT_S: Final = 2.0
-"""How long a response waits for its event to be on disk."""
+"""The longest time for which a response is delayed until its audit event is on disk."""
 FLUSH_EVERY_S: Final = 1.0
-"""How often the events are written that no response waits for."""
+"""The interval at which queued events are written to disk in the background."""
 PAGE_MAX: Final = 1000
 FILE: Final = "events.sqlite"
 _SOURCE: Final = "json_extract(json, '$.account', '$.operation')"
@@ -59,10 +61,11 @@ log = structlog.get_logger(__name__)
 
 
 class AuditEvent(msgspec.Struct, frozen=True, kw_only=True):
-    """A request that changed something, may have (`status` 5xx), or was denied.
+    """The audit record of a request that changed something, may have done so (`status` 5xx), or was denied.
 
-    `principal` is "" unless the sender was authenticated; `access_key_id` is then only the key that it claimed.
-    `details` are those arguments that hold no secret. `denial` is the reference for `amberio iam explain`.
+    If the sender was not authenticated, `principal` is "" and `access_key_id` is only the key that the sender claimed.
+    `details` holds the request's arguments that contain no secret. `denial` is the reference to pass to `amberio iam
+    explain`.
     """
 
     time_ms: int
@@ -82,12 +85,15 @@ class AuditEvent(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def id(self) -> str:
-        """Unique in the cluster, and ordered by time."""
+        """An identifier that is unique in the cluster and sorts in the order of time."""
         return f"{self.time_ms:015}-{self.request_id}"
 
 
 class AuditQuery(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The newest `limit` events from `since_ms` on that contain the text `search`. `cursor` is from the last page."""
+    """A query for the newest `limit` audit events, at or after `since_ms`, whose JSON contains the text `search`.
+
+    If `kind` is given, only events of that kind match. To get older events, pass the `cursor` of the previous page.
+    """
 
     kind: AuditKind | None = None
     search: str = ""
@@ -96,18 +102,23 @@ class AuditQuery(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     limit: Annotated[int, msgspec.Meta(ge=1, le=PAGE_MAX)] = 100
 
     def matches(self, event: AuditEvent) -> bool:
-        """The same condition as _SELECT's."""
+        """Return whether an event satisfies this query. The condition must be the same as that of `_SELECT`."""
         is_in_range = self.since_ms <= event.time_ms and event.id < self.cursor
         return is_in_range and self.kind in (None, event.kind) and self.search in _json(event)
 
 
 def newest(events: Sequence[AuditEvent], limit: int) -> list[AuditEvent]:
-    """The newest of these events, each once, newest first."""
+    """Return the newest `limit` events, newest first and without duplicates."""
     return sorted(set(events), key=lambda event: event.id, reverse=True)[:limit]
 
 
 class AuditLog(Job):
-    """Records and finds events. The database is created with the first one; in memory if there is no `directory`."""
+    """The job that records and searches the audit events of one node.
+
+    Args:
+        directory: The directory of the database, which is created with the first event. None keeps the log in memory.
+        events_max: The number of events of each kind to keep.
+    """
 
     def __init__(self, directory: Path | None, events_max: int, clock: Clock) -> None:
         self.tasks = (BackgroundTask("audit", self.flush, every(clock, FLUSH_EVERY_S), waits_first=True),)
@@ -118,10 +129,10 @@ class AuditLog(Job):
         self._recorded = Counter({(kind,): 0 for kind in self._waiting})
         self._lost = 0
         self.trouble: str | None = None
-        """Why the last write failed; None if it did not."""
+        """The error message of the last write to disk, or None if that write succeeded."""
 
     def add(self, event: AuditEvent) -> None:
-        """Record an event; it is durable after the next `flush`."""
+        """Queue an event for the next `flush`. If the queue is full, drop the event and count it as lost."""
         if len(self._waiting[event.kind]) >= WAITING_MAX:
             self._lost += 1
             return
@@ -129,7 +140,11 @@ class AuditLog(Job):
         self._recorded[event.kind,] += 1
 
     async def add_durably(self, event: AuditEvent) -> None:
-        """Record an event, and wait until it is on disk, or else in the node's log. Never raises."""
+        """Record an event, and wait until it is on disk.
+
+        If the write fails or takes longer than `WAIT_S`, the event is written to the node's ordinary log as a warning.
+        No error is raised.
+        """
         self.add(event)
         with suppress(TimeoutError):
             await asyncio.wait_for(asyncio.shield(self.flush()), WAIT_S)
@@ -138,7 +153,10 @@ class AuditLog(Job):
         log.warning("audit event not on disk", reason=self.trouble or "slow disk", **msgspec.structs.asdict(event))
 
     async def flush(self) -> None:
-        """Write all waiting events in one transaction. If that fails, they stay queued, and `trouble` says why."""
+        """Write all queued events in one transaction.
+
+        If the write fails, no error is raised. The events stay queued, and `trouble` holds the reason.
+        """
         async with self._writing:
             events = [event for waiting in self._waiting.values() for event in waiting]
             if not events:
@@ -153,12 +171,22 @@ class AuditLog(Job):
                 del self._waiting[kind][:count]
 
     async def find(self, query: AuditQuery) -> list[AuditEvent]:
-        """The events that match, waiting ones included, newest first. Raises DiskFailed."""
+        """Return the events that match a query, newest first, including events that are not yet on disk.
+
+        Raises:
+            DiskFailed: The database cannot be read.
+        """
         waiting = [event for events in self._waiting.values() for event in events if query.matches(event)]
         return newest(waiting + await self._in_thread(lambda: self._database.select(query)), query.limit)
 
     async def move_to(self, directory: Path, others: Sequence[Path]) -> None:
-        """Keep the log in this directory, and merge those of the others into it. Raises DiskFailed."""
+        """Keep the log in `directory` from now on, and merge the logs in the directories `others` into it.
+
+        Each directory whose log has been merged is deleted.
+
+        Raises:
+            DiskFailed: A database cannot be read or written.
+        """
 
         def move() -> None:
             if self._database.file != directory / FILE:
@@ -173,7 +201,7 @@ class AuditLog(Job):
             await self._in_thread(move)
 
     async def close(self) -> None:
-        """Write what waits, unless the disk hangs."""
+        """Write the queued events and close the database. Give up after `WAIT_S` if the disk hangs."""
         await super().close()
         with suppress(TimeoutError, DiskFailed):
             async with asyncio.timeout(WAIT_S):
@@ -182,7 +210,7 @@ class AuditLog(Job):
         self._thread.shutdown(wait=False)
 
     def collect(self) -> Iterator[Metric]:
-        """The metrics of the audit log."""
+        """Yield the metrics that count recorded and lost audit events."""
         yield metrics.AUDIT_EVENTS.by(self._recorded)
         yield metrics.AUDIT_LOST.of(self._lost)
 
@@ -196,7 +224,7 @@ class AuditLog(Job):
 
 
 class _Database:
-    """All calls block, and come from one thread."""
+    """The SQLite database of an audit log. All methods block, and must be called from the same thread."""
 
     def __init__(self, file: Path | None, events_max: int) -> None:
         self.file = file
@@ -222,7 +250,7 @@ class _Database:
         return [msgspec.json.decode(text, type=AuditEvent) for (text,) in self._opened().execute(_SELECT, bound)]
 
     def absorb(self, file: Path) -> None:
-        """Add the events of another log."""
+        """Copy the events of another audit database into this one, skipping duplicates."""
         with closing(_Database(file, self.events_max)) as other:
             rows = other._opened().execute("select json from events order by id")
             while page := list(islice(rows, PAGE_MAX)):

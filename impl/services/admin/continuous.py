@@ -1,15 +1,15 @@
-"""Continuous verification: each pass checks what the nodes have traced since the last, and has them delete it.
+"""Continuous verification: each pass checks the nodes' new trace events, and then lets the nodes delete them.
 
-One node runs the passes. It keeps its *progress*: how far each node's trace was checked, and the checker's checkpoint
-of that point. A refusal is stored first, then the progress, and only then is anything deleted. So a pass that is killed
-is simply repeated. A second node keeps a copy of the progress, and each pass begins with the latest that any node has.
-So another node can take over.
+One node runs the passes. That node stores its *progress*: how far each node's trace has been checked, and the checker's
+checkpoint at that point. A pass stores any refusal first, then the progress, and only then has traces deleted, so a
+pass that is killed can simply be repeated. A second node keeps a copy of the progress, and each pass begins with the
+latest progress that any node has, so another node can take over.
 
-A pass needs the traces of all nodes that serve. It also reads those of *former* members, which are dead or removed, if
-they respond. Once the membership has changed, traces are replayed by spec/membership instead of spec/register.
+A pass needs the traces of all serving nodes. It also reads the traces of *former* members (dead or removed nodes) if
+they respond. Once the membership has changed, traces are replayed against spec/membership instead of spec/register.
 
-If the traces do not continue the progress, verification *begins again* at their end, without a checkpoint. The checker
-then follows the paths that are created from there on, and skips the others (checker/trace/piece.py).
+If there is a gap between the progress and the traces, verification *begins again* at the end of the traces, without a
+checkpoint. The checker then follows only the paths that are created from that point on (checker/trace/piece.py).
 """
 
 import asyncio
@@ -32,7 +32,10 @@ from impl.storage.records import INCARNATIONS
 from impl.tracing.segments import Segment
 
 FAILURES_MAX: Final = 3
-"""After so many passes without a verdict, the traces themselves may be the reason, and are given up."""
+"""The number of consecutive passes without a verdict after which verification restarts at the end of the traces.
+
+The unchecked traces are given up because they may themselves be the cause of the failures.
+"""
 REFUSALS_KEPT: Final = 3
 REFUSAL: Final = "refusal.txt"
 
@@ -40,7 +43,10 @@ log = structlog.get_logger(__name__)
 
 
 class Scope(msgspec.Struct, frozen=True):
-    """A node's `trace.share` and its epoch of the membership."""
+    """The conditions under which a node writes its trace: its setting `trace.share` and its membership epoch.
+
+    `is_stable` is false while slots are moving between nodes.
+    """
 
     share: float
     epoch: int = 0
@@ -48,7 +54,10 @@ class Scope(msgspec.Struct, frozen=True):
 
 
 class Kept(msgspec.Struct, frozen=True):
-    """The segments that a node has, oldest first, and the `serial` of its progress, or 0."""
+    """A node's report of the trace segments that it still stores, oldest first.
+
+    `serial` is the serial number of the node's copy of the verification progress, or 0 if it has none.
+    """
 
     scope: Scope
     segments: list[Segment]
@@ -56,14 +65,18 @@ class Kept(msgspec.Struct, frozen=True):
 
 
 class Position(msgspec.Struct, frozen=True):
-    """An offset in the trace of an incarnation."""
+    """A position in a node's trace: an incarnation (one run of the process) and a byte offset in its trace."""
 
     incarnation: int = 1
     offset: int = 0
 
 
 class Progress(msgspec.Struct, frozen=True):
-    """How far each node's trace was checked. `scope` is the one in which verification began, or None."""
+    """The stored state of continuous verification: how far each node's trace has been checked.
+
+    `positions` is keyed by node id. `scope` is the scope that all nodes had when verification began, or None if they
+    differed or slots were moving.
+    """
 
     scope: Scope | None
     positions: dict[str, Position]
@@ -72,40 +85,56 @@ class Progress(msgspec.Struct, frozen=True):
     has_epochs: bool = False
     """Whether any node has left the epoch of `scope`."""
     serial: int = 0
-    """Rises whenever the progress is stored, by whichever node."""
+    """A number that increases each time that any node stores new progress. The highest marks the latest copy."""
 
 
 UNFOLLOWED: Final = Position(incarnation=0)
-"""The position of a node that had left before verification began. No trace continues it."""
+"""The position of a node that left the cluster before verification began. Its trace is never checked."""
 
 
 class TracedCluster(Protocol):
-    """The traces of all nodes. Raises AmberioError if one cannot be asked."""
+    """The interface through which the continuous verifier reads and releases the traces of all nodes.
+
+    The asynchronous methods must raise `AmberioError` if a node that they need does not respond.
+    """
 
     def former(self) -> Collection[str]:
-        """Return the nodes that are dead or removed."""
+        """Return the ids of the nodes that are dead or removed."""
 
     async def kept(self, nodes: Collection[str] | None = None) -> dict[str, Kept]:
-        """Ask these nodes; by default, those that serve and the former members that respond."""
+        """Return the trace segments that each node stores, by node id.
+
+        Args:
+            nodes: The nodes to ask. None means all serving nodes, and the former members that respond.
+        """
 
     async def read(self, name: str, offset: int) -> bytes:
-        """See `TraceSource`."""
+        """Return some bytes of the named trace file, starting at `offset`, or b"" at the end of the file."""
 
     async def read_progress(self, node: str, serial: int, offset: int) -> bytes:
-        """Call `ContinuousVerifier.read_progress` on a node."""
+        """Return a piece of a node's stored progress, by calling `ContinuousVerifier.read_progress` there."""
 
     async def release(self, positions: Mapping[str, Position], is_verified: bool) -> None:
-        """Have a second node copy the progress, and then each of these delete the segments before its position."""
+        """Have a second node copy the progress, and then have the nodes delete their old trace segments.
+
+        Args:
+            positions: For each node id, the position before which the node may delete its segments.
+            is_verified: True if the segments were checked, and false if verification has given them up.
+        """
 
 
 def common_scope(kept: Mapping[str, Kept]) -> Scope | None:
-    """The scope of all nodes, if they have the same and no slots are moving."""
+    """Return the scope that all nodes report, or None if their scopes differ or slots are moving."""
     first, *others = {own.scope for own in kept.values()}
     return first if first.is_stable and not others else None
 
 
 def why_discontinued(progress: Progress, kept: Mapping[str, Kept]) -> str:
-    """Why the nodes' traces do not continue the progress without a gap; "" if they do."""
+    """Return the reason why verification cannot resume from `progress`, or "" if it can.
+
+    Verification can resume if `trace.share` is unchanged and each node in `kept` still has its trace, without a gap,
+    from the position that was last checked.
+    """
     if progress.scope is None:
         return "the membership or trace.share was changing when it began"
     if any(own.scope.share != progress.scope.share for own in kept.values()):
@@ -125,14 +154,18 @@ def why_discontinued(progress: Progress, kept: Mapping[str, Kept]) -> str:
 
 
 def _follows(before: Segment, after: Segment) -> bool:
-    """Return whether nothing lies between two segments. A new disk begins a new range of incarnations."""
+    """Return whether two segments are consecutive. A new disk begins a new range of incarnations."""
     if after.incarnation == before.incarnation:
         return after.begin == before.end
     return after.begin == 0 and (after.incarnation == before.incarnation + 1 or after.incarnation % INCARNATIONS == 1)
 
 
 class ContinuousVerifier:
-    """Runs passes, with its files in `directory`. `events` counts those checked and skipped, by outcome."""
+    """The verifier that checks a running cluster's traces incrementally, one pass at a time.
+
+    The verifier keeps its progress and the evidence of refusals in `directory`. The attribute `events` counts trace
+    events under the keys "checked" and "skipped".
+    """
 
     def __init__(self, cluster: TracedCluster, directory: Path, disk: Disk, clock: Clock) -> None:
         self._cluster = cluster
@@ -147,10 +180,11 @@ class ContinuousVerifier:
         self.report = ""
 
     def refusals(self) -> list[Path]:
-        """The directories of the refusals that no operator has removed yet."""
+        """Return the directories with the evidence of refused traces, oldest first. Only operators remove them."""
         return sorted(self._directory.glob("refused-*"))
 
     def problems(self) -> Iterator[str]:
+        """Yield a message for the operator about each stored refusal, and about a current failure to verify."""
         for directory in self.refusals():
             yield f"the specification has refused what this cluster did; see {directory / REFUSAL}"
         if self._failure:
@@ -164,14 +198,26 @@ class ContinuousVerifier:
             return 0
 
     def read_progress(self, serial: int, offset: int) -> bytes:
-        """Return bytes of the progress and its checkpoint, or none at their end. Blocks. Raises NotReady, OSError."""
+        """Return a piece of this node's progress file from `offset` on, or b"" at the end of the file.
+
+        The file holds the progress and the checker's checkpoint. This method blocks.
+
+        Raises:
+            NotReady: The stored progress no longer has the given serial number.
+            OSError: The file cannot be read.
+        """
         piece = self._piece(offset)
         if self.serial() != serial:
             raise NotReady("another node has just verified the traces; try again")
         return piece
 
     async def adopt(self, node: str, serial: int) -> None:
-        """Replace this node's progress by that of another node, if that is later. Raises AmberioError, OSError."""
+        """Replace this node's progress with a copy from another node, if `serial` is higher than the local one.
+
+        Raises:
+            AmberioError: The other node does not respond, or its progress no longer has that serial number.
+            OSError: The copy cannot be written.
+        """
         if serial > await asyncio.to_thread(self.serial):
             pieces: list[bytes] = []
             while piece := await self._cluster.read_progress(node, serial, sum(map(len, pieces))):
@@ -179,7 +225,19 @@ class ContinuousVerifier:
             await asyncio.to_thread(self._disk.write_durably, self._file, pieces)
 
     async def run_pass(self, on_stage: Callable[[str], None], bytes_max: int) -> VerificationResult:
-        """Check all that is new, if it has at most `bytes_max`. Raises AmberioError, OSError."""
+        """Check the events that were traced since the last pass, store the progress, and return the verdict.
+
+        The nodes then delete the checked segments. If the traces have a gap, verification restarts at their end, and
+        the verdict is "unchecked".
+
+        Args:
+            on_stage: Called with a short description whenever a new stage of the work begins.
+            bytes_max: The maximum total size of the new traces. Above it, the verdict is "unchecked".
+
+        Raises:
+            AmberioError: A node does not respond, has just restarted, or has just entered another epoch.
+            OSError: The verifier's files cannot be read or written.
+        """
         kept, former = await self._cluster.kept(), self._cluster.former()
         latest = max(kept, key=lambda node: kept[node].serial)
         await self.adopt(latest, kept[latest].serial)
@@ -228,7 +286,7 @@ class ContinuousVerifier:
         return VerificationResult(status="unchecked", reasons=[f"verification begins again: {reason}"])
 
     def _load(self, kept: Mapping[str, Kept]) -> tuple[Progress, bytes]:
-        """The progress and the checkpoint; at first, those of a cluster that has just been created."""
+        """Return the stored progress and checkpoint, or those of a new cluster if the file is missing or invalid."""
         try:
             progress, _, checkpoint = self._disk.read(self._file).partition(b"\n")
             return msgspec.json.decode(progress, type=Progress), checkpoint
@@ -244,7 +302,10 @@ class ContinuousVerifier:
         self._disk.write_durably(self._file, (msgspec.json.encode(progress), b"\n", checkpoint))
 
     def _prepare(self, checkpoint: bytes) -> Path:
-        """A directory of its own for the checker: that of a killed node may still be running."""
+        """Create and return a working directory with the checkpoint, and delete those of earlier passes.
+
+        Each pass gets a new directory, because a checker that a killed node started may still be running.
+        """
         self._directory.mkdir(exist_ok=True)
         for left in self._directory.glob("pass-*"):
             shutil.rmtree(left, ignore_errors=True)
@@ -254,7 +315,10 @@ class ContinuousVerifier:
         return run
 
     def _store(self, run: Path, verdict: VerificationResult, source: "_After") -> Progress | None:
-        """Store what a pass has found. Returns the new progress; None if the checker has left no checkpoint."""
+        """Store the outcome of a pass, and return the new progress.
+
+        The result is None if the pass failed, so that the checker left no checkpoint.
+        """
         self.report = (run / REPORT).read_text(encoding="utf-8") if (run / REPORT).exists() else ""
         advanced = source.advanced_by(run / "traces")
         if verdict.events or verdict.skipped:
@@ -278,9 +342,10 @@ class ContinuousVerifier:
 
 
 class _After:
-    """The traces of the nodes in `scopes` after a progress, as a `TraceSource` whose files begin there.
+    """A `TraceSource` with only the unchecked part of each trace: offset 0 is the position in `progress`.
 
-    No node may enter an epoch while the traces are measured. So they have all that has led to each epoch in them.
+    The source covers the nodes in `scopes`. `sizes` raises `NotReady` if one of them has entered another epoch. This
+    ensures that the copied traces contain all events that led to each epoch in them.
     """
 
     def __init__(self, source: TracedCluster, progress: Progress, scopes: Mapping[str, Scope]) -> None:
@@ -299,7 +364,7 @@ class _After:
         return await self._source.read(name, offset + (self._begin(name) or 0))
 
     def advanced_by(self, copies: Path) -> Progress:
-        """The progress at the end of the copies in this directory."""
+        """Return the progress advanced to the end of the copied trace files in the directory `copies`."""
         positions = dict(self.progress.positions)
         for file in sorted(copies.glob("*.ndjson"), key=lambda file: _named(file.name)):
             node, incarnation = _named(file.name)

@@ -1,6 +1,6 @@
-"""A stopped node's disks as one ZIP file, and back. ZIP has a checksum of each file, and an index.
+"""Backup of a stopped node's disks to one ZIP file, and restoration from that file.
 
-See docs/operate/backup.md.
+The format is ZIP because it has an index, and a checksum of each file. See docs/operate/backup.md.
 """
 
 import os
@@ -23,12 +23,19 @@ _PLACES: Final = frozenset(kind.place for kind in ENGINES.values() if kind.is_du
 _NO_DATA: Final = frozenset({LOCK, STAGING, "lost+found"})
 
 OnFile = Callable[[int], None]
-"""Called with the size in bytes of each file that was copied."""
+"""A progress callback that receives the size in bytes of each file that was copied."""
 
 
 @contextmanager
 def new_file(file: Path) -> Iterator[BinaryIO]:
-    """Write a file that gets its name only once it is whole and on disk. Raises ConfigError if it exists, OSError."""
+    """Open a new file for writing, and give it its name only once it is complete and synced.
+
+    If the `with` block raises an error, no file is left behind.
+
+    Raises:
+        ConfigError: The file already exists.
+        OSError: The file cannot be written.
+    """
     if file.exists():
         raise ConfigError(f"{file} already exists; give another name")
     temporary = file.with_name(f"{file.name}.{os.getpid()}.tmp")
@@ -44,7 +51,11 @@ def new_file(file: Path) -> Iterator[BinaryIO]:
 
 
 def with_all_disks(node: NodeSettings) -> NodeSettings:
-    """The node with the disks that it has by now. Raises ConfigError if one is missing."""
+    """Return the node's settings with the disks that it currently uses, which may differ from the configured ones.
+
+    Raises:
+        ConfigError: A disk is missing, so a backup would be incomplete.
+    """
     found = find_disks(node, lambda _: RealDisk())
     for number, reason in found.missing.items():
         raise ConfigError(
@@ -54,7 +65,12 @@ def with_all_disks(node: NodeSettings) -> NodeSettings:
 
 
 def back_up(node: NodeSettings, file: Path, on_file: OnFile) -> None:
-    """Write the backup. Raises ConfigError if the node runs or has no data, and OSError."""
+    """Write the data on all disks of a stopped node, except the cache, to a new ZIP file.
+
+    Raises:
+        ConfigError: The node is running, a disk has no data, or `file` exists or is inside a data directory.
+        OSError: A file cannot be read or written.
+    """
     for disk in node.disks:
         if not any((disk.path / place).exists() for place in _PLACES):
             raise ConfigError(f"{disk.path} has no data; run this on the machine of {node.node_id}")
@@ -69,15 +85,24 @@ def back_up(node: NodeSettings, file: Path, on_file: OnFile) -> None:
 
 
 def has_stripes(node: NodeSettings) -> bool:
-    """Has the node ever used erasure coding? Then all nodes must be backed up at the same point in time."""
+    """Return whether the node has ever used erasure coding.
+
+    If it has, all nodes must be backed up at the same point in time.
+    """
     # The marker is written in the background, so a node that stopped early may have shards without it.
     return any((disk.path / STRIPING).exists() or any(disk.path.glob("slots/*/shards/*")) for disk in node.disks)
 
 
 def restore(node: NodeSettings, file: Path, on_file: OnFile) -> None:
-    """Fill empty disks from a backup; nothing is put in place unless all of it is intact. Raises ConfigError, OSError.
+    """Restore a backup onto the empty disks of a stopped node.
 
-    The database comes last: until then, the node would take the disk for an empty one.
+    Nothing is put in place unless the whole backup is intact. Each disk's database is put in place last, so that the
+    node regards a partly restored disk as empty.
+
+    Raises:
+        ConfigError: The node is running, a disk is not empty, the backup is damaged, or it was made for another node or
+            another number of disks.
+        OSError: A file cannot be read or written.
     """
     with _locked(node), ExitStack() as undo:
         for disk in node.disks:

@@ -1,7 +1,8 @@
-"""Rate limits of keys and accounts on one node: token buckets that hold one second's worth. Pure.
+"""The rate limits that one node applies to access keys and accounts. This module does no I/O.
 
-The size of a response is not known beforehand, so bytes are charged afterwards. A large transfer is never refused or
-slowed down for its size; it leaves a debt, and further requests are refused until that is paid off.
+Each limit is a token bucket that holds the allowance of one second. The size of a response is not known in advance, so
+bytes are charged afterwards. A large transfer is therefore never refused or slowed down because of its size. It leaves
+a debt instead, and further requests are refused until the debt is paid off.
 """
 
 from collections.abc import Iterable, Mapping
@@ -15,21 +16,28 @@ Rate = Annotated[float, msgspec.Meta(gt=0, le=1e15)]
 
 
 class RateLimit(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What each node admits per second; null for no limit. Bytes are those of bodies, in both directions."""
+    """The requests and bytes per second that each node admits for one access key or account.
+
+    A null value means no limit. The bytes of both request bodies and response bodies are counted.
+    """
 
     requests_per_s: Rate | None = None
     bytes_per_s: Rate | None = None
 
 
 class RateLimiter:
-    """Applies limits, each to a subject: the id of a key, or the name of an account. Times are monotonic."""
+    """The token buckets with which one node enforces rate limits.
+
+    Each limit applies to a *subject*, which is an access key id or an account name. Subjects without a limit are
+    ignored. Every `now_s` must come from the same monotonic clock.
+    """
 
     def __init__(self) -> None:
         self.limits: Mapping[str, RateLimit] = {}
         self._buckets: dict[str, tuple[_TokenBucket, _TokenBucket]] = {}
 
     def replace(self, limits: Mapping[str, RateLimit], now_s: float) -> None:
-        """Apply these limits from now on. Those that are unchanged keep their tokens and debts."""
+        """Replace all limits with `limits`, which is keyed by subject. Unchanged limits keep their balance."""
         self._buckets = {
             subject: self._buckets[subject]
             if self.limits.get(subject) == limit
@@ -39,7 +47,11 @@ class RateLimiter:
         self.limits = limits
 
     def admit(self, subjects: Iterable[str], now_s: float) -> None:
-        """Count a request against all of its subjects. Raises RateLimited, and counts nothing, if one is used up."""
+        """Count one request against the limit of each subject (an access key id or an account name).
+
+        Raises:
+            RateLimited: A subject has used up its requests or its bytes. Nothing is counted in that case.
+        """
         limited = self._buckets.keys() & subjects
         for subject in limited:
             for bucket, unit in zip(self._buckets[subject], ("requests", "bytes"), strict=True):
@@ -49,7 +61,7 @@ class RateLimiter:
             self._buckets[subject][0].take(1)
 
     def charge(self, subjects: Iterable[str], size_bytes: int) -> None:
-        """Count the bytes of a request that was admitted."""
+        """Count the bytes of an admitted request against each subject's limit, even if that leaves a debt."""
         for subject in self._buckets.keys() & subjects:
             self._buckets[subject][1].take(size_bytes)
 

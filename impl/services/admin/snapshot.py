@@ -1,9 +1,11 @@
 """A consistent copy of the traces of a running cluster.
 
-Nodes keep writing while their files are copied, so a copy may have an event without its cause. Therefore the files are
-measured twice. An event is written before any message that depends on it, so the causes of all that the first round
-saw are within the second. Only lines between the two sizes are ever cut off, and a hole before them is still found by
-the checker. What remains is a consistent cut: a prefix of some order in which the events may have happened.
+Nodes keep writing while their files are copied, so a copy may contain an event without its cause. The files are
+therefore measured twice, and copied up to the second size. An event is written before any message that depends on it is
+sent, so every event within the first sizes has its causes within the second sizes.
+
+Events whose causes are missing are then cut off, but only between the two sizes, so the checker still finds any earlier
+gap. The result is a consistent cut: a prefix of some order in which the events may have happened.
 """
 
 import asyncio
@@ -19,22 +21,27 @@ from impl.base.errors import NeverWritten, NotReady, TooLarge
 
 TraceName = Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9_-]+\.[0-9]+\.ndjson$")]
 Sizes = dict[TraceName, int]
-"""The bytes in each trace file. They end with a whole line."""
+"""The size in bytes of each trace file, by file name. Each size ends at a line boundary."""
 
 PIECE_BYTES: Final = 2 * 1024 * 1024
 _LINE_BYTES_MAX: Final = 4 * 1024 * 1024
 
 
 class TraceSource(Protocol):
-    """The trace files of all nodes. Raises AmberioError if one cannot be asked."""
+    """Read access to the growing trace files of all nodes.
 
-    async def sizes(self) -> Sizes: ...
+    Both methods must raise `AmberioError` if a node does not respond.
+    """
+
+    async def sizes(self) -> Sizes:
+        """Return the current size in bytes of each trace file, by file name, counting only complete lines."""
+
     async def read(self, name: str, offset: int) -> bytes:
-        """Some bytes from this offset on; none at the end."""
+        """Return some bytes of the named trace file, starting at `offset`, or b"" at the end of the file."""
 
 
 class Line(msgspec.Struct, frozen=True):
-    """The fields of an event that are needed here."""
+    """The fields of a trace event that order it: its number in the trace, its time, and the ids of its causes."""
 
     seq: int
     time_ms: int
@@ -45,7 +52,11 @@ decode_line: Final = msgspec.json.Decoder(Line).decode
 
 
 def read_piece(file: Path, offset: int) -> bytes:
-    """At most PIECE_BYTES of a trace file. Raises NeverWritten."""
+    """Return at most `PIECE_BYTES` of a trace file, starting at `offset`.
+
+    Raises:
+        NeverWritten: The file is missing or cannot be read.
+    """
     try:
         with file.open("rb") as opened:
             opened.seek(offset)
@@ -55,7 +66,15 @@ def read_piece(file: Path, offset: int) -> bytes:
 
 
 async def take_snapshot(source: TraceSource, directory: Path, bytes_max: float) -> None:
-    """Copy the traces into an empty directory. Raises AmberioError, OSError, and DecodeError for a damaged line."""
+    """Copy the traces of a running cluster into an empty directory, and cut them at a consistent point.
+
+    Raises:
+        TooLarge: The traces together are larger than `bytes_max`.
+        NotReady: A node restarted or a file shrank in the meantime. The caller may retry.
+        AmberioError: A node does not respond.
+        OSError: A copy cannot be written.
+        msgspec.DecodeError: A line of a trace is damaged.
+    """
     first, second = await source.sizes(), await source.sizes()
     if first.keys() != second.keys():
         raise NotReady("a node has just restarted; try again")
@@ -71,7 +90,11 @@ async def take_snapshot(source: TraceSource, directory: Path, bytes_max: float) 
 
 
 def cut_consistently(directory: Path, certain: Mapping[str, int]) -> None:
-    """Cut each file before its first event whose cause is missing, but keep at least the `certain` bytes."""
+    """Truncate each trace file before its first event whose cause is missing, until no such event is left.
+
+    Args:
+        certain: For each file name in `directory`, the number of leading bytes that are kept in any case.
+    """
     counts: dict[str, int] = {}
     tails: dict[Path, list[tuple[int, Line]]] = {}
     for name, size_bytes in certain.items():
@@ -90,12 +113,16 @@ def cut_consistently(directory: Path, certain: Mapping[str, int]) -> None:
 
 
 def _lacks(counts: Mapping[str, int], causes: Sequence[str]) -> bool:
-    """A trace that was not copied is of an earlier incarnation: waiting would not bring its events."""
+    """Return whether any cause lies beyond the end of its trace. `counts` has each trace's last event number.
+
+    A cause in a trace that was not copied is ignored. Such a trace belongs to an earlier incarnation, so waiting would
+    not bring its events.
+    """
     return any(int(seq) > counts.get(stem, inf) for stem, _, seq in (cause.rpartition(".") for cause in causes))
 
 
 def _tail(file: Path, offset: int) -> tuple[int, list[tuple[int, Line]]]:
-    """The number of a file's last event, and its events from `offset` on, each with its own offset."""
+    """Return the number of a file's last event, and an (offset, event) pair for each event from `offset` on."""
     with file.open("rb") as opened:
         start = opened.seek(max(0, offset - _LINE_BYTES_MAX))
         last = decode_line(opened.read(offset - start).rstrip().rpartition(b"\n")[2]) if offset else Line(0, 0)

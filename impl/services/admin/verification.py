@@ -1,4 +1,7 @@
-"""Runs the checker on a snapshot of a running cluster's traces. It runs as a program: the server never imports it."""
+"""Verification of a snapshot of a running cluster's traces.
+
+The checker runs as a separate process. The server never imports it.
+"""
 
 import asyncio
 import importlib.util
@@ -36,10 +39,11 @@ class Refusal(msgspec.Struct):
 
 
 class VerificationResult(msgspec.Struct, kw_only=True):
-    """A summary of the checker's verdict on `traces` paths. `reasons` say why the cluster is unchecked.
+    """A summary of the checker's verdict on the traces of a cluster.
 
-    `timeline` has each node's number of events, in equal steps of time from `since_ms` to `until_ms`. Continuous
-    verification has `skipped` the events of paths whose past it does not know.
+    `traces` and `events` are the numbers of paths and events that were checked. `skipped` counts the events that
+    continuous verification left out because it does not know the past of their paths. `reasons` explains a status of
+    "unchecked". `timeline` gives each node's number of events in equal intervals from `since_ms` to `until_ms`.
     """
 
     status: Literal["accepted", "refused", "unchecked"]
@@ -57,7 +61,16 @@ class VerificationResult(msgspec.Struct, kw_only=True):
 async def verify(
     source: TraceSource, run: Path, since_ms: int, on_stage: Callable[[str], None], bytes_max: float
 ) -> VerificationResult:
-    """Check the whole history of each path that was used since `since_ms`. Leaves traces and REPORT in `run`."""
+    """Check the whole history of each path that was used since `since_ms` against the specification.
+
+    If the traces cannot be copied or checked, no error is raised: the result is "unchecked" and gives the reason. A
+    refusal that a missing trace could explain is also reported as "unchecked".
+
+    Args:
+        run: The working directory, in which the copied traces and the file `REPORT` are left.
+        on_stage: Called with a short description whenever a new stage of the work begins.
+        bytes_max: The maximum total size of the traces.
+    """
     try:
         files = await _copy(source, run, on_stage, bytes_max)
         began_ms = min(file.line_at(0).time_ms for file in files)
@@ -85,9 +98,21 @@ async def verify(
 async def verify_piece(
     source: TraceSource, run: Path, spec: str, nodes: Collection[str], on_stage: Callable[[str], None], bytes_max: float
 ) -> VerificationResult:
-    """Check traces that continue the checkpoint RESUME in `run`, if it has one. Leaves CHECKPOINT, if there are any.
+    """Check the next piece of a cluster's traces, resuming from the checker's previous checkpoint.
 
-    `spec` is the folder of the manifest in spec/. Raises AmberioError if a node cannot be asked, or has just restarted.
+    Empty traces are accepted, and leave no new checkpoint. If the traces are damaged or too large, or the checker
+    fails, the result is "unchecked".
+
+    Args:
+        run: The working directory. The checker resumes from the file `RESUME` there, if it exists, and writes its new
+            state to the file `CHECKPOINT`.
+        spec: The folder in spec/ that contains the manifest, such as "register".
+        nodes: The ids of the cluster's nodes.
+        on_stage: Called with a short description whenever a new stage of the work begins.
+        bytes_max: The maximum total size of the traces.
+
+    Raises:
+        AmberioError: A node does not respond, or has just restarted.
     """
     try:
         if not (files := await _copy(source, run, on_stage, bytes_max)):
@@ -117,7 +142,7 @@ async def _copy(
 
 
 def _ever_members(run: Path) -> set[str]:
-    """The nodes of all epochs; none if the membership has never changed."""
+    """Return the ids of the members of all epochs in the traces, or an empty set if the membership never changed."""
     found: set[str] = set()
     for file in (run / "traces").iterdir():
         with file.open("rb") as lines:
@@ -147,7 +172,7 @@ async def _check(run: Path, spec: str, nodes: Collection[str], began_ms: int, *o
 
 
 def _summarize(verdict_json: bytes) -> VerificationResult:
-    """Take what the console shows from the checker's verdict (checker/verdict.py)."""
+    """Reduce the checker's JSON verdict (checker/verdict.py) to the summary that the console shows."""
     verdict = msgspec.json.decode(verdict_json)
     trace = next(check for check in verdict["checks"] if check["name"] == "trace")
     return VerificationResult(
@@ -165,7 +190,7 @@ def _summarize(verdict_json: bytes) -> VerificationResult:
 
 
 class _TraceFile:
-    """Finds events by bisection, as a node must not spend its time on reading all of them."""
+    """A memory-mapped trace file that is searched by bisection, because parsing it all would slow the node down."""
 
     def __init__(self, file: Path) -> None:
         self.name = file.stem
@@ -180,7 +205,7 @@ class _TraceFile:
         return decode_line(self._content[self._content.rfind(b"\n", 0, offset) + 1 : self._content.find(b"\n", offset)])
 
     def cites(self, node: str) -> bool:
-        """Does it name an event of this node?"""
+        """Return whether this trace refers to any event of the given node."""
         return self._content.find(f'"{node}.'.encode(), 0) >= 0
 
     def count_before(self, time_ms: int) -> int:
@@ -198,12 +223,15 @@ def _add_timeline(verdict: VerificationResult, files: Sequence[_TraceFile], sinc
 
 
 def _untraced(members: set[str], files: Sequence[_TraceFile]) -> list[str]:
-    """The members that have taken part and have no trace. One that never started must not excuse a refusal."""
+    """Return the members that have no trace, although other traces refer to their events.
+
+    A member that never started is left out, because its missing trace must not excuse a refusal.
+    """
     absent = members - {file.node for file in files}
     return sorted(node for node in absent if any(file.cites(node) for file in files))
 
 
 def _missing(files: Sequence[_TraceFile]) -> list[str]:
-    """The incarnations that have no trace, though the next one of the same disk generation has."""
+    """Return each "node.incarnation" that has no trace, although the next incarnation on the same disk has one."""
     earlier = {f"{file.node}.{file.incarnation - 1}" for file in files if file.incarnation % INCARNATIONS > 1}
     return sorted(earlier - {file.name for file in files})

@@ -1,1 +1,1 @@
-"""Buckets: their registers, and the guard that orders writes with their deletion. Spec: Bucket.tla."""
+"""Operations on buckets, and the guard that orders object writes with a bucket's deletion. Spec: Bucket.tla."""

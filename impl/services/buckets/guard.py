@@ -39,24 +39,39 @@ from impl.services.rules.bucket import Bucket, creation_id_of, object_path, of_h
 DELETING: Final = "deleting"
 """The attribute that marks a bucket as about to be deleted."""
 ATTEMPTS_MAX: Final = 16
-"""How often to retry after a conflict with another client; each conflict means that some client made progress."""
+"""The maximum number of attempts when other clients conflict. Each conflict means that some client made progress."""
 
 
 _NEVER: Final = Condition("etag_is", "no bucket has this")
 
 
 class BucketGuard:
-    """Creates and deletes buckets, and confirms writes into them."""
+    """The protocol that orders the creation and deletion of buckets with concurrent object writes (Bucket.tla).
+
+    A bucket is never deleted while it holds an acknowledged object, provided that every writer calls `revalidate`
+    before it acknowledges its write.
+    """
 
     def __init__(self, node: TieredNode, before_creation: Callable[[str], Awaitable[None]]) -> None:
         self._node = node
         self._before_creation = before_creation
-        """Returns once no recovery would bring back what was deleted under a name. Raises AmberioError."""
+        """A hook that waits until no recovery could bring back what was deleted under a bucket name.
+
+        The hook may raise `AmberioError`.
+        """
 
     async def create_empty(self, name: str, write: Callable[[Condition], Awaitable[Written]]) -> Written:
-        """Create a bucket by calling `write`, provided that nothing is stored under its name. "refused": it exists.
+        """Create a bucket, provided that no objects are stored under its name.
 
-        Raises BucketAlreadyExists if something is stored, and OperationAborted if every attempt hit a conflict.
+        Args:
+            write: Writes the bucket's register under the given condition. It may be called more than once.
+
+        Returns:
+            The result of `write`. The outcome "refused" means that the bucket already exists.
+
+        Raises:
+            BucketAlreadyExists: There is no such bucket, but objects are stored under its name.
+            OperationAborted: Every attempt conflicted with another request.
         """
         for _ in range(ATTEMPTS_MAX):
             head = await self._node.head(path_of(name))
@@ -75,9 +90,13 @@ class BucketGuard:
         raise OperationAborted()
 
     async def require_unowned(self, name: str) -> None:
-        """For a write that began outside any bucket: raises Conflict if an account has created this one since.
+        """Check that no account has created the bucket `name` since a write outside any bucket began.
 
-        Otherwise `create_empty` will see everything that was written before this call.
+        Any reservation of the name is cancelled, so `create_empty` will see everything that was written before this
+        call.
+
+        Raises:
+            Conflict: An account now owns the bucket, or the name was reserved again at every attempt.
         """
         for _ in range(ATTEMPTS_MAX):
             head = await self._node.head(path_of(name))
@@ -88,16 +107,24 @@ class BucketGuard:
         raise Conflict(f"a bucket {name} is being created; try again")
 
     async def _cancel(self, name: str, reservation: Head) -> bool:
-        """Remove a reservation; False if the register has changed since."""
+        """Remove the reservation of a bucket name. Return False if the register has changed since it was read."""
         unchanged = Condition("generation_is", generation=reservation.generation)
         return (await self._node.delete(path_of(name), condition=unchanged, write_id=None)).outcome != "refused"
 
     async def delete(self, bucket: str, token: str, creation_id: str | None = None) -> None:
-        """Delete an empty bucket. `token` must be unique in the cluster for each call.
+        """Delete a bucket if it is empty.
 
-        With a `creation_id`, only that bucket: another client may have made a new one of this name meanwhile.
-        An existing mark serves as well as a new one: the listing sees every write that was acknowledged before it.
-        Raises NoSuchBucket, BucketNotEmpty, and OperationAborted if every attempt conflicted with a write.
+        The bucket is marked, listed, and then deleted if the mark is unchanged. A mark that another request has left is
+        reused, because the listing sees every write that was acknowledged before that mark.
+
+        Args:
+            token: A string that is unique in the cluster for each call.
+            creation_id: If given, only the bucket with this id is deleted, and not a newer bucket of the same name.
+
+        Raises:
+            NoSuchBucket: The bucket does not exist, or has another creation id.
+            BucketNotEmpty: The bucket contains an object or a version.
+            OperationAborted: Every attempt conflicted with a write.
         """
 
         async def delete(head: Head, unchanged: Condition) -> Written:
@@ -108,7 +135,14 @@ class BucketGuard:
     async def end(
         self, bucket: str, token: str, creation_id: str | None, write: Callable[[Head, Condition], Awaitable[Written]]
     ) -> None:
-        """The same with any `write` that ends this creation id, which is as a deletion and a creation in one step."""
+        """Delete an empty bucket, or replace it with a new one, by means of a write that the caller supplies.
+
+        The other arguments and the errors are those of `delete`.
+
+        Args:
+            write: Called with the bucket's head and a condition. Under that condition, it must either delete the bucket
+                or give it a new creation id, which acts as a deletion and a creation in one step.
+        """
         for attempt in range(ATTEMPTS_MAX):
             head = await self._node.head(path_of(bucket))
             if head is None or head.deleted or creation_id not in (None, creation_id_of(head)):
@@ -126,24 +160,31 @@ class BucketGuard:
         raise OperationAborted()
 
     async def is_empty(self, bucket: str) -> bool:
-        """Is there nothing in the bucket that prevents its deletion? What is yet to be imported does, too."""
+        """Return whether a bucket has no objects, no older versions, and no pending import from its origin."""
         if await self._node.awaits_import(object_path(bucket, "")):
             return False
         found = await self._node.list(object_path(bucket, ""), 1, None, False, with_older=True)
         return not found.items
 
     async def require_same(self, bucket: Bucket) -> None:
-        """Raises NoSuchBucket if the bucket was deleted, even if another now has its name."""
+        """Raise `NoSuchBucket` if the bucket has been deleted, even if a new bucket now has its name."""
         head = await self._node.head(path_of(bucket.name))
         if head is None or head.deleted or creation_id_of(head) != bucket.creation_id:
             raise NoSuchBucket(BucketName=bucket.name)
 
     async def revalidate(self, bucket: Bucket, path: str, written: WriteResult, token: str) -> None:
-        """Confirm that a write can be acknowledged: its bucket exists, and a delete of it will see the object.
+        """Confirm that a write may be acknowledged: its bucket exists, and DeleteBucket will see the object.
 
-        Call this before acknowledging anything that must keep a bucket from being deleted, with the bucket as it was
-        when the request began. This is the write's second read. Raises NoSuchBucket if the write was undone, and
-        OutcomeUnknown if that is uncertain or the bucket has been recreated.
+        Call this method before acknowledging any write that must keep a bucket from being deleted. It reads the bucket
+        again, and clears the mark of any deletion in progress.
+
+        Args:
+            bucket: The bucket as it was when the request began.
+            token: A string that is unique in the cluster for each call.
+
+        Raises:
+            NoSuchBucket: The bucket is gone, and the write has been undone.
+            OutcomeUnknown: The bucket has been recreated, or the check or the undoing failed.
         """
         try:
             stands = await self._stands(bucket.name, token)
@@ -160,7 +201,10 @@ class BucketGuard:
             raise OutcomeUnknown("the bucket was concurrently deleted and recreated; try again")
 
     async def _stands(self, name: str, token: str) -> str | None:
-        """The bucket's creation id, once no delete can succeed without listing again; None if the bucket is gone."""
+        """Clear any deletion mark, and return the bucket's creation id, or None if the bucket is gone.
+
+        Afterwards, no deletion can succeed without listing the bucket again.
+        """
         for attempt in range(ATTEMPTS_MAX):
             head = await self._node.head(path_of(name))
             if head is None or head.deleted:
@@ -170,7 +214,7 @@ class BucketGuard:
         raise OutcomeUnknown("written, but the bucket was repeatedly marked for deletion; try again")
 
     async def _rewrite(self, bucket: str, head: Head, etag: str, *, marked: bool) -> bool:
-        """Set or clear the mark if the bucket's register is still at `head`. Returns whether that was done.
+        """Set or clear the deletion mark if the bucket is unchanged since `head`, and return whether it was.
 
         Etags are never reused, so a mark that was cleared and set again counts as a different mark.
         """
@@ -187,12 +231,15 @@ class BucketGuard:
 
 
 def _still_there(written: WriteResult) -> Condition:
-    """The condition for undoing a write: none for its own version, but the null version may be replaced by now."""
+    """Return the condition under which a write is undone.
+
+    A version with its own id needs no condition. The null version does, as another write may have replaced it.
+    """
     if written.version != NULL_VERSION:
         return NO_CONDITION
     return Condition("generation_is", generation=written.generation)
 
 
 def is_marked(bucket: Head) -> bool:
-    """Is the bucket with this head marked for deletion?"""
+    """Return whether the head of a bucket's register is marked for deletion."""
     return DELETING in dict(bucket.attributes)

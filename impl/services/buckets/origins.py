@@ -1,6 +1,6 @@
-"""Attaches buckets to origins, changes the attachment, and ends it. Only operators reach this.
+"""The operator's actions that attach a bucket to an origin, change the attachment, and detach the bucket.
 
-For an exclusive origin, each of these begins a transfer of the bucket's objects (transfers.py).
+If the origin is exclusive, each action can begin a transfer of the bucket's objects (transfers.py).
 """
 
 from collections.abc import Callable
@@ -54,7 +54,10 @@ log = structlog.get_logger(__name__)
 
 
 class Attachments:
-    """All methods raise AttachmentConflict if the bucket is not in a state for them."""
+    """The service that attaches buckets to origins (external buckets or directories) and detaches them.
+
+    The methods raise `AttachmentConflict` if the state of the bucket or the origin does not permit the operation.
+    """
 
     def __init__(self, buckets: Buckets, caches: CacheService, keys: ClusterKeys, transferrer: Transferrer) -> None:
         self._transferrer = transferrer
@@ -64,7 +67,12 @@ class Attachments:
         self._keys = keys
 
     async def get(self, name: str) -> tuple[Bucket, Origin]:
-        """A bucket and its origin. Raises NeverWritten if there is no such bucket."""
+        """Return the named bucket and the origin to which it is attached.
+
+        Raises:
+            NeverWritten: The bucket does not exist.
+            AttachmentConflict: The bucket has no origin of its own, or `name` denotes the default origin.
+        """
         if name == ALL_BUCKETS:
             raise AttachmentConflict(
                 "the section `archive` of the configuration defines the default origin; name a bucket"
@@ -77,9 +85,21 @@ class Attachments:
         return bucket, bucket.origin
 
     async def attach(self, name: str, wanted: Origin, credentials: NewCredentials, owner: str) -> Origin:
-        """Test an origin, and attach a bucket to it; a missing one is created for the account `owner`.
+        """Test an origin, and attach the bucket `name` to it, creating the bucket if necessary.
 
-        Raises InvalidArgument if the origin refuses the test, OriginUnavailable if it does not answer.
+        The objects of an existing bucket are shipped to an exclusive origin in the background. A shared or read-only
+        origin requires an empty bucket.
+
+        Args:
+            owner: The account that owns the bucket if it has to be created.
+
+        Returns:
+            The origin as stored, with its new id and the capabilities that the test found.
+
+        Raises:
+            InvalidArgument: The origin refused the test, or is unsafe in the requested mode.
+            OriginUnavailable: The origin does not respond.
+            AttachmentConflict: The bucket cannot take this origin, or another bucket or site uses the location.
         """
         wanted = replace(wanted, location=without_links(wanted.location))
         found = await self._buckets.find(check_bucket_name(name))
@@ -115,7 +135,15 @@ class Attachments:
     async def change(
         self, name: str, edit: Callable[[Origin], Origin], credentials: NewCredentials | None = None
     ) -> Origin:
-        """Change the settings of an attachment. It is tested again if they concern access. Raises as `attach`."""
+        """Change the settings of a bucket's origin, and return the origin as stored.
+
+        The origin is tested again if its location or credentials change, or if it becomes writable. A new location of
+        an exclusive origin begins a move of the objects. The errors are those of `get` and `attach`.
+
+        Args:
+            edit: Returns the new settings, given the current ones.
+            credentials: The new credentials, or None to keep the current ones. A new endpoint requires them.
+        """
         bucket, before = await self.get(name)
         origin = edit(before)
         if origin.location != before.location:
@@ -150,7 +178,18 @@ class Attachments:
         return origin
 
     async def detach(self, name: str, how: Detachment = "fetch") -> None:
-        """End an attachment. A shared bucket is then empty; for an exclusive one, this begins the transfer."""
+        """Detach a bucket from its origin.
+
+        A shared origin is detached at once, which leaves the bucket empty. For an exclusive origin, this method only
+        begins a background transfer, and the attachment ends when that transfer is done.
+
+        Args:
+            how: The treatment of an exclusive origin's objects. "fetch" copies them into the cluster, "leave" keeps
+                them only at the origin, and "abandon" gives up the origin and the objects that only it has.
+
+        Raises:
+            AttachmentConflict: The bucket has no origin, or an incompatible transfer is in progress.
+        """
         bucket, before = await self.get(name)
         if before.is_shared:
             await self._replace(bucket, before, None)
@@ -164,7 +203,11 @@ class Attachments:
         await self._announce(name, origin)
 
     async def end_transfer(self, name: str, is_done: Callable[[Origin], bool]) -> None:
-        """Record that a bucket's transfer is done, unless another one has taken its place."""
+        """Record that a bucket's transfer is complete, and remove the origin if it was being detached.
+
+        Nothing changes unless `is_done` returns true for the bucket's current origin, because another transfer may have
+        replaced the completed one.
+        """
         bucket = await self._buckets.get(name)
         if (before := bucket.origin) is not None and is_done(before):
             await self._replace(
@@ -172,7 +215,11 @@ class Attachments:
             )
 
     async def require_unused(self, origin: Origin, name: str) -> None:
-        """Raises AttachmentConflict if, with the bucket `name`, an exclusive origin had two writers in this cluster."""
+        """Check that the bucket `name` can use an origin without giving an exclusive origin a second writer.
+
+        Raises:
+            AttachmentConflict: The location conflicts with another location that this cluster uses.
+        """
         for owner, location in self._caches.cache.origins.taken_locations():
             if location.overlaps(origin.location) and not (origin.is_shared and origin.is_read_only):
                 raise AttachmentConflict(
@@ -192,13 +239,16 @@ class Attachments:
         return replace(origin, id=self._buckets.random.token()[:16], exclusive_since_ms=0)
 
     async def _announce(self, name: str, origin: Origin) -> None:
-        """A node that reports on an origin notices it and its transfer; any other does so within a minute."""
+        """Make the nodes notice an exclusive origin and its transfer, by asking them for reports on it.
+
+        Errors are ignored, because a node that is not reached notices the origin within a minute.
+        """
         if not origin.is_shared:
             with suppress(AmberioError):
                 await self._caches.reports(name, origin.id)
 
     async def _tested(self, origin: Origin, credentials: NewCredentials | None) -> Origin:
-        """The origin with what it supports, and with these credentials, which are stored."""
+        """Probe an origin, store any new access key, and return the origin with its capabilities and credentials."""
         origins, token = self._caches.cache.origins, self._buckets.random.token
         if origin.location.directory:
             return await self._tested_directory(origin)
@@ -219,7 +269,10 @@ class Attachments:
         return origin
 
     async def _tested_directory(self, origin: Origin) -> Origin:
-        """A directory needs no key, and checks all conditions. Listing an empty one makes it an origin."""
+        """Test a directory by listing it, and return the origin with the capabilities of a directory.
+
+        A directory needs no key, and enforces all conditions. The listing initializes an empty directory as an origin.
+        """
         clock, is_new = self._buckets.clock, not origin.exclusive_since_ms and not origin.is_read_only
         origin_bucket = self._caches.cache.origins.connector.open(origin, None, was_there=not is_new)
         try:
@@ -238,7 +291,10 @@ class Attachments:
         )
 
     def _attached(self, bucket: Bucket, origin: Origin) -> Bucket:
-        """With a new creation id, so that no write to the bucket's registers is acknowledged any more."""
+        """Return a copy of an unattached bucket with the origin and a new creation id. Nothing is stored.
+
+        The new id prevents writes that began before the attachment from being acknowledged.
+        """
         if bucket.origin is not None:
             raise AttachmentConflict(
                 f"{bucket.name} is attached to {bucket.origin.location.url}; change or detach that"
@@ -285,7 +341,14 @@ class Attachments:
                     await self._caches.drop(Key(bucket.name, former.id, ""), with_pages=True)
 
     async def claim(self, name: str, origin: Origin) -> None:
-        """Set the fence of an origin that a bucket is about to write to. Raises OriginError."""
+        """Set an origin's fence, the object that names this site as its only writer, for the bucket `name`.
+
+        Nothing is done for a shared or read-only origin.
+
+        Raises:
+            AttachmentConflict: The fence names another writer.
+            OriginError: A request to the origin failed.
+        """
         if origin.is_shared or origin.is_read_only:
             return
         async with self._transferrer.resolver.fence_of(name, origin) as fence:
@@ -295,9 +358,13 @@ class Attachments:
                 raise AttachmentConflict(f"{origin.location.url} cannot be attached: {error}") from error
 
     async def _require_no_other_site(self, origin: Origin) -> None:
-        """Refuse an origin within another site's, whose objects may be encrypted or out of date.
+        """Refuse an origin that lies within another site's origin, whose objects may be encrypted or out of date.
 
-        `claim` decides about the fence of a writable exclusive origin itself. Raises AttachmentConflict, OriginError.
+        A fence at the very prefix of a writable exclusive origin is left for `claim` to check.
+
+        Raises:
+            AttachmentConflict: Another site owns the location.
+            OriginError: A request to the origin failed.
         """
         is_claimed = not (origin.is_shared or origin.is_read_only)
         if (is_claimed and not origin.location.prefix) or (origin.is_read_only and origin.accepts_other_site):
@@ -320,7 +387,10 @@ class Attachments:
             )
 
     async def _release(self, name: str, origin: Origin) -> None:
-        """Only after the bucket has let go of it. If this fails, other clusters are refused with a remedy."""
+        """Release the fence of an exclusive origin. The bucket must already have stopped using the origin.
+
+        A failure is only logged. Other clusters are then refused the origin, with a message that gives the remedy.
+        """
         if origin.is_shared:
             return
         try:
@@ -355,7 +425,7 @@ def _place(location: Location) -> tuple[str | None, str]:
 
 
 def _on_demand(origin: Origin) -> object:
-    """Return a value that changes whenever the set of keys that are shipped only on demand does."""
+    """Return a value that changes whenever the set of keys that are shipped only on demand changes."""
     return "none" in origin.modes and (origin.mode, origin.rules)
 
 

@@ -1,4 +1,7 @@
-"""Buckets: each is a register at a system path, so creating and deleting one is as safe as any other write."""
+"""The service that finds, changes, lists and deletes buckets.
+
+Each bucket is a register at a system path, so creating or deleting a bucket is as safe as any other write.
+"""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -33,11 +36,14 @@ from impl.services.rules.bucket import START, Bucket, check_bucket_name
 
 PAGE: Final = 1000
 ATTEMPTS_MAX: Final = 64
-"""How often a change is retried after a conflict with another node."""
+"""The maximum number of attempts to change a bucket when other nodes change it concurrently."""
 
 
 class Buckets:
-    """The buckets of the cluster, and what a change of their objects goes through."""
+    """The service that finds, changes, lists and deletes the cluster's buckets, for all APIs.
+
+    Its attributes also give access to the services that a write of an object needs, such as encryption and quotas.
+    """
 
     def __init__(
         self,
@@ -67,22 +73,32 @@ class Buckets:
         self.changes = PathQueues()
 
     def origin_id_of(self, bucket: Bucket, key: str | None) -> str:
-        """Return the id of the origin that a request for a key or for the bucket may wait for, or "" if none."""
+        """Return the id of the origin that a request may have to wait for, or "" if there is none.
+
+        `key` is None if the request concerns the bucket itself.
+        """
         return bucket.origin_id or self.default_origin_id(f"{bucket.name}/{key or ''}")
 
     async def find(self, name: str) -> Bucket | None:
-        """The current bucket of this name, or None."""
+        """Return the bucket with this name, or None if it does not exist."""
         head = await self.node.head(registers.path_of(name)) if len(name) <= registers.NAME_CHARS_MAX else None
         return None if head is None or head.deleted else self._of_account(registers.of_head(name, head))
 
     async def require(self, name: str) -> Bucket:
-        """The current bucket of this name. Raises NoSuchBucket."""
+        """Return the bucket with this name, or raise `NoSuchBucket` if it does not exist."""
         if (bucket := await self.find(name)) is None:
             raise NoSuchBucket(BucketName=name)
         return bucket
 
     async def require_or_adopt(self, name: str) -> Bucket:
-        """The same during an import, which may not have reached the bucket's objects yet. Raises OriginError, too."""
+        """Return the bucket with this name, creating it first if its objects are still to be imported.
+
+        An import from the default origin may not have reached the bucket's objects yet, so the bucket may be missing.
+
+        Raises:
+            NoSuchBucket: The bucket does not exist, and nothing is to be imported under its name.
+            OriginError: The origin could not be asked.
+        """
         if (bucket := await self.find(name)) is not None:
             return bucket
         claim_share(self.default_origin_id(f"{name}/"))
@@ -91,7 +107,7 @@ class Buckets:
         return await self.require(name)
 
     async def get(self, name: str) -> Bucket:
-        """The same for the native and admin APIs, whose error is NeverWritten."""
+        """Return the bucket with this name, or raise `NeverWritten`, the "not found" of the native and admin APIs."""
         if (bucket := await self.find(name)) is None:
             raise NeverWritten(f"there is no bucket {name[:100]!r}")
         return bucket
@@ -99,9 +115,19 @@ class Buckets:
     async def change(
         self, bucket: Bucket, edit: Callable[[Bucket], Bucket], etag: str, write_id: str | None = None
     ) -> None:
-        """Edit a bucket that was read before, without undoing a concurrent change. The new `etag` must be unique.
+        """Apply an edit to a bucket's settings, without overwriting a concurrent change.
 
-        Raises NoSuchBucket, OperationAborted if it was recreated, Overloaded after too many conflicts.
+        Args:
+            bucket: The bucket as the caller has read it.
+            edit: Returns the changed bucket. After a conflict, it is called again with the current bucket.
+            etag: The new etag of the bucket's register, which must be unique.
+
+        Raises:
+            NoSuchBucket: The bucket has been deleted.
+            OperationAborted: The bucket has been deleted and created again.
+            InvalidBucketState: The bucket would have object lock or replication without versioning.
+            AttachmentConflict: The bucket would have a feature that its shared origin rules out.
+            Overloaded: Every attempt conflicted with another change.
         """
         async with self.changes.turn(registers.path_of(bucket.name)) as has_waited:
             found = await self.require(bucket.name) if has_waited else bucket
@@ -116,7 +142,11 @@ class Buckets:
         raise Overloaded(f"the bucket {bucket.name!r} is being changed too often; try again")
 
     async def delete(self, bucket: Bucket, token: str) -> None:
-        """Delete an empty bucket, and then its uploads. See `BucketGuard.delete`."""
+        """Delete an empty bucket, and then abort its multipart uploads.
+
+        `token` must be unique in the cluster for each call. The errors are those of `BucketGuard.delete`, and
+        `AttachmentConflict` if the bucket is still attached to an origin.
+        """
         if bucket.origin is not None:
             raise AttachmentConflict(f"the bucket {bucket.name} has an origin; an operator must detach it first")
         await self.guard.delete(bucket.name, token, bucket.creation_id)
@@ -133,9 +163,14 @@ class Buckets:
         etag: str = "",
         source: Method | None = None,
     ) -> None:
-        """Write an object of the server's own by the rules of its bucket, unless there is one. This checks no right.
+        """Write an object that the server has generated, such as an access log, unless the object already exists.
 
-        `source` is as for `Encryption.store_in`, which also chooses the default `etag`.
+        The bucket's quota, encryption, versioning and rules apply. No permission is checked.
+
+        Args:
+            by: The request or job behind the write, which events name.
+            etag: The object's ETag, or "" to use the one that `Encryption.store_in` computes.
+            source: The encryption of the data from which the body was derived. See `Encryption.store_in`.
         """
 
         async def create() -> None:
@@ -158,7 +193,10 @@ class Buckets:
         await asyncio.create_task(create())  # a quota has one reservation for each task
 
     async def adopt(self, name: str) -> bool:
-        """Create a closed bucket for imported objects if there is none. False if the name is invalid."""
+        """Create a placeholder bucket for imported objects, unless the bucket already exists.
+
+        Only root keys may use a placeholder. The result is False if `name` is not a valid bucket name, otherwise True.
+        """
         try:
             check_bucket_name(name)
         except InvalidBucketName:
@@ -170,7 +208,13 @@ class Buckets:
     async def listed(
         self, prefix: str, after: str | None, most: int | None, is_shown: Callable[[Bucket], bool]
     ) -> tuple[Sequence[Bucket], bool]:
-        """The first `most` buckets to show after a name, and whether there are more."""
+        """Return a page of the buckets whose names start with `prefix`, and whether more follow.
+
+        Args:
+            after: The name after which the page starts, or None to start at the beginning.
+            most: The maximum number of buckets, or None for no limit.
+            is_shown: Returns whether to include a bucket.
+        """
         buckets: Sequence[Bucket] = ()
         while most is None or len(buckets) <= most:
             page = await self.node.list(START + prefix, PAGE, None if after is None else START + after, False)
@@ -182,11 +226,11 @@ class Buckets:
         return buckets[:most], most is not None and len(buckets) > most
 
     def account_of(self, owner: str) -> str:
-        """The current account for an owner that a register names."""
+        """Return the current account name for an owner as it is stored in a register."""
         return self.directory.ring.keys.account_of(owner)
 
     def is_root(self, owner: str) -> bool:
-        """Does a bucket with this owner belong to root keys alone?"""
+        """Return whether a bucket's owner is "" (nobody) or an account that has only root keys."""
         return not owner or self.directory.ring.keys.is_operator(owner)
 
     def _of_account(self, bucket: Bucket) -> Bucket:
@@ -197,7 +241,13 @@ class Buckets:
 async def write_bucket(
     node: ObjectNode, bucket: Bucket, etag: str, write_id: str | None = None, condition: Condition | None = None
 ) -> Written:
-    """Write a bucket with a unique `etag`; by default, only if its register is still at `bucket.etag` ("": absent)."""
+    """Write a bucket's settings to its register. The outcome is "refused" if the condition does not hold.
+
+    Args:
+        etag: The new etag of the register, which must be unique.
+        condition: The condition of the write. By default, the register must still have `bucket.etag`, or must be absent
+            if that is "".
+    """
     body = registers.body(bucket)
     return await node.write(
         registers.path_of(bucket.name),
@@ -210,7 +260,10 @@ async def write_bucket(
 
 
 def check_origin(bucket: Bucket) -> None:
-    """Raises AttachmentConflict if a shared bucket has a feature that would miss the writes of others at its origin."""
+    """Raise `AttachmentConflict` if a bucket with a shared origin has a feature such as versioning or a quota.
+
+    These features cannot work here, because they would miss the writes that others make directly at the origin.
+    """
     documents = bucket.documents
     features = {
         "versioning": bucket.versioning,
@@ -226,7 +279,10 @@ def check_origin(bucket: Bucket) -> None:
 
 
 def _check_versioning(bucket: Bucket) -> None:
-    """Checked on the bucket as it is written, so that two concurrent changes cannot break it together."""
+    """Raise `InvalidBucketState` if the bucket has object lock or replication but versioning is not enabled.
+
+    The bucket is checked as it is about to be written, so that two concurrent changes cannot together break the rule.
+    """
     if bucket.documents.object_lock is not None and not bucket.is_versioned:
         raise InvalidBucketState("Versioning must be Enabled on a bucket with an Object Lock configuration.")
     if bucket.documents.replication is not None and not bucket.is_versioned:

@@ -1,8 +1,9 @@
-"""Runs the transfers that follow when an exclusive origin is attached, changed or detached.
+"""The background transfers of objects that follow when an exclusive origin is attached, changed or detached.
 
-A bucket's origin says which transfer is due. The default origin, whose name here is "", is due one whenever the section
-`archive` names another place or other modes. Progress is kept in a register, so any node can continue. A transfer ends
-with a pass in which no path has failed.
+The field `transfer` of a bucket's origin says which transfer is pending. The default origin, which has the bucket name
+"" here, needs a transfer whenever the section `archive` of the configuration gets another location or other modes.
+Progress is kept in a register, so any node can continue a transfer. A transfer ends after a pass in which no path has
+failed.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -32,7 +33,7 @@ from impl.services.registers import is_ours, live_head, walk
 PROGRESS_START: Final = SYSTEM_START + "transfers/"
 EVERY_S: Final = 1.0
 SEARCH_EVERY_S: Final = 60.0
-"""How often a node lists the buckets, for origins of which it has not been told."""
+"""The interval at which a node lists all buckets to discover origins of which it was not notified."""
 RETRY_S_MAX: Final = 60.0
 FAILED_MAX: Final = 20
 REASON_CHARS_MAX: Final = 500
@@ -41,9 +42,11 @@ log = structlog.get_logger(__name__)
 
 
 class TransferProgress(msgspec.Struct, frozen=True):
-    """The current pass of a transfer: its last path, and the objects and bytes that are in place.
+    """The progress of the current pass of a transfer of objects to or from an origin.
 
-    `failed` has the first paths that are not, with the reasons; `trouble` is why the pass does not advance.
+    `goal` identifies the transfer. `after` is the last path that the pass has handled. `objects` and `size_bytes` count
+    what is already in place. `failed` maps the first few paths that could not be transferred to the reasons. `trouble`
+    is the error that keeps the whole pass from advancing, or "".
     """
 
     goal: str = ""
@@ -56,19 +59,26 @@ class TransferProgress(msgspec.Struct, frozen=True):
 
     @property
     def obstacles(self) -> list[str]:
-        """A line for each reason why the transfer does not end."""
+        """The reasons why the transfer cannot finish, as one line of text each."""
         return [*filter(None, (self.trouble,)), *(f"{path}: {why}" for path, why in self.failed.items())]
 
 
 class TransferStatus:
-    """Reads how far the transfers have come."""
+    """Read-only access to the stored progress of transfers between buckets and their origins."""
 
     def __init__(self, node: ObjectNode, resolver: Resolver) -> None:
         self._node = node
         self._resolver = resolver
 
     async def progress(self, name: str) -> TransferProgress | None:
-        """The progress of a bucket's transfer; None if none is due. Raises NoQuorum."""
+        """Return the progress of a bucket's transfer to or from its origin, or None if none is pending.
+
+        Args:
+            name: The name of the bucket, or "" for the default origin.
+
+        Raises:
+            NoQuorum: Too few replicas responded.
+        """
         goal = _goal_of(origin_of(await self._node.head(BUCKETS_START + name))) if name else self._default_goal()
         if name and not goal:
             return None
@@ -85,7 +95,14 @@ class TransferStatus:
 
 
 class Transfers(Job):
-    """A task for each transfer that is due, so that one origin does not delay another. `request_s` outlasts a write."""
+    """The job that runs the pending transfers between buckets and origins that are assigned to this node.
+
+    Each transfer has its own task, so that a slow origin does not delay another.
+
+    Args:
+        request_s: A duration that is longer than any write can take.
+        before_end: Awaited with the bucket's name before its transfer is recorded as complete.
+    """
 
     def __init__(
         self,
@@ -105,7 +122,7 @@ class Transfers(Job):
         self._request_s = request_s
         self._running: dict[str, BackgroundTask] = {}
         self._before_end = before_end
-        """Returns once the checkpoint of the cluster's state does without the origin that a bucket is leaving."""
+        """A hook that waits until the cluster's checkpoint no longer needs the origin that a bucket is leaving."""
         self._search_at_s = 0.0
         self._default: TransferProgress | None = None
         self.tasks = (BackgroundTask("transfers", self.run_pass, every(clock, EVERY_S), waits_first=True),)
@@ -116,12 +133,12 @@ class Transfers(Job):
             await task.close()
 
     def problems(self) -> Sequence[str]:
-        """What keeps the default origin from having all objects, for the health of the cluster."""
+        """Return a message for the health check if the transfer to the default origin is blocked."""
         reasons = self._default.obstacles if self._default else []
         return [f"objects from before the section `archive` was changed are not in place: {why}" for why in reasons[:1]]
 
     async def run_pass(self) -> None:
-        """Start the transfers that are due and this node's, and stop the others."""
+        """Start a task for each pending transfer that is assigned to this node, and stop all other transfer tasks."""
         if self._node.no_quorum() is not None:
             return
         with suppress(NoQuorum, NotReady):  # the usual state of a cluster that is starting
@@ -179,7 +196,10 @@ class Transfers(Job):
         return TransferProgress(progress.goal, step.next_after, objects, size_bytes, failed, is_done=is_done)
 
     async def _step(self, name: str, progress: TransferProgress) -> Step:
-        """If an origin is abandoned, the default one keeps its copies: they may be the last ones."""
+        """Run the next step of a transfer: first over the objects, then over stale copies in the default origin.
+
+        Stale copies are removed only after "fetch" and "leave". After "abandon", they may be the last copies.
+        """
         if progress.after and progress.after.startswith((STALE_OBJECTS, STALE_RECORDS)):
             bucket, _ = await self._attachments.get(name)
             with_records = bool(bucket.versioning) and not progress.failed  # it reads those of all buckets

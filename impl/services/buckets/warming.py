@@ -1,4 +1,4 @@
-"""Fetches the objects below a prefix into the cache, a bounded step at a time. The caller keeps the position."""
+"""Cache warming: fetching the objects under a prefix in bounded steps, between which the caller keeps the position."""
 
 import asyncio
 import re
@@ -18,18 +18,22 @@ from impl.origin.shared.bucket import SharedBucket
 STEP_OBJECTS: Final = 64
 STEP_BLOCKS: Final = 16
 STEP_S: Final = 10
-"""Under a bandwidth cap, a step is about this long at most."""
+"""The approximate maximum duration of a warming step if the origin has a bandwidth limit."""
 
 
 class Position(msgspec.Struct, frozen=True, array_like=True):
-    """All keys up to `after` are done, and `offset` bytes of the next."""
+    """The point at which warming resumes: all keys up to `after` are fetched, and `offset` bytes of the next key."""
 
     after: str = ""
     offset: Annotated[int, msgspec.Meta(ge=0, le=2**60)] = 0
 
 
 class Step(msgspec.Struct):
-    """The objects that a step has finished, its bytes, and the keys that it could not read, with the reason."""
+    """The result of one step of cache warming.
+
+    `objects` counts the objects that the step completed, and `size_bytes` the bytes that it covered. `skipped` maps
+    each unreadable key to the reason. `next` is the position for the next step, or None if warming is complete.
+    """
 
     objects: int = 0
     size_bytes: int = 0
@@ -38,7 +42,11 @@ class Step(msgspec.Struct):
 
 
 async def warm(bucket: SharedBucket, prefix: str, position: Position) -> Step:
-    """Take one step. Raises what `SharedBucket` does."""
+    """Fetch the next batch of a shared bucket's objects under `prefix` into the cache.
+
+    Start with `Position()`, and call again with the result's `next` until that is None. An object that is deleted or
+    replaced meanwhile is reported as skipped. Other errors of `SharedBucket` propagate.
+    """
     sizes, is_truncated = await _listed(bucket, prefix, position.after)
     step, spans = _planned(bucket.origin, bucket.pages.block_bytes, sizes, is_truncated, position)
     await asyncio.gather(*(_fetch(bucket, key, span, sizes[key], step) for key, span in spans.items()))
@@ -46,7 +54,11 @@ async def warm(bucket: SharedBucket, prefix: str, position: Position) -> Step:
 
 
 async def warm_exclusive(node: ObjectNode, bucket: str, origin: Origin, prefix: str, position: Position) -> Step:
-    """Take one step, by reading as a client does. Raises what a list does."""
+    """Warm the cache with the next batch of an exclusive bucket's objects, by reading them as a client would.
+
+    Start with `Position()`, and call again with the result's `next` until that is None. An unreadable object is
+    reported as skipped. Errors from listing the bucket propagate.
+    """
     start, advanced = f"{bucket}/", node.advanced
     page = await node.list_objects(start + prefix, STEP_OBJECTS, start + position.after if position.after else None)
     sizes = {item.path.removeprefix(start): item.size_bytes for item in page.items}
@@ -69,7 +81,10 @@ async def warm_exclusive(node: ObjectNode, bucket: str, origin: Origin, prefix: 
 
 
 async def _read(node: ObjectNode, path: str, span: range, *, is_last: bool) -> None:
-    """An encrypted body is longer than it is listed."""
+    """Read a range of an object's stored bytes and discard them, so that they are cached.
+
+    The last range is extended to the end of the stored body, because an encrypted body exceeds its listed size.
+    """
     head = await node.head(path)
     if head is not None and head.body is None and span.start < head.stored_bytes:
         stop = head.stored_bytes if is_last else min(span.stop, head.stored_bytes)
@@ -80,7 +95,7 @@ async def _read(node: ObjectNode, path: str, span: range, *, is_last: bool) -> N
 def _planned(
     origin: Origin, block_bytes: int, sizes: dict[str, int], is_truncated: bool, position: Position
 ) -> tuple[Step, dict[str, range]]:
-    """A step that has done nothing yet, and the bytes that it must fetch of each key."""
+    """Plan a warming step: return an empty `Step` with its next position, and the byte range to fetch of each key."""
     spans, (after, offset) = {}, (position.after, position.offset)
     left_bytes = STEP_BLOCKS * block_bytes
     left_bytes = min(left_bytes, STEP_S * origin.download_bytes_per_s or left_bytes)
@@ -106,7 +121,7 @@ async def _fetch(bucket: SharedBucket, key: str, span: range, listed_bytes: int,
 
 
 async def _listed(bucket: SharedBucket, prefix: str, after: str) -> tuple[dict[str, int], bool]:
-    """The sizes of the next keys, and whether there are more."""
+    """List the next keys at the origin, and return their sizes in bytes and whether more keys follow."""
     start = bucket.origin.location.prefix
     query = {"list-type": "2", "encoding-type": "url", "max-keys": str(STEP_OBJECTS), "prefix": start + prefix}
     query |= {"start-after": start + after} if after else {}

@@ -1,4 +1,4 @@
-"""Encrypts and decrypts the bodies of objects, for every API. Nodes only ever see ciphertext.
+"""Server-side encryption of object bodies, for every API. The storage layers below see only ciphertext.
 
 See docs/operate/encryption.md.
 """

@@ -1,6 +1,7 @@
-"""The envelope of an encrypted object: its data key, wrapped by another key, and the layout of its body. Pure.
+"""The envelope of an encrypted object: its data key, wrapped by another key, and the layout of its body.
 
-It is an attribute of the object's version, so it is replicated, replaced and deleted together with the body.
+The envelope is an attribute of the object's version, so it is replicated, replaced and deleted together with the body.
+This module does no I/O.
 """
 
 import hmac
@@ -15,12 +16,16 @@ from impl.base.model import ENVELOPE, STORED_BYTES, Attributes
 from impl.services.encryption.frames import SegmentRun, stored_bytes
 
 Mode = Literal["AES256", "aws:kms", "customer"]
-"""SSE-S3, SSE-KMS and SSE-C."""
+"""The kind of server-side encryption: "AES256" is SSE-S3, "aws:kms" is SSE-KMS, and "customer" is SSE-C."""
 SEGMENTS_MAX: Final = 10_000
 
 
 class Method(msgspec.Struct, frozen=True, omit_defaults=True):
-    """How an object is encrypted. The rest is for SSE-KMS, as the client spelled it; `context` is JSON in base 64."""
+    """The way in which an object is encrypted: the mode, and the parameters of SSE-KMS.
+
+    `key_id`, `context` and `bucket_key` apply only to SSE-KMS, and are kept as the client sent them. `context` is the
+    encryption context, as JSON in base 64.
+    """
 
     mode: Mode
     key_id: str = ""
@@ -29,7 +34,12 @@ class Method(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Envelope(msgspec.Struct, frozen=True, omit_defaults=True):
-    """`layout` is empty while the body is being uploaded. `private` holds attributes, encrypted with the data key."""
+    """The metadata that is needed to decrypt one version of an object.
+
+    `wrapped_key` is the version's data key, encrypted by a master key, by Vault or by the client's key. `layout`
+    describes the segments of the body, and is empty while the body is being uploaded. `private` holds attributes that
+    are encrypted with the data key.
+    """
 
     method: Method
     wrapped_key: str
@@ -43,13 +53,17 @@ class Envelope(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def attributes(self) -> Attributes:
-        """The attributes that store it."""
+        """The attributes that a version needs to store this envelope and the size of its ciphertext."""
         total = sum(run.segments * stored_bytes(run.size_bytes) for run in self.layout)
         return ((ENVELOPE, msgspec.json.encode(self).decode()), (STORED_BYTES, str(total)))
 
 
 def envelope_of(attributes: Attributes) -> Envelope | None:
-    """The envelope of a version or an upload; None if it is not encrypted. Raises BadSeal."""
+    """Return the encryption envelope in the attributes of a version or an upload, or None if it is not encrypted.
+
+    Raises:
+        BadEnvelope: The envelope is malformed.
+    """
     for name, value in attributes:
         if name == ENVELOPE:
             return _decoded(value)
@@ -57,7 +71,10 @@ def envelope_of(attributes: Attributes) -> Envelope | None:
 
 
 def _decoded(text: str) -> Envelope:
-    """Checked like any input, as that of an imported object comes from the origin."""
+    """Parse and validate an envelope, or raise `BadEnvelope`.
+
+    The text is untrusted, because the envelope of an imported object comes from the origin.
+    """
     try:
         envelope = msgspec.json.decode(text, type=Envelope)
     except (msgspec.DecodeError, RecursionError):
@@ -70,7 +87,10 @@ def _decoded(text: str) -> Envelope:
 
 
 class DataKey:
-    """An opened envelope. Each use of the secret has a key of its own, derived by HMAC."""
+    """The unwrapped data key of an encrypted object, together with its envelope.
+
+    Separate values for the body, the private attributes and the ETag are derived from the secret by HMAC.
+    """
 
     def __init__(self, envelope: Envelope, secret: bytes) -> None:
         self.envelope = envelope
@@ -79,19 +99,22 @@ class DataKey:
 
     @property
     def hides_digests(self) -> bool:
-        """As in S3, only under SSE-S3 can anyone who may list objects test a guess of their content."""
+        """Whether digests of the plaintext, such as its MD5, must be concealed. True for SSE-KMS and SSE-C.
+
+        As in S3, only SSE-S3 lets a client that may list objects test a guess of their content.
+        """
         return self.envelope.method.mode != "AES256"
 
     def etag(self, md5: str) -> str:
-        """The ETag of a plaintext with this MD5."""
+        """Return the ETag for a plaintext's hexadecimal MD5: the MD5 itself under SSE-S3, otherwise a keyed hash."""
         return hmac.digest(self._secret, f"etag {md5}".encode(), "sha256")[:16].hex() if self.hides_digests else md5
 
     def hidden(self, attributes: Attributes) -> bytes:
-        """Attributes as `Envelope.private`."""
+        """Return the attributes encrypted with this key, for `Envelope.private`, or b"" if there are none."""
         return self._of_attributes().encrypt(msgspec.msgpack.encode(attributes), None) if attributes else b""
 
     def private(self) -> Attributes:
-        """The attributes in the envelope. Raises BadSeal."""
+        """Decrypt and return the envelope's private attributes. Raise `BadSeal` if they were altered."""
         if not self.envelope.private:
             return ()
         try:

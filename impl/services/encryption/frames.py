@@ -25,7 +25,10 @@ _PLACE: Final = struct.Struct(">IQ")
 
 
 class SegmentRun(NamedTuple):
-    """Segments with consecutive numbers and the same size in plaintext."""
+    """A run of equally large, consecutively numbered segments (upload parts) of an encrypted body.
+
+    `first` is the number of the first segment, `segments` their count, and `size_bytes` the plaintext size of each.
+    """
 
     first: int
     segments: int
@@ -33,7 +36,11 @@ class SegmentRun(NamedTuple):
 
 
 class Frame(NamedTuple):
-    """Where a frame is: in its segment, in the plaintext (`start`), and in the stored body."""
+    """The location of one frame, the unit in which a body is encrypted.
+
+    `position` is the frame's index within the segment numbered `segment`. `start` is its byte offset in the whole
+    plaintext. The frame occupies the bytes [`stored_start`, `stored_end`) of the stored body.
+    """
 
     segment: int
     position: int
@@ -43,7 +50,7 @@ class Frame(NamedTuple):
 
 
 def runs_of(segments: Iterable[tuple[int, int]]) -> tuple[SegmentRun, ...]:
-    """The layout of a body whose segments have these numbers and sizes."""
+    """Return the run-length layout of a body, given the (number, plaintext bytes) of each segment in order."""
     runs: list[SegmentRun] = []
     for number, size_bytes in segments:
         if runs and (runs[-1].first + runs[-1].segments, runs[-1].size_bytes) == (number, size_bytes):
@@ -54,12 +61,12 @@ def runs_of(segments: Iterable[tuple[int, int]]) -> tuple[SegmentRun, ...]:
 
 
 def stored_bytes(size_bytes: int) -> int:
-    """The size of a segment once it is encrypted."""
+    """Return the encrypted size of a segment that has `size_bytes` of plaintext."""
     return size_bytes + -(-size_bytes // FRAME_BYTES) * OVERHEAD_BYTES
 
 
 def covering(layout: Sequence[SegmentRun], start: int, end: int) -> Iterator[Frame]:
-    """The frames that hold the bytes [start, end) of the plaintext, in order."""
+    """Yield, in order, the frames that hold the bytes [start, end) of the plaintext."""
     run_start = run_stored = 0
     for run in layout:
         run_end = run_start + run.segments * run.size_bytes
@@ -74,13 +81,19 @@ def covering(layout: Sequence[SegmentRun], start: int, end: int) -> Iterator[Fra
 
 
 def encrypt(cipher: AESGCM, first_nonce: int, segment: int, position: int, plaintext: bytes | memoryview) -> bytes:
-    """One frame."""
+    """Encrypt one frame, and return it as it is stored: nonce, ciphertext and tag.
+
+    Args:
+        first_nonce: The random nonce of the segment's first frame, to which `position` is added.
+        segment: The number of the frame's segment.
+        position: The index of the frame within the segment, from 0.
+    """
     nonce = ((first_nonce + position) % 256**NONCE_BYTES).to_bytes(NONCE_BYTES)
     return nonce + cipher.encrypt(nonce, plaintext, _PLACE.pack(segment, position))
 
 
 def decrypt(cipher: AESGCM, frame: Frame, stored: memoryview) -> bytes:
-    """The plaintext of a frame. Raises BadSeal."""
+    """Return the plaintext of a stored frame. Raise `BadSeal` if the frame was altered or moved."""
     try:
         return cipher.decrypt(stored[:NONCE_BYTES], stored[NONCE_BYTES:], _PLACE.pack(frame.segment, frame.position))
     except InvalidTag:

@@ -1,10 +1,11 @@
-"""Checks a node's master keys against the canary, and rotates them. Spec: KeyRotation.
+"""The job that checks that a node has all necessary master keys, and rotates them. Spec: KeyRotation.tla.
 
-A rotation reseals every data key and credential; bodies stay as they are. Its only state is in the canary, so any
-node can resume it, and several may run it concurrently.
+The *canary* is the replicated record of the master keys that the cluster uses. A rotation reseals every data key and
+credential with the current master keys, and does not rewrite bodies. The only durable state of a rotation is in the
+canary, so any node can resume it, and several nodes may run it concurrently.
 
-A key is retired only after a pass over all stores (impl/services/stores.py) in which every path, and its copy in the
-origin, was found not to need it. A path that fails is named and retried, and does not hold up the others.
+A key is retired only after a pass over all stores (impl/services/stores.py) has found that no path needs it, either in
+the cluster or at the origin. A path that fails is reported and retried, and does not hold up the others.
 """
 
 import asyncio
@@ -56,24 +57,27 @@ from impl.services.stores import require_complete, walk_stores
 AGAIN_S: Final = 2.0
 BLOCKED_AGAIN_S: Final = 30.0
 FAILURES_MAX: Final = 2
-"""After this many attempts in a row have failed, the reasons are reported, and the next come BLOCKED_AGAIN_S apart."""
+"""The number of consecutive failures after which a rotation is reported as blocked.
+
+Further attempts are then made `BLOCKED_AGAIN_S` apart.
+"""
 FAILED_PATHS_MAX: Final = 1000
-"""If more paths fail, the whole pass is repeated instead of only those."""
+"""The maximum number of failed paths that are retried individually. If more fail, the whole pass is repeated."""
 NAMED_MAX: Final = 20
 IMPORT_RECORDED: Final = SYSTEM_START + "import-keys"
-"""A register that exists once the canary has the keys of all imported objects."""
+"""The path of a register that exists once the canary lists the master keys of all imported objects."""
 PREFIXES: Final = (CONTROL_START, UPLOADS_START, "")
-"""Where sealed secrets can be. Uploads come before the objects that they become."""
+"""The path prefixes that can hold sealed secrets, in scan order. Uploads precede the objects that they become."""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass
 class _Pass:
-    """The progress of retiring some keys.
+    """The progress of one pass that reseals everything which the master keys `key_ids` have sealed.
 
-    `left` has each store and prefix that is not finished, with the last path that is. `failed` has the error of each
-    store and path that may still need a key; it lacks some if it `has_overflowed`.
+    `left` maps each unfinished (store, prefix) to the last path that is done, or None. `failed` maps each (store, path)
+    that may still need one of the keys to its error. If `has_overflowed` is true, `failed` is incomplete.
     """
 
     key_ids: Collection[str]
@@ -83,7 +87,14 @@ class _Pass:
 
 
 class Rotation(Job):
-    """`task` reads the canary at the start, after a reload, and on request. `grace_s` outlasts any write."""
+    """The job that reports missing master keys, and reseals secrets so that old master keys can be retired.
+
+    The job reads the canary (the cluster's record of its master keys) at startup, after a reload, and on request.
+
+    Args:
+        grace_s: The delay before resealing starts. It must be longer than any write can take.
+        before_retiring: Awaited with the ids of the keys just before they are recorded as retired.
+    """
 
     def __init__(
         self,
@@ -99,7 +110,7 @@ class Rotation(Job):
         self.tasks = (BackgroundTask("master keys", self.run_pass, self._wait, waits_first=False),)
         self.resealed = 0
         self._before_retiring = before_retiring
-        """Returns once the checkpoint of the cluster's state does without these keys."""
+        """A hook that waits until the cluster's checkpoint no longer needs the master keys with the given ids."""
         self._node = node
         self._clock = clock
         self._grace_s = grace_s
@@ -112,30 +123,39 @@ class Rotation(Job):
 
     @property
     def obstacles(self) -> list[str]:
-        """Why this node cannot finish a rotation; empty while it makes progress."""
+        """The reasons why this node cannot finish a rotation. The list is empty unless attempts fail repeatedly."""
         return self._obstacles if self._failures >= FAILURES_MAX else []
 
     def problems(self) -> Iterator[str]:
-        """What is wrong with this node's keys, for the health of the cluster."""
+        """Yield a message for the health check if this node lacks master keys, and one if a rotation is blocked."""
         if self._missing:
             yield f"master keys are missing: {', '.join(self._missing)}; add them to its encryption.keys, and reload"
         if self.obstacles:
             yield "a rotation of master keys cannot finish; see `amberio encryption status`"
 
     def take_over(self, keys: MasterKeys) -> None:
-        """Use the keys of a reloaded configuration, and check them."""
+        """Switch to the master keys of a reloaded configuration, and schedule a check that none is missing."""
         self.keys.keys = keys
         self._requested.set()
 
     async def missing_now(self) -> list[str]:
-        """The ids of the keys that the cluster needs and this node lacks; none if the canary cannot be read."""
+        """Return the ids of the master keys that the cluster needs and this node lacks.
+
+        The list is also empty if the cluster's record of its keys cannot be read at present.
+        """
         if self._node.no_quorum() is None:
             with suppress(AmberioError):  # the task reports them later
                 return self.keys.missing(await self.keys.canary())
         return []
 
     async def begin(self) -> None:
-        """Start to retire all but the first version of each key (spec: Begin). Raises KeyUnavailable."""
+        """Start to retire all but the current version of each master key (`Begin` in KeyRotation.tla).
+
+        The current version is the one that is configured first. Secrets are then resealed in the background.
+
+        Raises:
+            KeyUnavailable: This node lacks a master key that the cluster needs.
+        """
         ours = self.keys.keys
         older = {key_id: key.name for key_id, key in ours.by_id.items() if key is not ours.current[key.name]}
 
@@ -151,21 +171,32 @@ class Rotation(Job):
         self._requested.set()
 
     async def abandon(self, key_id: str) -> None:
-        """Stop waiting for a lost key; what it sealed stays unreadable. Raises InvalidArgument if it is not missing."""
+        """Record that a lost master key is no longer required. Anything that it sealed stays unreadable.
+
+        Raises:
+            InvalidArgument: `key_id` is not the id of a missing key.
+        """
         if key_id not in self.keys.missing(await self.keys.canary()):
             raise InvalidArgument(f"{key_id[:80]!r} is not the id of a missing key; see `amberio encryption status`")
         await self.keys.change_canary(lambda canary: _moved(canary, (key_id,), "abandoned"))
         self._requested.set()
 
     async def renewed(self, path: str, versions: tuple[Version, ...]) -> tuple[Version, ...]:
-        """Earlier versions of a path, as the rotations since would have left them. Raises KeyUnavailable, BadSeal."""
+        """Return saved versions of a path, with each secret resealed whose master key is no longer active.
+
+        The versions are then as the intervening rotations would have left them. The path is not written.
+
+        Raises:
+            KeyUnavailable: This node lacks a necessary master key.
+            BadSeal: A sealed secret was altered.
+        """
         key_ids = [key_id for key_id, use in (await self.keys.canary()).items() if use.state != "active"]
         return tuple(
             [replace(each, attributes=await self._resealed(key_ids, path, each.attributes)) for each in versions]
         )
 
     async def run_pass(self) -> None:
-        """Report missing keys; otherwise, finish the rotation that is in progress, if any."""
+        """Check for missing master keys, and if there are none, try to finish any rotation in progress."""
         self._is_done = False
         self._requested.clear()
         if self._node.no_quorum() is not None:
@@ -184,7 +215,7 @@ class Rotation(Job):
         self._is_done = is_import_recorded and not 0 < self._failures < FAILURES_MAX
 
     def collect(self) -> Iterator[Metric]:
-        """The metrics of the master keys."""
+        """Yield the metrics that count missing master keys and resealed versions."""
         yield metrics.MASTER_KEYS_MISSING.of(len(self._missing))
         yield metrics.RESEALED.of(self.resealed)
 
@@ -197,7 +228,10 @@ class Rotation(Job):
                 await self._requested.wait()
 
     async def _record_imported(self) -> bool:
-        """Add the keys of the origin's objects to the canary, or they would count as unused. False: not yet."""
+        """Add the master keys of imported objects to the canary, so that they do not count as unused.
+
+        The result is False if the import is still running, in which case the call must be repeated later.
+        """
         lag = self._node.lag()
         if lag is not None and lag.discovery == "running":
             return False
@@ -222,7 +256,13 @@ class Rotation(Job):
             log.warning("master keys not retired yet", reason=self._obstacles[0])
 
     async def _retire(self, key_ids: Collection[str]) -> list[str]:
-        """Spec: Start, then Read and Reseal for each path, then Finish. Returns a line for paths that prevent that."""
+        """Reseal every path that needs one of the master keys, and then mark the keys as retired.
+
+        The spec actions are `Start`, then `Read` and `Reseal` for each path, and then `Finish`.
+
+        Returns:
+            Messages about the paths that prevent the retirement, or an empty list if the keys were retired.
+        """
         await require_complete(self._node)
         work = self._pass
         if work is None or work.key_ids != key_ids or (work.has_overflowed and not work.left):
@@ -254,7 +294,7 @@ class Rotation(Job):
             del work.left[store, prefix]
 
     async def _try_path(self, work: _Pass, store: TieredNode, path: str) -> None:
-        """Reseal a path, or note why that failed. Raises the error instead if it would affect all other paths, too."""
+        """Reseal a path, and record any failure in `work`. Raise the error instead if it affects all paths."""
         try:
             await self._reseal_path(store, path, work.key_ids)
         except AmberioError as error:
@@ -309,7 +349,7 @@ async def _is_needed_by_origin(store: TieredNode, path: str, key_ids: Collection
 
 
 def _sealed_by(key_ids: Collection[str], path: str, attributes: Attributes) -> Attributes:
-    """The attributes that need one of these keys."""
+    """Return the attributes that are sealed with one of the given master keys."""
     return tuple(pair for pair in sealed_in(path, attributes) if not key_ids_in(*pair).isdisjoint(key_ids))
 
 
@@ -318,13 +358,19 @@ def _moved(canary: Canary, key_ids: Collection[str], state: State, retired_ms: i
 
 
 def sealed_in(path: str, attributes: Attributes) -> Attributes:
-    """The attributes that are an envelope or a sealed secret. A client's metadata never is, whatever it looks like."""
+    """Return those attributes of a version that hold an encryption envelope or a sealed secret.
+
+    A client's metadata is never included, even if it looks like a sealed secret.
+    """
     is_control = path.startswith(CONTROL_START)
     return tuple(pair for pair in attributes if pair[0] == ENVELOPE or (is_control and key_ids_in(*pair)))
 
 
 async def walk_sealed(node: TieredNode) -> AsyncIterator[tuple[str, str, str]]:
-    """The path, name and value of each such attribute, of all versions in all stores. Raises what a list does."""
+    """Yield (path, attribute name, value) for every envelope and sealed secret, in all versions in all stores.
+
+    Errors from listing the stores propagate.
+    """
     for prefix in PREFIXES:
         async for store, path, head in walk_stores(node, prefix):
             async for version in versions_of(store, path, head):

@@ -24,13 +24,13 @@ from impl.services.encryption.streams import Content, Encrypting
 from impl.services.rules.bucket import Bucket
 
 WHOLE: Final = 0
-"""The number of the only segment of a body that is not uploaded in parts."""
+"""The segment number of a body that was not uploaded in parts, and so has only one segment."""
 AWS_MANAGED_KEY: Final = "alias/aws/s3"
 _KEY_ID: Final = re.compile(rf"(?:arn:(?:[a-z0-9-]{{0,64}}:){{4}})?(?:key/|alias/)?(?P<name>aws/s3|{KEY_NAME.pattern})")
 
 
 class Encryption:
-    """Makes and opens data keys, and stores and reads bodies with them."""
+    """The service that creates and unwraps per-version data keys, and encrypts and decrypts bodies with them."""
 
     def __init__(self, node: ObjectNode, keys: ClusterKeys, random: Random, vault: Vault | None = None) -> None:
         self._node = node
@@ -39,7 +39,15 @@ class Encryption:
         self._vault = vault
 
     async def new_key(self, method: Method, customer_key: bytes | None = None) -> DataKey:
-        """The data key for a new version or upload. Raises NoSuchMasterKey, KeyUnavailable."""
+        """Generate and wrap a random data key for a new version or multipart upload.
+
+        Args:
+            customer_key: The client's key, which is required for SSE-C and ignored otherwise.
+
+        Raises:
+            NoSuchMasterKey: `method` names an unknown master key.
+            KeyUnavailable: The master key or Vault cannot be used at present.
+        """
         secret = bytes.fromhex(self._random.token() + self._random.token())
         if method.mode == "customer":
             assert customer_key is not None
@@ -53,7 +61,15 @@ class Encryption:
         return DataKey(Envelope(method, wrapped), secret)
 
     async def open(self, envelope: Envelope, customer_key: bytes | None = None) -> DataKey:
-        """The data key. Raises KeyUnavailable, NoSuchMasterKey, BadSeal; for SSE-C InvalidRequest, AccessDenied."""
+        """Unwrap and return the data key in an envelope.
+
+        Raises:
+            KeyUnavailable: This node lacks the master key, or cannot reach Vault.
+            NoSuchMasterKey: The envelope names a key that does not exist.
+            BadSeal: The wrapped key was altered.
+            InvalidRequest: The object uses SSE-C, and `customer_key` is None.
+            AccessDenied: The object uses SSE-C, and `customer_key` is wrong.
+        """
         method, wrapped = envelope.method, envelope.wrapped_key
         if method.mode == "customer":
             return DataKey(envelope, _unwrapped(wrapped, customer_key))
@@ -64,21 +80,31 @@ class Encryption:
         return DataKey(envelope, await self._vault.open(key_name(method.key_id), wrapped, _purpose(method)))
 
     async def content(self, path: str, head: Head) -> Content:
-        """The bytes of a version, encrypted or not, for a caller that has no key of a client. Raises as `open` does."""
+        """Return a reader for the plaintext of a version, whether or not the version is encrypted.
+
+        The errors are those of `open`. In particular, an SSE-C version raises `InvalidRequest`, as no key is supplied.
+        """
         envelope = envelope_of(head.attributes)
         return Content(self._node, path, head, None if envelope is None else await self.open(envelope))
 
     async def store(self, store: StoreBody, body: BodySource, key: DataKey | None, segment: int = WHOLE) -> Stored:
-        """Pass a body to `store`, encrypted if there is a key. The size in the result is that of the plaintext."""
+        """Store a body by passing it to the function `store`, encrypted with `key` unless that is None.
+
+        `segment` is the part number in a multipart upload. The size in the result is the size of the plaintext.
+        """
         if key is None:
             return await store(body)
         encrypting = Encrypting(body, key, segment, int(self._random.token(), 16))
         return replace(await store(encrypting), size_bytes=encrypting.plaintext_bytes)
 
     async def attributes(self, envelope: Envelope, segments: Iterable[tuple[int, int]]) -> Attributes:
-        """The attributes of a version whose segments have these numbers and sizes. Call it just before the write.
+        """Return the attributes that store the completed envelope of a new encrypted version.
 
-        An upload may outlast a rotation of its master key, so the data key is resealed (spec: KeyRotation, Seal).
+        Call this method just before the write. It reseals the data key, because an upload may have outlasted a rotation
+        of its master key (`Seal` in KeyRotation.tla).
+
+        Args:
+            segments: The (number, plaintext bytes) of each segment of the body, in order.
         """
         wrapped = await self._keys.resealed(envelope.wrapped_key)
         return replace(envelope, wrapped_key=wrapped, layout=runs_of(segments)).attributes
@@ -86,10 +112,18 @@ class Encryption:
     async def store_in(
         self, bucket: Bucket | None, path: str, body: BodySource, inline_bytes_max: int, source: Method | None = None
     ) -> tuple[Stored, Attributes]:
-        """Store a body as the bucket's default asks, for APIs other than S3; with the attributes that its head needs.
+        """Store a body with the bucket's default encryption, if any. This is for APIs other than S3.
 
-        An encrypted body has the MD5 of its plaintext as ETag, since retries are recognised by their ETag. `source`
-        is the encryption of the data that the body was derived from; it applies unless the default is stronger.
+        The ETag of an encrypted body is the MD5 of its plaintext, because retries are recognised by their ETag.
+
+        Args:
+            bucket: The bucket of the path, or None if the path is outside any bucket.
+            inline_bytes_max: The largest body that is kept in the head instead of in parts.
+            source: The encryption of the data from which the body was derived. It is used if it is SSE-KMS, or if the
+                bucket has no default.
+
+        Returns:
+            The stored body, and the attributes that the caller must write with its head.
         """
         method = source if source is not None and source.mode == "aws:kms" else default_of(bucket) or source
         if method is None:
@@ -101,7 +135,7 @@ class Encryption:
 
 
 def default_of(bucket: Bucket | None) -> Method | None:
-    """How a bucket's new objects are encrypted unless a request says otherwise; None: not at all."""
+    """Return a bucket's default encryption for new objects, or None if they are not encrypted by default."""
     rule = None if bucket is None else bucket.documents.encryption
     if rule is None or rule.algorithm is None:
         return None
@@ -111,7 +145,13 @@ def default_of(bucket: Bucket | None) -> Method | None:
 
 
 def key_name(key_id: str) -> str:
-    """The name of a key that is given as NAME, alias/NAME, or the ARN of either. Raises NoSuchMasterKey."""
+    """Return the name of the master key that a KMS key id denotes.
+
+    The id can be NAME, alias/NAME, or the ARN of either. "" and "alias/aws/s3" denote the default key.
+
+    Raises:
+        NoSuchMasterKey: The id is malformed. Whether the key exists is not checked.
+    """
     if (found := _KEY_ID.fullmatch(key_id or DEFAULT_KEY)) is None:
         raise NoSuchMasterKey(f"{key_id[:200]!r} names no key; give NAME, alias/NAME, or an ARN that ends in key/NAME")
     return DEFAULT_KEY if found["name"] == "aws/s3" else found["name"]
@@ -137,7 +177,7 @@ def _unwrapped(wrapped: str, customer_key: bytes | None) -> bytes:
 
 
 class _Hashed:
-    """A body, and the MD5 of what has been read of it."""
+    """A `BodySource` that passes another one through, and computes the MD5 of the bytes read so far."""
 
     def __init__(self, body: BodySource) -> None:
         self.size_bytes = body.size_bytes

@@ -1,4 +1,4 @@
-"""Encrypts a body while it arrives, and decrypts one while it is sent. Memory does not grow with its size."""
+"""Streams that encrypt a body while it arrives and decrypt it while it is sent, in constant memory."""
 
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
@@ -14,7 +14,11 @@ Pieces = AsyncGenerator[bytes | memoryview, None]
 
 
 class Encrypting:
-    """One segment of ciphertext, with the interface of a request body. `plaintext_bytes` counts what it has read."""
+    """A `BodySource` that reads a plaintext body and returns it encrypted, as one segment (see frames.py).
+
+    `size_bytes` is the size of the ciphertext, or None if it is unknown. `plaintext_bytes` counts the bytes that have
+    been read from the source so far.
+    """
 
     def __init__(self, source: BodySource, key: DataKey, segment: int, first_nonce: int) -> None:
         self.size_bytes = None if source.size_bytes is None else frames.stored_bytes(source.size_bytes)
@@ -28,7 +32,7 @@ class Encrypting:
         self._has_ended = False
 
     async def read(self) -> bytes:
-        """The next frames; b"" at the end. Raises what the source does."""
+        """Return the next encrypted frames, or b"" at the end. Errors of the source propagate."""
         pending = self._pending
         while len(pending) < frames.FRAME_BYTES and not self._has_ended:
             piece = await self._source.read()
@@ -45,13 +49,14 @@ class Encrypting:
 
 
 class BodyReader(Protocol):
-    """The node, or the cache of a shared bucket."""
+    """A source of the stored bytes of objects: the node itself, or the cache of a shared bucket."""
 
-    def body(self, path: str, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]: ...
+    def body(self, path: str, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]:
+        """Yield the stored bytes [start, end) of the version that `head` describes, without decrypting them."""
 
 
 class Content(NamedTuple):
-    """The bytes of one version as clients see them. `key` is None if it is not encrypted."""
+    """A reader for the plaintext of one version of an object. `key` is None if the version is not encrypted."""
 
     node: BodyReader
     path: str
@@ -59,17 +64,23 @@ class Content(NamedTuple):
     key: DataKey | None
 
     def pieces(self, start: int, end: int) -> Pieces:
-        """The bytes [start, end). Raises what the node does, and BadSeal instead of yielding an altered byte."""
+        """Return a stream of the plaintext bytes [start, end).
+
+        The stream raises `BadSeal` instead of yielding bytes whose ciphertext was altered. Read errors propagate.
+        """
         if start == end:
             return _one(b"")
         return self._stored(start, end) if self.key is None else self._decrypted(self.key, start, end)
 
     async def read(self, start: int, end: int) -> bytes:
-        """The same in one piece, for a range that fits in memory."""
+        """Return the plaintext bytes [start, end) in one piece. The range must fit in memory."""
         return b"".join([piece async for piece in self.pieces(start, end)])
 
     async def for_response(self, start: int, end: int) -> bytes | AsyncIterator[bytes | memoryview]:
-        """The same as the body of a response. The first piece is read now, so that an early error gets its status."""
+        """Return the plaintext [start, end) as a response body: bytes if it is stored inline, otherwise a stream.
+
+        The first piece of a stream is read at once, so that an early error can still determine the HTTP status.
+        """
         if self.head.body is not None:
             return await self.read(start, end)
         return await begun(self.pieces(start, end))
@@ -98,7 +109,7 @@ class Content(NamedTuple):
 
 
 async def begun(pieces: Pieces) -> Pieces:
-    """The same pieces, of which the first is read now."""
+    """Read the first piece of a stream now, so that early errors are raised, and return the whole stream."""
     return _after(await anext(pieces), pieces)
 
 

@@ -1,6 +1,7 @@
-"""Collects the records of requests to buckets that ask for it, and writes them as objects.
+"""S3 server access logging: buffering the records of requests, and writing them as objects.
 
-As in S3, this is best effort: records wait in memory, so a node that is killed loses some. None is written twice.
+As in S3, delivery is best effort. Records wait in memory, so a node that is killed loses some. No record is written
+twice.
 """
 
 import asyncio
@@ -31,15 +32,18 @@ from impl.services.rules.bucket import Bucket
 from impl.services.rules.elements import DAY_MS
 
 BUFFER_BYTES_MAX: Final = 32 * 1024 * 1024
-"""An account's records are dropped once it holds more of this than is still free."""
+"""The size of the buffer for unwritten records, which all accounts share.
+
+An account's new records are dropped once the account occupies more of the buffer than is still free.
+"""
 FLUSH_BYTES: Final = 4 * 1024 * 1024
-"""This many new records are written without waiting."""
+"""The total size of new records that triggers a flush before the regular interval has passed."""
 
 log = structlog.get_logger(__name__)
 
 
 class _Stream(NamedTuple):
-    """What the records of one log share."""
+    """The key that groups records into one log object: their source bucket, their target and their day."""
 
     owner: str
     bucket: str
@@ -49,7 +53,10 @@ class _Stream(NamedTuple):
 
 
 class AccessLogs(Job):
-    """The access logs of one node. `records` counts those written and those dropped."""
+    """The job that buffers one node's S3 access log records, and writes them to their target buckets.
+
+    `records` counts the records by outcome, "written" or "dropped".
+    """
 
     def __init__(self, buckets: Buckets) -> None:
         self._buckets = buckets
@@ -64,7 +71,7 @@ class AccessLogs(Job):
         self.tasks = (BackgroundTask("access logs", self.flush, self._wait, waits_first=True),)
 
     async def close(self) -> None:
-        """Stop, and write the last logs if that can be done soon."""
+        """Stop the job, and try for at most `CLOSE_S` to write the remaining records."""
         await super().close()
         with suppress(TimeoutError):
             async with asyncio.timeout(CLOSE_S):
@@ -80,7 +87,10 @@ class AccessLogs(Job):
                 await self._is_full.wait()
 
     def add(self, bucket: Bucket, line: bytes) -> None:
-        """Record a request if its bucket asks for that."""
+        """Buffer the log line of a request, if logging is enabled for its bucket.
+
+        The line must end with a newline. It is dropped if the bucket's owner has used up its share of the buffer.
+        """
         if (to := bucket.documents.logging) is None:
             return
         if self._held_by_owner[bucket.owner] > BUFFER_BYTES_MAX - self._held_bytes:
@@ -96,7 +106,11 @@ class AccessLogs(Job):
             self._is_full.set()
 
     async def flush(self) -> None:
-        """Write all records. A log that cannot be written now keeps its key for the next try."""
+        """Write all buffered records to their target buckets, as log objects.
+
+        After a server error (5xx), a log object is retried under the same key by the next flush. After any other error,
+        its records are dropped.
+        """
         self._close_all()
         for path, (stream, body) in list(self._closed.items()):
             outcome = "written"
@@ -131,9 +145,10 @@ class AccessLogs(Job):
         await self._buckets.create_object(bucket, origin, path, body, "text/plain", etag=etag)
 
     def _authorize(self, bucket: Bucket, key: str, stream: _Stream) -> None:
-        """Raises AccessDenied if the bucket's policy denies the delivery, or grants the service only other ones.
+        """Raise `AccessDenied` if the target bucket's policy forbids the log service to write this key.
 
-        A policy need not mention the service: PutBucketLogging has checked that its caller may write there.
+        A policy forbids the write by denying it, or by naming the service without allowing this write. A policy need
+        not mention the service, because PutBucketLogging has checked that its caller may write to the bucket.
         """
         service = Identity("", LOG_SERVICE, issued=of_service(LOG_SERVICE, resource_of(stream.bucket), stream.owner))
         parameters = {"s3:if-none-match": "*", "s3:x-amz-acl": "bucket-owner-full-control"}

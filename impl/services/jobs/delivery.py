@@ -1,4 +1,7 @@
-"""What jobs send to the operator's targets, and the client that sends it, which the simulator replaces."""
+"""The messages that jobs send to notification and replication targets, and the interface that sends them.
+
+The simulator supplies its own implementation of `DeliveryClient`.
+"""
 
 from collections.abc import AsyncGenerator, Callable, Mapping
 from datetime import UTC, datetime
@@ -14,14 +17,14 @@ from impl.services.outbox import Delivery, OutboxEntry
 
 
 class Body(NamedTuple):
-    """Bytes that can be read several times."""
+    """A request body that can be read repeatedly: each call of `pieces` starts a new stream of all its bytes."""
 
     size_bytes: int
     pieces: Callable[[], AsyncGenerator[bytes | memoryview, None]]
 
     @classmethod
     def of(cls, whole: bytes) -> "Body":
-        """A body that is in memory."""
+        """Return a `Body` for bytes that are already in memory."""
 
         async def pieces() -> AsyncGenerator[bytes | memoryview, None]:
             yield whole
@@ -38,22 +41,29 @@ class Reply(NamedTuple):
 
 
 class DeliveryClient(Protocol):
-    """Both methods take a bounded time. After TargetUnavailable, what was sent may have arrived, or still may."""
+    """The interface that sends notifications and replication requests to the operator's targets.
+
+    Each method must finish in a bounded time, and raises `TargetUnavailable` if it fails. After that error, the caller
+    must assume that the message may have arrived, or may still arrive.
+    """
 
     async def notify(self, target: TargetSettings, message: bytes) -> None:
-        """Return once a webhook has accepted one line of JSON, or a file has it durably."""
+        """Send one line of JSON to a target, and return once its webhook has accepted it or its file is synced."""
 
     async def request(
         self, target: TargetSettings, method: str, url: str, headers: Mapping[str, str], body: Body
     ) -> Reply:
-        """Send a signed request to an S3 store. `url` is the path and the query, percent-encoded."""
+        """Sign and send a request to a target S3 store, and return the response, whatever its status.
+
+        `url` consists only of the path and the query, percent-encoded.
+        """
 
 
 def message(path: str, entry: OutboxEntry, delivery: Delivery, region: str) -> bytes:
-    """The JSON for a confirmed change ("Event message structure", Amazon S3 User Guide).
+    """Return the JSON of the S3 event notification for a confirmed change.
 
-    Its sequencer orders the events of a key. The time comes first in it, because generations repeat after a restore or
-    a rebuild.
+    The format is that of "Event message structure" in the Amazon S3 User Guide. The field `sequencer` orders the events
+    of one key. It begins with the time, because generations can repeat after a restore or a rebuild.
     """
     assert entry.applied is not None
     applied, origin = entry.applied, entry.origin

@@ -1,4 +1,4 @@
-"""Reaches real targets: webhooks and S3 stores by HTTP, and files. See `impl/services/jobs/delivery.py`."""
+"""The production `DeliveryClient` (see delivery.py), which reaches webhooks, S3 stores and local files."""
 
 import asyncio
 import hashlib
@@ -21,21 +21,29 @@ if TYPE_CHECKING:
 CONNECT_S: Final = 5.0
 RESPONSE_S: Final = 30.0
 BYTES_PER_S_MIN: Final = 64 * 1024
-"""A request has RESPONSE_S, and the time that its body takes at this rate."""
+"""The lowest tolerated upload rate. A request's timeout is `RESPONSE_S` plus the time for its body at this rate."""
 SMALL_BYTES: Final = 64 * 1024
-"""A larger body is sent only once the store has accepted the headers."""
+"""The largest body that is sent without waiting for the target's "100 Continue"."""
 REPLY_BYTES_MAX: Final = 1024 * 1024
 REQUESTS_MAX: Final = 256
 
 
 class RealDeliveryClient:
-    """Follows no redirects: only the operator chooses addresses. Libraries are loaded when a target is first used."""
+    """The `DeliveryClient` that sends real HTTP requests and appends to real files.
+
+    Redirects are not followed, because only the operator may choose addresses. The HTTP and signing libraries are
+    imported when a target is first used.
+    """
 
     def __init__(self) -> None:
         self._appending = asyncio.Lock()
 
     async def notify(self, target: TargetSettings, message: bytes) -> None:
-        """See `DeliveryClient`."""
+        """Post one line of JSON to a webhook, or append it durably to a file.
+
+        Raises:
+            TargetUnavailable: The webhook does not respond with a 2xx status, or the file cannot be written.
+        """
         if target.kind == "file" and target.path is not None:
             async with self._appending:
                 return await asyncio.to_thread(_append, target.path, message)
@@ -48,7 +56,14 @@ class RealDeliveryClient:
     async def request(
         self, target: TargetSettings, method: str, url: str, headers: Mapping[str, str], body: Body
     ) -> Reply:
-        """See `DeliveryClient`. The body is read twice, so that the signature covers it and the store checks it."""
+        """Sign and send a request to a target S3 store, and return the response, whatever its status.
+
+        `url` consists only of the path and the query, percent-encoded. The body is read twice, so that the signature
+        covers its SHA-256 and the store can verify it.
+
+        Raises:
+            TargetUnavailable: The store does not respond.
+        """
         digest = hashlib.sha256()
         async with aclosing(body.pieces()) as pieces:
             async for piece in pieces:
@@ -92,7 +107,10 @@ class RealDeliveryClient:
 
 
 def _signed(target: TargetSettings, method: str, url: str, headers: Mapping[str, str], sha256: str) -> dict[str, str]:
-    """The headers with a signature. Their values have a character for each byte, while botocore signs UTF-8."""
+    """Return the headers with a Signature Version 4 added, for a body with the given SHA-256.
+
+    Header values are passed and returned with one character for each byte (Latin-1), whereas botocore signs UTF-8.
+    """
     from botocore.auth import S3SigV4Auth
     from botocore.awsrequest import AWSRequest
     from botocore.credentials import Credentials
@@ -116,7 +134,11 @@ def _tls(ca_file: Path | None) -> ssl.SSLContext:
 
 
 def _append(file: Path, line: bytes) -> None:
-    """The file is opened each time, so that it can be rotated. A line that a crash cut short damages no other."""
+    """Append a line to a file and sync it, or raise `TargetUnavailable`.
+
+    The file is opened for each line, so that it can be rotated. If a crash has left an incomplete line, that line is
+    terminated first, so that it does not damage the new one.
+    """
     try:
         with file.open("a+b") as opened:
             size_bytes = opened.tell()

@@ -1,7 +1,7 @@
-"""Drains outboxes: each target gets the changes of a key at least once, and in order. Spec: Outbox.tla.
+"""The job that drains outboxes: each target gets a key's changes at least once, and in order. Spec: Outbox.tla.
 
-An outbox is assigned to the first live node of its slot. If two nodes both take it, a change is only delivered twice.
-Each target has a task of its own, so that one which hangs delays no other.
+An outbox is assigned to the first live node of its slot. If two nodes both take an outbox, the only effect is that a
+change is delivered twice. Each target has its own task, so that a target that hangs delays no other.
 """
 
 import asyncio
@@ -25,7 +25,7 @@ from impl.services.registers import is_ours
 from impl.services.stores import require_not_hidden
 
 WAIT_FACTOR: Final = 10
-"""A node waits this many times as long as it took to list the outboxes, up to WAIT_S_MAX."""
+"""The ratio of the pause between scans of the outboxes to the duration of the last scan, up to `WAIT_S_MAX`."""
 WAIT_S_MAX: Final = 30.0
 UNKNOWN: Final = "unknown targets"
 
@@ -33,7 +33,7 @@ log = structlog.get_logger(__name__)
 
 
 class _Lane:
-    """One task's next pass: paths, by target and bucket."""
+    """The work queue of one delivery task: the paths for its next pass, by (target name, bucket name)."""
 
     def __init__(self) -> None:
         self.paths: dict[tuple[str, str], list[str]] = {}
@@ -46,7 +46,7 @@ class _Lane:
 
 
 class Dispatcher(Job):
-    """Delivers the outboxes assigned to one node."""
+    """The job that delivers the pending notifications and replicas of the objects that are assigned to this node."""
 
     def __init__(self, buckets: Buckets, delivery_client: DeliveryClient, remote_of: RemoteOf) -> None:
         self._buckets = buckets
@@ -64,14 +64,14 @@ class Dispatcher(Job):
         self.tasks = tuple(self._tasks())
 
     def _tasks(self) -> Iterator[BackgroundTask]:
-        """Its tasks; none without targets."""
+        """Yield the scanning task and a delivery task for each lane, or nothing if no targets are configured."""
         if self._targets:
             yield BackgroundTask("outboxes", self._scan, self._wait, waits_first=True)
             for name, lane in self._lanes.items():
                 yield BackgroundTask(f"delivery to {name}", partial(self._pass, lane), lane.wait, waits_first=True)
 
     def collect(self) -> Iterator[Metric]:
-        """Its metrics, for Prometheus."""
+        """Yield the metrics of deliveries, the backlog and the replicated bytes, for each target."""
         now_ms = self._clock.now_ms()
         backlog = (dict.fromkeys(self._targets, Waiting(0, now_ms)) | self._backlog).items()
         yield metrics.DELIVERIES.by(self._outcomes)
@@ -84,7 +84,7 @@ class Dispatcher(Job):
         await self._clock.sleep(max(self._writers.settings.deliver_every_s, earned_s))
 
     async def _scan(self) -> None:
-        """Measure the cluster's backlog, and hand this node's share to the lanes."""
+        """Measure the cluster's backlog, and queue the paths that are assigned to this node for delivery."""
         began_s = self._clock.monotonic_s()
         by_bucket: Counter[str] = Counter()
         backlog: dict[str, Waiting] = {}
@@ -141,7 +141,11 @@ class Dispatcher(Job):
             self._outcomes[target, outcome] += 1
 
     async def _deliver(self, path: str, entry: OutboxEntry, delivery: Delivery) -> str:
-        """Returns the outcome for the metrics. Raises AmberioError if it must be tried again."""
+        """Deliver one change to one target, and return "delivered", "refused" or "dropped".
+
+        Raises:
+            AmberioError: The delivery failed and must be retried.
+        """
         target, destination = self._targets.get(delivery.target), delivery.destination
         if not await self._is_wanted(path, entry, delivery):
             if destination is not None:
@@ -155,7 +159,11 @@ class Dispatcher(Job):
         return "delivered"
 
     async def _is_wanted(self, path: str, entry: OutboxEntry, delivery: Delivery) -> bool:
-        """An owner gives up a backlog by removing its rules. The last events of a deleted bucket are still sent."""
+        """Return whether a pending delivery should still be made.
+
+        An owner can discard a backlog by removing the bucket's rules. The last events of a deleted bucket are still
+        sent.
+        """
         name = path.partition("/")[0]
         if (bucket := await self._buckets.find(name)) is None:
             await require_not_hidden(self._node, name)

@@ -1,8 +1,9 @@
-"""Executes lifecycle rules. Spec: Select and Expire of Retention.tla.
+"""The job that executes lifecycle rules. Spec: `Select` and `Expire` in Retention.tla.
 
-A bucket is assigned to the first live node of its register's slot, which lists it page by page. A list only suggests
-keys: before each step, rules and head are read and checked again, and the step is conditional on the generation that
-was checked. So it does no harm if two nodes work on one bucket, or if a page is done twice.
+A bucket is assigned to the first live node of its register's slot, and that node lists it page by page. The listing
+only suggests keys. Before each step, the rules and the head are read and checked again, and the step is conditional on
+the generation that was checked. It is therefore harmless if two nodes work on one bucket, or if a page is processed
+twice.
 """
 
 import asyncio
@@ -36,9 +37,9 @@ from impl.services.rules.lifecycle import STORAGE_CLASS, Place, Schedule, Step
 from impl.services.rules.replication import STATUS
 
 WORK_MAX: Final = 2000
-"""After evaluating this many rules, which takes milliseconds, other tasks get their turn."""
+"""The number of rule evaluations, a few milliseconds of work, after which the job yields to other tasks."""
 BATCHES_MAX: Final = 1000
-"""For one key in one pass."""
+"""The maximum number of batches of lifecycle steps for one key in one pass."""
 FIRST_PASS_S: Final = 300.0
 """The longest wait for the first lifecycle pass, so that a node that often restarts still makes one."""
 CURSORS: Final = SYSTEM_START + "l/"
@@ -48,14 +49,20 @@ log = structlog.get_logger(__name__)
 
 
 def can_transition(node: TieredNode, bucket: Bucket) -> bool:
-    """May the bodies of a bucket be at an exclusive origin alone?"""
+    """Return whether lifecycle transitions are possible in a bucket.
+
+    A transition requires an exclusive origin that may hold the only copy of a body.
+    """
     if (origin := bucket.origin) is not None:
         return not (origin.is_shared or origin.is_detaching)
     return node.cold_tier is not None and node.cold_tier.evicts
 
 
 class Lifecycle(Job):
-    """The lifecycle worker of one node. `taken` counts its steps by action, `errors` those that must be repeated."""
+    """The job that applies S3 lifecycle rules to the buckets that are assigned to this node.
+
+    `taken` counts the executed steps by action. `errors` counts the failures that are left for the next pass.
+    """
 
     def __init__(self, buckets: Buckets) -> None:
         self._buckets = buckets
@@ -71,7 +78,13 @@ class Lifecycle(Job):
         yield metrics.LIFECYCLE_ERRORS.of(self.errors)
 
     async def run_pass(self) -> None:
-        """Make one pass over the buckets that are assigned to this node. Raises NoQuorum."""
+        """Execute the lifecycle steps that are due in the buckets assigned to this node.
+
+        A failure in one bucket or key is logged, and retried in the next pass.
+
+        Raises:
+            NoQuorum: The buckets cannot be listed.
+        """
         if self._node.cold_tier is not None:
             self._node.cold_tier.evict_transitioned()
         async for path, _ in walk(self._node, START):
@@ -82,18 +95,21 @@ class Lifecycle(Job):
                 self._failed(path, error)
 
     def schedule(self, bucket: Bucket) -> Schedule:
-        """The meaning of a bucket's rules."""
+        """Return the `Schedule` that computes when a bucket's lifecycle rules are due."""
         return Schedule(bucket.documents.lifecycle.rule if bucket.documents.lifecycle else (), self._day_ms)
 
     async def page(self, bucket: Bucket, after: str | None) -> Listing:
-        """The next paths that the rules may apply to."""
+        """Return the next page, after the path `after`, of the paths to which the bucket's rules may apply."""
         prefix = commonprefix([rule.conditions.prefix or "" for rule in self.schedule(bucket).rules])  # noqa: RUF071
         return await self._node.list(
             f"{bucket.name}/{prefix}", self._node.advanced.job_page_rows, after, False, with_older=True
         )
 
     async def due(self, bucket: Bucket, path: str, head: Head, now_ms: int) -> AsyncGenerator[tuple[Step, str], None]:
-        """The steps that are due for a path, newest version first, each with what blocks it; "" if nothing does."""
+        """Yield (step, obstacle) for each lifecycle step that is due for a path, newest version first.
+
+        The obstacle is "" if the step may be executed. Otherwise it is "object lock", "not replicated" or "no origin".
+        """
         schedule, newer, superseded_ms = self.schedule(bucket), 0, 0
         async with aclosing(versions_of(self._node, path, head)) as versions:
             following = await anext(versions, None)
@@ -106,7 +122,7 @@ class Lifecycle(Job):
                 newer, superseded_ms = newer + 1, version.updated_at_ms
 
     async def overdue_uploads(self, bucket: Bucket, now_ms: int) -> AsyncIterator[tuple[str, str, Step]]:
-        """The uploads to abort, each as its register's path, its key and the step."""
+        """Yield (path of the upload's register, object key, step) for each upload that is due to be aborted."""
         async for path, upload in walk(self._node, start_of(bucket)):
             key = bytes.fromhex(path.split("/")[-2]).decode()
             step = self.schedule(bucket).abort(key, upload.updated_at_ms)
@@ -116,7 +132,10 @@ class Lifecycle(Job):
 
     @property
     def now_ms(self) -> int:
-        """The time that counts: one clock that is ahead must not empty a bucket."""
+        """The time by which rules become due: the latest time that a majority of the nodes' clocks have reached.
+
+        The local clock is not used, because a single clock that runs ahead must not empty a bucket.
+        """
         return self._node.quorum_time().earliest_ms
 
     async def _wait(self) -> None:
@@ -161,7 +180,10 @@ class Lifecycle(Job):
                 self._failed(path, error)
 
     async def _take_steps(self, path: str) -> None:
-        """A step can make another one due, as an expiration does for the version that it hides."""
+        """Execute batches of lifecycle steps for a path until none is due.
+
+        One step can make another due. For example, an expiration makes the current version noncurrent.
+        """
         for _ in range(BATCHES_MAX):
             head = await self._node.head(path)
             bucket = await self._buckets.require(path.partition("/")[0])  # after the head: never an earlier bucket
@@ -169,7 +191,10 @@ class Lifecycle(Job):
                 return
 
     async def _take_oldest(self, planned: Bucket, path: str, checked: Head) -> bool:
-        """Take a batch of steps, oldest version first. False if there are none, or the path or the rules change."""
+        """Execute one batch of due steps, oldest version first.
+
+        The result is False if no step was due, or if the path or the rules changed in the meantime.
+        """
         steps = deque[Step](maxlen=self._node.advanced.list_page_paths)
         async for step, obstacle in self.due(planned, path, checked, self.now_ms):
             if not obstacle:
@@ -205,7 +230,10 @@ class Lifecycle(Job):
         return "no origin" if step.action == "transition" and not can_transition(self._node, bucket) else ""
 
     async def _pace(self, schedule: Schedule, attributes: Attributes) -> None:
-        """Count the work for one version or upload. Decoding 32 bytes of tags costs about as much as a rule."""
+        """Count the work for one version or upload, and yield to other tasks when it reaches `WORK_MAX`.
+
+        Decoding 32 bytes of tags costs about as much as evaluating one rule.
+        """
         self._work += (
             sum(1 + len(rule.transition) + len(rule.noncurrent_version_transition) for rule in schedule.rules)
             + metadata_bytes(attributes) // 32

@@ -1,4 +1,4 @@
-"""Replays one change of an outbox in the destination bucket, and records the result in the version."""
+"""Bucket replication: repeating a change in the destination bucket, and recording the result in the source version."""
 
 from collections import Counter
 from collections.abc import Callable
@@ -21,17 +21,21 @@ from impl.services.rules.notification import EventName
 from impl.services.rules.replication import STATUS, Destination, Stamp, identity_of
 
 _COPY: Final = STATE_START + "replica"
-"""The attribute that says where a version's copy is: `TARGET/BUCKET VERSION`."""
+"""The name of the attribute that locates a version's replica, in the form `TARGET/BUCKET VERSION`."""
 
 log = structlog.get_logger(__name__)
 
 
 class ReplicaRefused(AmberioError):
-    """The store will never take this change."""
+    """The replication destination has refused this change permanently."""
 
 
 class ReplicaOutdated(AmberioError):
-    """The store has reached this change's position, with `latest`. `copy` is its id for this very version, if any."""
+    """The replication destination already has this change, or one with an equal or later position.
+
+    `latest` is the stamp of the newest change that the destination has from this source. `copy` is the destination's
+    version id for this very version, or None if it has no such version.
+    """
 
     def __init__(self, text: str, latest: Stamp, copy: str | None) -> None:
         super().__init__(text)
@@ -40,24 +44,37 @@ class ReplicaOutdated(AmberioError):
 
 
 class RemoteObject(Protocol):
-    """The object in the destination, for one change. All methods raise Refused, Outdated, TargetUnavailable."""
+    """An object in a replication destination, to which one change is to be applied.
+
+    Every method must raise `ReplicaRefused` if the destination refuses the change permanently, `ReplicaOutdated` if it
+    already has this change or a later one, and `TargetUnavailable` if the change should be retried.
+    """
 
     async def put(self, content: Content, lock: ObjectLock) -> str:
-        """Write a version, and return its id there."""
+        """Write a new version with this content and lock, and return its version id in the destination."""
 
     async def add_delete_marker(self, marker: Head) -> None:
-        """Hide its current version, as this delete marker does."""
+        """Add a delete marker in the destination, as the replica of the source's `marker`."""
 
     async def amend(self, copy: str, event: EventName, version: Head, lock: ObjectLock) -> None:
-        """Give the version with the id `copy` what the event has changed: tags, retention or legal hold."""
+        """Update the tags, retention or legal hold of a replica, whichever `event` has changed at the source.
+
+        `copy` is the replica's version id in the destination. `version` and `lock` supply the new values.
+        """
 
 
 RemoteOf = Callable[[TargetSettings, Destination, str, Stamp], RemoteObject]
-"""The object with a key. Raises Refused if the destination can have none."""
+"""A factory that returns the `RemoteObject` for a target, a destination bucket, a key and the change's stamp.
+
+It raises `ReplicaRefused` if the destination cannot have an object with that key.
+"""
 
 
 class Replicator:
-    """Replicates changes. `sent_bytes` counts the bodies that have arrived, by target."""
+    """The sender that repeats changes of objects in their replication destinations.
+
+    `sent_bytes` counts the body bytes that were replicated successfully, by target name.
+    """
 
     def __init__(self, node: ObjectNode, outboxes: Outboxes, encryption: Encryption, remote_of: RemoteOf) -> None:
         self._node = node
@@ -67,9 +84,14 @@ class Replicator:
         self.sent_bytes: Counter[tuple[str]] = Counter()
 
     async def replicate(self, target: TargetSettings, destination: Destination, path: str, entry: OutboxEntry) -> bool:
-        """False if the destination refuses the change permanently. Raises AmberioError if it must be tried again.
+        """Apply one change to the destination bucket, and update the source version's replication status.
 
-        A version that was deleted meanwhile is skipped.
+        Returns:
+            False if the destination refuses the change permanently. True if the change was applied or is no longer
+            needed, for example because its version has been deleted.
+
+        Raises:
+            AmberioError: The attempt failed and must be retried.
         """
         version = await self._version(path, entry)
         if version is None or version.current is None:
@@ -92,7 +114,13 @@ class Replicator:
         return True
 
     async def record(self, path: str, entry: OutboxEntry, status: str, copy: str = "") -> None:
-        """Set the status of the entry's version, and where its copy is. Raises what the node does, and Overloaded."""
+        """Store a replication status, such as "COMPLETED" or "FAILED", in the version that an entry concerns.
+
+        Errors of the node propagate, and `Overloaded` is raised after too many conflicts.
+
+        Args:
+            copy: The replica's location as `TARGET/BUCKET VERSION`, or "" to leave the stored location unchanged.
+        """
 
         async def edit(attributes: Attributes) -> Attributes:
             return with_attribute(with_attribute(attributes, _COPY, copy) if copy else attributes, STATUS, status)
@@ -101,11 +129,14 @@ class Replicator:
             await amend_version(self._node, path, entry.applied.version, edit)
 
     async def _must_follow(self, latest: Stamp, path: str, entry: OutboxEntry) -> bool:
-        """Must a change be sent again, to follow the `latest` one that the destination has reported?
+        """Return whether a change that was rejected as outdated must be sent again, positioned after `latest`.
 
-        A change is sent only when all earlier ones have left the outbox. So if this one is still there, `latest` is not
-        its successor, but from a history that the source has lost. The exception is an entry that was abandoned and
-        added again: raises Refused if its version would replace a newer one.
+        A change is sent only after all earlier changes have left the outbox. If this change is still in the outbox, the
+        destination's `latest` therefore cannot be its successor, and comes from a history that the source has lost. The
+        exception is an entry that was abandoned and then added again.
+
+        Raises:
+            ReplicaRefused: The change would replace a newer version in the destination.
         """
         entries = await self._outboxes.update(path)
         if not any(each.destination for other in entries if other.id == entry.id for each in other.deliveries):
@@ -144,7 +175,7 @@ class Replicator:
         return await version_of(self._node, path, entry.applied.version) if entry.applied else None
 
     def _lock(self, version: Head) -> ObjectLock:
-        """Without a retention that has ended, which no store would accept."""
+        """Return the object lock for a version's replica. An expired retention is omitted, as no store accepts it."""
         lock = lock_of(version.attributes)
         return lock if lock.until_ms > self._node.quorum_time().earliest_ms else ObjectLock(hold=lock.hold)
 

@@ -1,8 +1,8 @@
 """The metrics of multipart uploads.
 
-An upload may begin at one node and end at another, or outlive a process, so requests cannot count the active ones. Each
-node counts those of its own registers that are assigned to it. That needs no message, but misses what it has yet to
-heal.
+Active uploads cannot be counted from requests, because an upload may begin at one node and end at another, or outlive a
+process. Instead, each node counts the uploads in its local replica that are assigned to it. This needs no messages, but
+misses uploads that the node has yet to receive by healing.
 """
 
 from collections.abc import Iterator
@@ -21,11 +21,11 @@ from impl.services.registers import is_ours
 
 COUNT_EVERY_S: Final = 5.0
 WAIT_FACTOR: Final = 100
-"""A node waits at least this many times as long as the last count took."""
+"""The minimum ratio of the pause between counts to the duration of the last count."""
 
 
 class UploadMeter:
-    """The parts and the completed uploads that one node has served."""
+    """The histograms of the part sizes and the durations of completed multipart uploads that one node has served."""
 
     def __init__(self) -> None:
         self.part_sizes = metrics.UPLOAD_PART_BYTES.series()
@@ -33,7 +33,7 @@ class UploadMeter:
 
 
 class UploadMetrics(Job):
-    """Counts the active uploads in the background."""
+    """The job that periodically counts active multipart uploads, and exports all metrics of uploads."""
 
     def __init__(self, node: ObjectNode, replica: ReplicaOperations, meter: UploadMeter, clock: Clock) -> None:
         self.tasks = (BackgroundTask("counting uploads", self._run_pass, self._wait, waits_first=True),)
@@ -46,7 +46,7 @@ class UploadMetrics(Job):
         self._took_s = 0.0
 
     def collect(self) -> Iterator[Metric]:
-        """The metrics, for Prometheus."""
+        """Yield the number of active uploads, the age of the oldest, and the histograms of sizes and durations."""
         yield metrics.UPLOADS_ACTIVE.of(self._active)
         yield metrics.UPLOADS_OLDEST_SECONDS.of(self._oldest_s)
         yield metrics.UPLOAD_PART_BYTES.by({(): self._meter.part_sizes})

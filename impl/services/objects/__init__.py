@@ -1,1 +1,1 @@
-"""What writing an object involves in every API: versions, quotas, bucket rules, multipart uploads."""
+"""The parts of writing an object that all APIs share: versions, quotas, bucket rules and multipart uploads."""

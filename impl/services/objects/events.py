@@ -1,4 +1,4 @@
-"""Which event a change is, and which targets must get it by the rules of its bucket. Pure."""
+"""Pure functions that map a change to its S3 event, and to the targets that the bucket's rules select for it."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -13,7 +13,7 @@ from impl.services.rules.notification import EventName
 from impl.services.rules.replication import STATUS, ReplicationConfiguration, ReplicationRule
 
 LIFECYCLE: Final = Origin("lifecycle", account="s3.amazonaws.com")
-"""The origin of what lifecycle rules do, with the principal that S3's events name for it."""
+"""The requester to which the changes of lifecycle rules are attributed, with the principal that S3's events use."""
 
 _EVENTS: Final[dict[tuple[Operation, str], EventName]] = {
     ("put", ""): "ObjectCreated:Put",
@@ -32,16 +32,16 @@ _EVENTS: Final[dict[tuple[Operation, str], EventName]] = {
     ("amend", "s3_put_object_legal_hold"): "ObjectLegalHold:Put",
     ("amend", "s3_restore_object"): "ObjectRestore:Completed",
 }
-"""By what is done to the register, and by which operation; "" stands for any other."""
+"""The S3 event for each pair of a register operation and an API operation. "" matches any other API operation."""
 
 
 def event_of(operation: Operation, origin: Origin) -> EventName | None:
-    """The event of a change; None if S3 has none for it."""
+    """Return the S3 event for a register operation and the request behind it, or None if S3 has no such event."""
     return _EVENTS.get((operation, origin.operation)) or _EVENTS.get((operation, ""))
 
 
 def deliveries(documents: Documents, event: EventName, subject: Subject) -> Iterator[Delivery]:
-    """The deliveries for an event of a version."""
+    """Yield the notifications and the replication that a bucket's rules require for an event of a version."""
     for subscription in documents.notification.subscriptions if documents.notification else ():
         if subscription.selects(event, subject.key):
             yield Delivery(subscription.target, subscription.id)
@@ -50,7 +50,7 @@ def deliveries(documents: Documents, event: EventName, subject: Subject) -> Iter
 
 
 def is_still_wanted(documents: Documents, delivery: Delivery) -> bool:
-    """Does the bucket still name the place that a delivery goes to?"""
+    """Return whether a bucket's current rules still name the target, and any destination bucket, of a delivery."""
     notification, replication = documents.notification, documents.replication
     if delivery.destination is None:
         return notification is not None and any(each.target == delivery.target for each in notification.subscriptions)
@@ -60,7 +60,10 @@ def is_still_wanted(documents: Documents, delivery: Delivery) -> bool:
 
 
 def _replicating(configuration: ReplicationConfiguration, event: EventName, subject: Subject) -> ReplicationRule | None:
-    """As in S3, neither the removal of a version is replicated, nor a replica. So there are no loops."""
+    """Return the rule under which an event is replicated, or None if the event is not replicated.
+
+    As in S3, the permanent deletion of a version is not replicated. Neither is a replica, which prevents loops.
+    """
     rule, status = configuration.rule_for(subject), attribute(subject.attributes, STATUS)
     if rule is None or status == "REPLICA":
         return None

@@ -1,9 +1,11 @@
-"""The usage of buckets, and their quotas. Buckets without a quota pay nothing for this.
+"""Measurement of the usage of buckets, and enforcement of their quotas. Spec: Quota.tla.
 
-There is no counter that all writes would have to agree on. A node measures a bucket by listing it, and adds the writes
-that it has admitted since. So writes through one node never exceed a quota, and those through several may, by what the
-others admit between two measurements. A node that has not measured a large bucket yet counts only its own writes.
-Spec: Quota.tla.
+There is no shared counter on which all writes would have to agree. A node measures a bucket by listing it, and adds the
+writes that it has admitted since. Writes through a single node therefore never exceed a quota. Writes through several
+nodes may exceed it by the amount that the other nodes admit between two measurements. A node that has not yet measured
+a large bucket counts only its own writes.
+
+Writes to a bucket without a quota incur none of this work.
 """
 
 import asyncio
@@ -25,22 +27,22 @@ from impl.services.registers import walk
 from impl.services.rules.bucket import Bucket, Quota
 
 FRESH_S: Final = 5.0
-"""A measurement is used for this long, or for WAIT_FACTOR times as long as it took."""
+"""The time for which a measurement is reused. For a large bucket, it is at least `WAIT_FACTOR` times its duration."""
 WAIT_FACTOR: Final = 20
 WAIT_S: Final = 3.0
-"""How long a write waits for a measurement."""
+"""The longest time for which a write waits for a measurement of its bucket."""
 PAGE: Final = 250
 LEDGERS_MAX: Final = 10_000
 
 Repeats = Callable[[Applied], bool]
-"""Is a request the retry of this earlier write to its path? Then it adds nothing."""
+"""A predicate that returns whether the request is a retry of the given earlier write, and so needs no more quota."""
 
 
 class Usage(msgspec.Struct):
-    """What a bucket held at `measured_ms`, before replication.
+    """The amount of data that a bucket held at `measured_ms`, not counting the copies on several nodes.
 
-    `versions` includes the current `objects`, but no delete markers. `size_bytes` is of all versions, and includes the
-    `upload_bytes` of unfinished uploads.
+    `objects` counts the current objects. `versions` counts all versions, including current ones but excluding delete
+    markers. `size_bytes` is the size of all versions plus `upload_bytes`, the size of unfinished multipart uploads.
     """
 
     measured_ms: int = 0
@@ -62,11 +64,15 @@ class _Amount(msgspec.Struct, frozen=True):
 
 
 class _Ledger:
-    """One bucket on this node. `admitted` has the writes that `usage` may lack; `running`, those not over yet."""
+    """This node's accounting of one bucket's usage.
+
+    `usage` is the last measurement, and `admitted` is the sum of the writes that it may not include. `running` holds
+    the reservations of unfinished requests, by task.
+    """
 
     def __init__(self, quota: Quota | None) -> None:
         self.quota = quota
-        """The quota under which it has counted every write."""
+        """The quota that has applied to every write that this ledger has counted. A new quota needs a new ledger."""
         self.usage = Usage()
         self.admitted = _Amount()
         self.running: dict[asyncio.Task[Any], _Amount] = {}
@@ -75,7 +81,10 @@ class _Ledger:
         self.took_s = 0.0
 
     def excess(self, quota: Quota, more: _Amount) -> str | None:
-        """The limit that a write would exceed. One that adds nothing exceeds none."""
+        """Return a description of the limit that adding `more` would exceed, or None if it fits.
+
+        A write that adds nothing always fits, even if the bucket is over its quota.
+        """
         total = _Amount(self.usage.size_bytes, self.usage.versions) + self.admitted + more
         if more.size_bytes and quota.bytes_max is not None and total.size_bytes > quota.bytes_max:
             return f"{total.size_bytes:,} bytes, and its quota is {quota.bytes_max:,}"
@@ -84,12 +93,15 @@ class _Ledger:
         return None
 
     def can_afford_measuring(self, now_s: float) -> bool:
-        """Is the bucket small, or the last measurement long enough ago?"""
+        """Return whether the bucket is small enough, or its last measurement old enough, to measure it again."""
         return self.usage.versions <= PAGE or now_s - self.ended_s > WAIT_FACTOR * self.took_s
 
 
 class Quotas:
-    """Measures buckets, and admits writes to them. Without a `spool_directory`, the system's temporary one is used."""
+    """The service that measures the usage of buckets, and refuses writes that would exceed a bucket's quota.
+
+    Bodies of unknown length are held in `spool_directory`, or in the system's temporary directory if that is None.
+    """
 
     def __init__(self, node: Node, clock: Clock, spool_directory: Path | None = None) -> None:
         self.spool_directory = spool_directory
@@ -99,11 +111,17 @@ class Quotas:
 
     @property
     def has_ledgers(self) -> bool:
-        """Has any bucket been measured? Otherwise `reserve` does nothing for a bucket without a quota."""
+        """Whether this node tracks the usage of any bucket.
+
+        If it does not, `reserve` has no effect for a bucket without a quota.
+        """
         return bool(self._ledgers)
 
     async def usage(self, bucket: Bucket, fresh: bool) -> Usage:
-        """A bucket's usage; that of a large one may be an earlier one, unless `fresh`. Raises the errors of lists."""
+        """Return a bucket's usage, which is measured by listing the bucket.
+
+        For a large bucket, an earlier measurement may be returned unless `fresh` is true. Listing errors propagate.
+        """
         ledger = self._ledger(bucket)
         is_due = fresh or ledger.can_afford_measuring(self._clock.monotonic_s())
         if is_due and (error := await asyncio.shield(self._measuring(bucket, ledger))):
@@ -111,10 +129,17 @@ class Quotas:
         return ledger.usage
 
     async def reserve(self, bucket: Bucket, path: str, size_bytes: int, repeats: Repeats | None = None) -> None:
-        """Reserve quota for an object, or for a part of an upload. Raises QuotaExceeded.
+        """Reserve quota for writing an object, or a part of an upload, of `size_bytes`.
 
-        A reservation belongs to the current task, which serves one request; a second call only adds what the first did
-        not cover. It counts until a measurement has begun after the task's end, whether the write succeeded or not.
+        A reservation belongs to the current task, which serves one request. A second call from that task adds only what
+        the first did not cover. Whether or not the write succeeds, the reservation counts until it is replaced by a
+        measurement that began after the task ended.
+
+        Args:
+            repeats: Returns whether this request retries a given earlier write. A retry needs no further quota.
+
+        Raises:
+            QuotaExceeded: The write would exceed the bucket's limit on bytes or objects.
         """
         if (quota := bucket.documents.quota) is None:
             if self._ledgers and (known := self._ledgers.get((bucket.name, bucket.creation_id))):
@@ -135,9 +160,14 @@ class Quotas:
         ledger.admitted += more
 
     async def admit(self, bucket: Bucket | None, path: str, body: BodySource, repeats: Repeats) -> BodySource:
-        """The body to store, once the quota allows all of it. Raises QuotaExceeded, DiskFull, and the body's errors.
+        """Reserve quota for a whole request body, and return the body that the caller should store.
 
-        Stored parts stay until they are collected, so a body of unknown length is spooled until its length is known.
+        Under a limit on bytes, a body of unknown length is first read into a temporary file. Storing it directly would
+        leave the parts of a refused body on disk until garbage collection. Errors from reading the body propagate.
+
+        Raises:
+            QuotaExceeded: The body would exceed the bucket's quota.
+            DiskFull: There is no space for the temporary file.
         """
         if bucket is None or (quota := bucket.documents.quota) is None:
             return body
@@ -183,7 +213,10 @@ class Quotas:
         return None
 
     async def _count(self, name: str) -> Usage:
-        """Uploads come first, so one that is completed meanwhile is counted at least once."""
+        """Measure a bucket's usage by listing its uploads and then its versions.
+
+        In this order, an upload that is completed in the meantime is counted at least once.
+        """
         usage = Usage(self._clock.now_ms())
         async for upload, _ in walk(self._node, f"{UPLOADS_START}{name}/"):
             async for _, part in walk(self._node, f"{UPLOAD_PARTS_START}{upload.rpartition('/')[2]}/"):

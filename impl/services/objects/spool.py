@@ -24,9 +24,17 @@ CHECK_EVERY_BYTES: Final = 1024 * 1024
 
 
 async def spooled(body: BodySource, directory: Path | None, check: Callable[[int], Awaitable[None]]) -> BodySource:
-    """Read a body to its end, and return one with the same bytes, which can be read until the current task ends.
+    """Read a body into an encrypted temporary file, and return a body with the same bytes and a known size.
 
-    `check` gets the size so far, regularly and at the end. Raises what it and the body do, DiskFull and DiskFailed.
+    The result can be read until the current task ends. Errors of `body` and `check` propagate.
+
+    Args:
+        directory: The directory for the file, or None for the system's temporary directory.
+        check: Called with the number of bytes so far, periodically and at the end. It may raise to refuse the body.
+
+    Raises:
+        DiskFull: There is no space for the file.
+        DiskFailed: The file cannot be written for another reason.
     """
     spool, task = _Spool(directory), asyncio.current_task()
     assert task is not None

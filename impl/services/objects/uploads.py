@@ -1,16 +1,16 @@
-"""The registers of multipart uploads: where they are, and how they end.
+"""The registers of multipart uploads: their paths, and their deletion.
 
-An upload is a register, and each of its parts another:
+An upload has one register, and each of its parts has another. Hexadecimal preserves the order and prefixes of keys:
 
-    /u/<bucket>/<start of the upload id>/<key in hex>/<upload id>    hex keeps the order of keys, and prefixes
+    /u/<bucket>/<start of the upload id>/<key in hex>/<upload id>
     /p/<upload id>/<number, five digits>
 
-An upload id starts with a hash of its bucket's creation id. So the uploads of a deleted bucket do not appear in a new
-one of the same name.
+An upload id starts with a hash of its bucket's creation id, so the uploads of a deleted bucket do not appear in a new
+bucket of the same name.
 
-An upload is over once its register is deleted, or its bucket. The registers of its parts must go then, too, as they
-keep bytes on the disks. The request that ends an upload deletes them. What it leaves, because its node died or lost its
-quorum, or because a part arrived late, is found by `end_leftovers`.
+An upload ends when its register or its bucket is deleted. The request that ends it also deletes the registers of its
+parts, because they keep bytes on the disks. Parts are left behind if that request's node dies or loses its quorum, or
+if a part arrives late. `end_leftovers` deletes those parts.
 """
 
 import asyncio
@@ -28,76 +28,81 @@ from impl.services.rules.bucket import Bucket, creation_id_of, path_of
 
 _ID_START_CHARACTERS: Final = 16
 _ABOVE: Final = "\U0010ffff"
-"""Sorts after every number of a part."""
+"""A character that sorts after every part number, used to skip the rest of an upload in a listing."""
 
 
 def upload_path(bucket: str, key: str, upload_id: str) -> str:
-    """The path of an upload's register."""
+    """Return the path of the register that represents a multipart upload."""
     return f"{UPLOADS_START}{bucket}/{upload_id[:_ID_START_CHARACTERS]}/{key.encode().hex()}/{upload_id}"
 
 
 def part_path(upload_id: str, number: int) -> str:
-    """The path of a part's register."""
+    """Return the path of the register that holds one part of a multipart upload."""
     return f"{UPLOAD_PARTS_START}{upload_id}/{number:05}"
 
 
 def part_number(path: str) -> int:
-    """The number of the part at this path."""
+    """Return the part number in a path that `part_path` has built."""
     return int(path.rpartition("/")[2])
 
 
 def id_start(creation_id: str) -> str:
-    """The first characters of the ids of all uploads to the bucket with this creation id."""
+    """Return the prefix shared by the ids of all uploads to the bucket with this creation id."""
     return hashlib.sha256(creation_id.encode()).hexdigest()[:_ID_START_CHARACTERS]
 
 
 def start_of(bucket: Bucket) -> str:
-    """The start of the paths of a bucket's uploads."""
+    """Return the path prefix of the registers of a bucket's multipart uploads."""
     return f"{UPLOADS_START}{bucket.name}/{id_start(bucket.creation_id)}/"
 
 
 class UploadRegisters:
-    """Reads and deletes the registers of uploads and parts."""
+    """Read and delete access to the registers that store multipart uploads and their parts."""
 
     def __init__(self, node: TieredNode) -> None:
         self._node = node
 
     async def find(self, bucket: Bucket, key: str, upload_id: str) -> Head | None:
-        """The head of an upload's register; None if this bucket has no such upload in progress."""
+        """Return the head of an upload's register, or None if the bucket has no such upload in progress."""
         head = await self._node.head(upload_path(bucket.name, key, upload_id))
         return None if head is None or head.deleted or not upload_id.startswith(id_start(bucket.creation_id)) else head
 
     def of_key(self, bucket: Bucket, key: str) -> AsyncIterator[tuple[str, Head]]:
-        """The paths and heads of a key's uploads."""
+        """Yield the path and head of the register of each upload in progress for an object key."""
         return self._all(f"{start_of(bucket)}{key.encode().hex()}/")
 
     async def parts(self, upload_id: str) -> dict[int, Head]:
-        """The parts of an upload, by number."""
+        """Return the heads of an upload's parts, by part number."""
         return {part_number(path): head async for path, head in self._all(f"{UPLOAD_PARTS_START}{upload_id}/")}
 
     async def end(self, path: str) -> None:
-        """Delete an upload, and then its parts, so that it accepts no more. Raises what the node raises for the upload.
+        """Delete the multipart upload whose register is at `path`, and then its parts.
 
-        Parts that cannot be deleted now are left to `end_leftovers`. A part that is written after the parts were listed
-        finds no upload, and is deleted by its own request.
+        The upload is deleted first, so that it accepts no more parts. An error in that step propagates. Parts that
+        cannot be deleted now are left to `end_leftovers`. If a part is written after the parts were listed, its own
+        request finds no upload and deletes the part.
         """
         await self._delete(path)
         with suppress(AmberioError):
             await self._delete_parts(path.rpartition("/")[2])
 
     async def end_all(self, bucket: Bucket) -> None:
-        """End the uploads of a bucket that was deleted; those that cannot be ended now are left to `end_leftovers`."""
+        """Delete all multipart uploads of a deleted bucket. After an error, leave the rest to `end_leftovers`."""
         with suppress(AmberioError):
             async for path, _ in self._all(start_of(bucket)):
                 await self.end(path)
 
     async def end_leftovers(self) -> None:
-        """Delete what is left of uploads that are over, if this node is responsible. Raises AmberioError.
+        """Delete orphaned parts, and the uploads of deleted buckets, as far as they are assigned to this node.
 
-        An upload is registered before its first part, and a list has every write that was acknowledged before it began.
-        So if a list of uploads lacks that of a part which was seen before, it is over.
+        Parts are listed before uploads. An upload is registered before its first part, and a listing includes every
+        write that was acknowledged before it began. If a part's upload is not listed, that upload has therefore ended.
 
-        An upload, its parts and its bucket are in one store. Each is checked alone, so hidden buckets keep theirs.
+        An upload, its parts and its bucket are always in the same store. Each store is checked separately, so a bucket
+        that is hidden by another store keeps its uploads.
+
+        Raises:
+            AmberioError: A read or a deletion failed.
         """
         for store in self._node.stores():
             await UploadRegisters(store)._end_leftovers()
@@ -119,7 +124,7 @@ class UploadRegisters:
                 await self._delete_parts(upload_id)
 
     async def _with_parts(self) -> AsyncIterator[tuple[str, str]]:
-        """The ids of all uploads with parts, each with the path of its first part."""
+        """Yield (upload id, path of the first part) for each upload id under which parts are stored."""
         after: str | None = None
         while True:
             page = await self._node.list(UPLOAD_PARTS_START, self._node.advanced.list_page_paths, after, False)
@@ -133,7 +138,7 @@ class UploadRegisters:
             after = f"{UPLOAD_PARTS_START}{next(reversed(firsts))}/{_ABOVE}"  # skips its other parts
 
     async def _id_start(self, bucket: str) -> str:
-        """The start of the ids of the current bucket's uploads; "" if there is no bucket of this name."""
+        """Return the prefix of the upload ids of the named bucket, or "" if the bucket does not exist."""
         head = await self._node.head(path_of(bucket))
         return "" if head is None or head.deleted else id_start(creation_id_of(head))
 

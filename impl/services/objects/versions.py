@@ -1,12 +1,14 @@
-"""Versions, for all APIs: their ids, and deletes.
+"""The ids of object versions, and the lookup and deletion of versions, for all APIs.
 
-Below the APIs, a version has a *number*: the generation that made it. That is also its id, unless it is replicated.
-Each cluster counts generations by itself, so such a version gets a *global id*, `NUMBER.TOKEN`, which its replica keeps
-although it has another number. A version has one id only, because bucket policies compare the text.
+Below the APIs, a version has a *number*: the generation that created it. The number is also the id that clients see,
+unless the version is replicated to another bucket. Each cluster counts generations independently, so a replicated
+version gets a *global id*, `NUMBER.TOKEN`, which its replica keeps although the replica has another number. A version
+has only one id, because bucket policies compare ids as text.
 
-A blob id (docs/reference/native-api.md) identifies a version of a path. It is a ULID: 48 bits of time in milliseconds
-and 80 bits of anything, in Crockford's base 32, so its 26 characters sort by time (github.com/ulid/spec). The time is
-that of the version, and the rest is a digest of its identity. So every node computes the same id, and none is stored.
+A blob id (docs/reference/native-api.md) also identifies a version of a path. It is a ULID: 48 bits of time in
+milliseconds and 80 further bits, in Crockford's base 32, so its 26 characters sort by time (github.com/ulid/spec). The
+time is the version's, and the other bits are a digest of the version's identity. Every node therefore computes the same
+blob id, and it need not be stored.
 """
 
 import hashlib
@@ -38,9 +40,16 @@ from impl.services.rules.bucket import Bucket
 
 NULL: Final = "null"
 GLOBAL_ID: Final = STATE_START + "global-id"
-"""The attribute with a replica's id, or with `.TOKEN` at its source, where the number is not known before the write."""
+"""The name of the attribute that holds the global id of a replicated version.
+
+A replica stores the whole id, `NUMBER.TOKEN`. The source stores only `.TOKEN`, because the number is not known before
+the write.
+"""
 _HIGHEST: Final = STATE_START + "highest-id"
-"""The attribute of a replica with the highest NUMBER in its id and those of older replicas. It ends searches early."""
+"""The name of the attribute that holds the highest NUMBER in the ids of a replica and all older replicas.
+
+The attribute lets a search for an id stop early.
+"""
 _NUMBER: Final = "[1-9][0-9]{0,17}"
 _TOKEN: Final = r"\.[0-9a-f]{16}"
 _ID_FORMAT: Final = re.compile(f"{NULL}|{_NUMBER}({_TOKEN})?")
@@ -50,7 +59,7 @@ _TIME_BITS: Final = 48
 
 
 class Original(NamedTuple):
-    """What a replica keeps of its source: the global id, and the time."""
+    """The global version id and the modification time that a replica inherits from its source version."""
 
     id: str
     modified_ms: int
@@ -60,32 +69,35 @@ class Original(NamedTuple):
 
     @classmethod
     def of(cls, text: str) -> "Original | None":
-        """The value that is written like this, or None."""
+        """Parse the text "ID MILLISECONDS" that `str` produces, or return None if it is malformed."""
         found = _ORIGINAL_FORMAT.fullmatch(text)
         return cls(found[1], int(found[2])) if found else None
 
 
 class Found(NamedTuple):
-    """The head of a path, and the version that was asked for, as `Head.at` returns it."""
+    """The result of a version lookup: the path's head, and the requested version as `Head.at` returns it.
+
+    Either is None if it does not exist.
+    """
 
     head: Head | None
     version: Head | None
 
 
 def is_version_id(text: str) -> bool:
-    """Can a version have this id?"""
+    """Return whether a text has the form of a version id: "null", `NUMBER` or `NUMBER.TOKEN`."""
     return _ID_FORMAT.fullmatch(text) is not None
 
 
 def version_text(number: int, global_id: str) -> str:
-    """A version's id as clients see it, given its attribute GLOBAL_ID."""
+    """Return the version id that clients see, given the version's number and its attribute `GLOBAL_ID` (or "")."""
     if number == NULL_VERSION:
         return NULL
     return global_id if global_id[:1].isdigit() else f"{number}{global_id}"
 
 
 def id_of(version: Head | Version | Written) -> str:
-    """The id of a version, of a head's current one, or of the one that a write has made."""
+    """Return the id that clients see for a version, a head's current version, or the version that a write made."""
     if isinstance(version, Written):
         return version_text(version.version, version.global_id)
     number = version.version if isinstance(version, Head) else version.id
@@ -93,22 +105,28 @@ def id_of(version: Head | Version | Written) -> str:
 
 
 def number_in(version_id: str) -> int:
-    """The number that the version with this id has in the cluster that made it."""
+    """Return the number in a version id, which is the version's number in the cluster that created it.
+
+    The id "null" gives `NULL_VERSION`.
+    """
     return NULL_VERSION if version_id == NULL else int(version_id.partition(".")[0])
 
 
 def new_global_id(cluster_id: str, write_id: str) -> str:
-    """The attribute GLOBAL_ID for a new version. It is the same in all attempts of a write."""
+    """Return `.TOKEN`, the attribute `GLOBAL_ID` of a new version. All attempts of a write get the same value."""
     return "." + hashlib.sha256(f"{cluster_id} {write_id}".encode()).hexdigest()[:16]
 
 
 def original_of(version: Head) -> Original | None:
-    """What the replica of a version should keep; None if it has no global id."""
+    """Return the id and time that a replica of this version must keep, or None if the version has no global id."""
     return Original.of(f"{id_of(version)} {version.modified_ms}")
 
 
 async def attributes_of_replica(node: ObjectNode, path: str, head: Head | None, original: Original) -> Attributes:
-    """The attributes by which the version that follows this head keeps the id and the time of its source."""
+    """Return the attributes that give a new replica the version id and modification time of its source.
+
+    `head` is the path's head before the replica is written, or None if there is none.
+    """
     highest = number_in(original.id)
     if head is not None:
         async with aclosing(versions_of(node, path, head, wanted=1)) as versions:
@@ -120,9 +138,10 @@ async def attributes_of_replica(node: ObjectNode, path: str, head: Head | None, 
 
 
 async def find_version(node: ObjectNode, path: str, version_id: str | None) -> Found:
-    """The version with an id, or else the current one. Raises what reads and lists do.
+    """Return a path's head and its version with the given id, or its current version if `version_id` is None.
 
-    A replica is searched for, newest first, so that takes time in proportion to the number of newer versions.
+    The result's `version` is None if there is no such version. A replica is searched for from the newest version on,
+    which takes time in proportion to the number of newer versions. Errors of reads and listings propagate.
     """
     if version_id is None:
         return Found(head := await node.head(path), head)
@@ -139,7 +158,11 @@ async def find_version(node: ObjectNode, path: str, version_id: str | None) -> F
 
 
 async def number_to_delete(node: ObjectNode, path: str, version_id: str, write_id: str | None) -> int:
-    """The number that a delete of this id must name. Raises what reads and lists do."""
+    """Return the internal version number to pass to a delete of the version with this id.
+
+    If no version has the id, the result is a number whose deletion removes nothing. A retry with the same `write_id`
+    gets the number of the first attempt. Errors of reads and listings propagate.
+    """
     if version_id == NULL:
         return NULL_VERSION
     head, version = await find_version(node, path, version_id)
@@ -152,7 +175,10 @@ async def number_to_delete(node: ObjectNode, path: str, version_id: str, write_i
 
 
 async def global_id_of(node: ObjectWriter, path: str, number: int) -> str | None:
-    """The attribute GLOBAL_ID of a version; None if that is gone. Raises what reads do."""
+    """Return a version's attribute `GLOBAL_ID`, "" if it has none, or None if the version no longer exists.
+
+    The null version always gives "". Errors of reads propagate.
+    """
     if number == NULL_VERSION:
         return ""
     version = await version_of(node, path, number)
@@ -160,7 +186,13 @@ async def global_id_of(node: ObjectWriter, path: str, number: int) -> str | None
 
 
 async def as_first_written(node: ObjectWriter, path: str, written: Written) -> Written:
-    """The result of a put or a mark. A retry gets the id of the first attempt, even if rules have changed since."""
+    """Return the result of writing a version or delete marker, with the version id of the write's first attempt.
+
+    Only a replayed write is adjusted. A retry thus reports the same id even if the replication rules have changed.
+
+    Raises:
+        OutcomeUnknown: The write was replayed, but its version cannot be read.
+    """
     if written.outcome != "replayed":
         return written
     try:
@@ -171,7 +203,7 @@ async def as_first_written(node: ObjectWriter, path: str, written: Written) -> W
 
 
 def blob_id(path: str, version: Head) -> str:
-    """The blob id of a version of the path."""
+    """Return the native API's id for a version: a 26-character ULID that is the same on every node."""
     what = f"{version.version} {version.etag or ''} {path}"
     rest = xxhash.xxh3_128_intdigest(what.encode()) >> (128 - _RANDOM_BITS)
     number = (version.updated_at_ms % 2**_TIME_BITS) << _RANDOM_BITS | rest
@@ -179,7 +211,7 @@ def blob_id(path: str, version: Head) -> str:
 
 
 def metadata_bytes(attributes: Attributes) -> int:
-    """The size of a version's headers, tags and ACL."""
+    """Return the total size of a version's headers, tags and ACL, without the server's internal attributes."""
     return sum(len(name) + len(value) for name, value in attributes if name[0] != STATE_START)
 
 

@@ -1,6 +1,6 @@
-"""Changes objects as the rules of their bucket demand: with its default retention, and through its outbox.
+"""Writers that apply a bucket's rules to changes of objects: default retention, notifications and replication.
 
-Every API changes objects through `Writers.into`. For a bucket without such rules, that is the node itself.
+Every API changes objects through `Writers.into`. For a bucket without such rules, the writer is the node itself.
 """
 
 from collections.abc import Awaitable, Callable, Collection
@@ -48,11 +48,17 @@ from impl.services.rules.elements import Subject
 from impl.services.rules.replication import LATEST_HEADER, ORIGINAL_HEADER, STATUS, Stamp
 
 REPLICAS_MAX: Final = 100
-"""Among how many replicas a version that is sent again is recognised. The newest alone refuses a late request."""
+"""The number of newest replicas of a path that are searched to recognise a version that is sent twice.
+
+The newest replica alone is enough to refuse a late request.
+"""
 
 
 class Writers:
-    """What all changes of objects on one node share. `congested` are the buckets whose backlog is at its limit."""
+    """The factory of the writers that apply bucket rules on one node, and the state that those writers share.
+
+    `congested` holds the names of the buckets whose backlog of notifications and replication has reached its limit.
+    """
 
     def __init__(self, node: ObjectNode, settings: RuleSettings) -> None:
         self.node = node
@@ -62,7 +68,16 @@ class Writers:
         self.congested: Collection[str] = ()
 
     def into(self, bucket: Bucket | None, by: Origin, original: Original | None = None) -> ObjectWriter:
-        """The writer for a bucket; a replica keeps `original`. Raises AttachmentConflict if the bucket is shared."""
+        """Return an `ObjectWriter` that applies the bucket's default retention, notifications and replication.
+
+        Args:
+            bucket: The bucket to write to, or None for a path outside any bucket, to which no rules apply.
+            by: The request or job behind the changes, which events name.
+            original: For an incoming replica, the version id and time that it must keep.
+
+        Raises:
+            AttachmentConflict: The bucket has a shared origin, so its objects are not stored in registers.
+        """
         if bucket is None:
             return self.node
         if bucket.is_shared:
@@ -74,7 +89,10 @@ class Writers:
 
 
 async def replicas_of(node: ObjectNode, path: str, head: Head | None, stamp: Stamp) -> dict[str, Stamp]:
-    """The stamps of a path's newest versions from the same source as `stamp`, by version id."""
+    """Return the stamps of a path's newest replicas from the same source bucket as `stamp`, by version id.
+
+    At most `REPLICAS_MAX` replicas are returned.
+    """
     replicas: dict[str, Stamp] = {}
     if head is not None:
         async with aclosing(versions_of(node, path, head, wanted=REPLICAS_MAX)) as versions:
@@ -85,7 +103,17 @@ async def replicas_of(node: ObjectNode, path: str, head: Head | None, stamp: Sta
 
 
 def require_new(path: str, stamp: Stamp, replicas: dict[str, Stamp], *, amends: bool = False) -> None:
-    """Raises PreconditionFailed, which names what the path has, if that is this replicated change or a later one."""
+    """Check that a path has received neither this replicated change nor a later one.
+
+    Args:
+        stamp: The source, position and version identity of the incoming change.
+        replicas: The stamps that the path already has from that source, by version id (see `replicas_of`).
+        amends: Whether the change updates an existing replica, which then does not count as a duplicate.
+
+    Raises:
+        PreconditionFailed: The change is a duplicate or is outdated. The error's headers give the latest stamp, and the
+            version id of any existing copy.
+    """
     copies = [version for version, its in replicas.items() if its.identity == stamp.identity and not amends]
     latest = max(replicas.values(), default=None)
     if latest is not None and (copies or latest.position >= stamp.position):
@@ -102,7 +130,7 @@ class _Terms(TypedDict):
 
 
 _Make = Callable[..., Awaitable[Written]]
-"""Makes a change, given its terms."""
+"""A function that executes a change, given its `_Terms` as keyword arguments."""
 
 
 class _Writer:
@@ -148,7 +176,11 @@ class _Writer:
         return await self._change(change.operation, path, make, terms, named_version(change))
 
     def _retained(self, attributes: Attributes) -> Attributes:
-        """The attributes with the default retention from now on, unless they have a retention. Raises NoQuorum."""
+        """Return the attributes with the bucket's default retention, starting now, unless they have a retention.
+
+        Raises:
+            NoQuorum: Too few nodes have reported their time.
+        """
         configured, asked = self._bucket.documents.object_lock, lock_of(attributes)
         if configured is None or configured.rule is None or asked.mode is not None:
             return attributes
@@ -168,7 +200,10 @@ class _Writer:
         return replace(written, global_id=attribute(terms.get("attributes", ()), GLOBAL_ID))
 
     async def _fenced(self, operation: Operation, path: str, stamp: Stamp, terms: _Terms) -> _Terms:
-        """The terms on which a replicated change takes effect once, and never after a later one (spec: Arrive)."""
+        """Return the terms under which an incoming replicated change applies once, and never after a later one.
+
+        This is `Arrive` in Outbox.tla.
+        """
         if operation == "amend" and not stamp.is_about(terms["attributes"]):
             raise NoSuchVersion("The version with this id is not the replica that the change is about.")
         replicas = await replicas_of(self._node, path, head := await self._node.head(path), stamp)
@@ -184,7 +219,10 @@ class _Writer:
         return _Terms(condition=condition, write_id=terms["write_id"], attributes=attributes)
 
     async def _require_unused(self, path: str, stamp: Stamp, version_id: str) -> None:
-        """A replica with the id of another version would hide it, even if it is locked. Raises InvalidArgument."""
+        """Raise `InvalidArgument` if another version of the path has the id of an incoming replica.
+
+        The replica would otherwise hide that version, even if the version is locked.
+        """
         if (holder := (await find_version(self._node, path, version_id)).version) is None:
             return
         if stamp.is_about(holder.attributes) and (its := stamp.earlier_in(holder.attributes)):
@@ -192,7 +230,10 @@ class _Writer:
         raise InvalidArgument(f"another version of {path!r} has the id {version_id}", ArgumentName=ORIGINAL_HEADER)
 
     async def _reported(self, operation: Operation, path: str, make: _Make, terms: _Terms, removes: int) -> Written:
-        """Make a change through the outbox. Adds to the `terms` what a version needs to be replicated."""
+        """Execute a change, and record it in the object's outbox if any target must receive it.
+
+        `terms` is updated in place with the write id and the attributes that replication needs.
+        """
         if not (self._bucket.documents.notification or self._bucket.documents.replication):
             return await make(**terms)
         async with self._writers.queues.turn(path):
@@ -210,13 +251,13 @@ class _Writer:
             return await self._execute(path, entry, partial(make, **terms))
 
     def _replicated(self, operation: Operation, write_id: str, attributes: Attributes) -> Attributes:
-        """The attributes for a change that is replicated: a new version gets its status and its global id."""
+        """Return the attributes for a change that will be replicated: a new version gets a status and a global id."""
         if operation != "amend" and self._node.has(Feature.GLOBAL_VERSION_IDS):
             attributes = with_attribute(attributes, GLOBAL_ID, new_global_id(self._node.cluster_id, write_id))
         return with_attribute(attributes, STATUS, "PENDING") if operation == "put" else attributes
 
     def _entry(self, operation: Operation, path: str, terms: _Terms) -> OutboxEntry | None:
-        """The entry for a change; None if no target must get it."""
+        """Return a new outbox entry for a change, or None if no target must receive the change."""
         event = events.event_of(operation, self._origin)
         subject = Subject(path.partition("/")[2], attributes=terms.get("attributes", ()))
         if event is None or not (deliveries := tuple(events.deliveries(self._bucket.documents, event, subject))):
@@ -234,7 +275,10 @@ class _Writer:
             raise NoQuorum(f"the change of {path!r} could not be announced; nothing was written") from error
 
     async def _execute(self, path: str, entry: OutboxEntry, make: _Make) -> Written:
-        """Make an announced change. If its outcome is unknown, the entry stays for others to confirm or abandon."""
+        """Execute a change that is announced in the outbox, and then confirm or withdraw its entry.
+
+        If the outcome is unknown, the entry remains, to be confirmed or abandoned later by any node.
+        """
         try:
             written = await make()
         except AmberioError as error:

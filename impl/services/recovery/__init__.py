@@ -1,1 +1,4 @@
-"""The cluster's own state at an origin, and the recovery of a lost site from it. Specs: spec/recovery."""
+"""The checkpoint, a copy of the cluster's own state at an origin, and the recovery of a lost site from it.
+
+The specifications are in spec/recovery.
+"""

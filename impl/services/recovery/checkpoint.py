@@ -21,9 +21,10 @@ ATTEMPTS_MAX: Final = 8
 
 @dataclass(frozen=True)
 class Checkpoint:
-    """A verified checkpoint; `stored` is its manifest as the origin has it.
+    """The saved state of a cluster, as it was read from an origin and verified.
 
-    `registers` and `bodies` are by path, and leave out the objects of volumes.
+    `stored` is the sealed manifest exactly as the origin stores it. `registers` and `bodies` are keyed by path, and
+    omit the data objects of volumes. `sections` has a loaded reader for each section, by name.
     """
 
     manifest: Manifest
@@ -35,26 +36,33 @@ class Checkpoint:
 
     @property
     def volumes_ms(self) -> int:
-        """The volumes have all that was flushed before this time; 0 if none were ever saved."""
+        """The time up to which the saved volumes contain all flushed writes, or 0 if volumes were never saved."""
         return self.manifest.section(VOLUMES).taken_ms
 
     def incomplete_buckets(self) -> list[str]:
-        """The buckets that come back empty, or without some objects, as those went to no origin."""
+        """Return the names of the buckets that a recovery cannot fully restore, as some objects go to no origin."""
         origins, ships_all = self.origins(), self.configuration.ships_all
         names = (path.removeprefix(BUCKETS_START) for path in self.registers if path.startswith(BUCKETS_START))
         return [name for name in names if (origins[name].is_partial if name in origins else not ships_all(f"{name}/"))]
 
     def origins(self) -> dict[str, Origin]:
-        """The origins of the buckets that have their own, by bucket."""
+        """Return the origin of each saved bucket that has one of its own, by bucket name."""
         return _origins(self.registers)
 
 
 async def read_checkpoint(
     origin_bucket: OriginBucket, prefix: str, keys: MasterKeys, stored: bytes | None = None
 ) -> Checkpoint:
-    """The current checkpoint below a prefix, or the one with the manifest `stored`.
+    """Read, decrypt and verify the checkpoint under a prefix of an origin.
 
-    Of the objects of volumes, only presence and size are checked. Raises Unrecoverable, OriginError.
+    The data objects of volumes are not downloaded. Only their presence and size are checked.
+
+    Args:
+        stored: The sealed manifest of the checkpoint to read, or None for the origin's current manifest.
+
+    Raises:
+        Unrecoverable: The checkpoint is missing, damaged or elsewhere, or `keys` lacks a master key that it needs.
+        OriginError: A request to the origin failed.
     """
     store = SiteStore(origin_bucket, prefix)
     if stored is not None:
@@ -71,7 +79,12 @@ async def read_checkpoint(
 
 
 def manifest_in(stored: bytes, keys: MasterKeys) -> Manifest:
-    """Open a stored manifest. Raises Unrecoverable."""
+    """Decrypt and return a checkpoint's manifest, given the bytes that the origin stores.
+
+    Raises:
+        CheckpointDamaged: The bytes are malformed or were altered.
+        Unrecoverable: The format is unknown, the checkpoint is at another origin, or the master key is not in `keys`.
+    """
     damaged = CheckpointDamaged(f"{MANIFEST} is damaged; restore that object at the origin")
     if (header := layout.header_in(stored)) is None:
         raise damaged

@@ -1,4 +1,7 @@
-"""Which of the cluster's own registers are in a checkpoint. Every prefix of system paths has a row here."""
+"""The tables that say which of the cluster's own registers are saved in a checkpoint.
+
+Every prefix of system paths must have a row in one of the two tables.
+"""
 
 from typing import Final
 
@@ -30,7 +33,11 @@ SAVED: Final = {
     VOLUME_CATALOG: VOLUMES,
     VOLUMES_START: VOLUMES,
 }
-"""The section of each prefix; the longest match in both tables wins. Registers come before those that they name."""
+"""The checkpoint section in which each path prefix is saved.
+
+The longest matching prefix in this table and `NOT_SAVED` decides. The order matters: a register comes before the
+registers to which it refers.
+"""
 NOT_SAVED: Final = {
     UPLOADS_START: "clients begin unfinished uploads again",
     UPLOAD_PARTS_START: "the same",
@@ -52,11 +59,11 @@ NOT_SAVED: Final = {
     SYSTEM_START + "opaque-entries/": "a recovered site looks up all that its predecessor has shipped",
     SYSTEM_START + "import-keys": "the canary is saved",
 }
-"""The reason for each other prefix."""
+"""The path prefixes that are left out of the checkpoint, each with the reason."""
 
 
 def section_of(path: str) -> str | None:
-    """The section that has a register; None if it is not saved."""
+    """Return the name of the checkpoint section that saves a register, or None if the register is not saved."""
     prefix = max((prefix for prefix in (*SAVED, *NOT_SAVED) if path.startswith(prefix)), key=len, default="")
     if prefix == CATALOGS_START:
         return TABLES_START + path.removeprefix(prefix).partition("/")[0]

@@ -1,10 +1,11 @@
-"""Records up to which time the default origin's copies below a bucket's name are stale.
+"""Cutoffs: the times up to which the default origin's copies of a bucket's objects count as stale.
 
-That origin misses the deletes of a bucket which has one of its own. A recovered site ignores what was shipped there up
-to the cutoff (`Resolver.is_stale`). Nothing is deleted, and the register outlasts the bucket.
+While a bucket has an origin of its own, the default origin does not receive its deletions. A recovered site therefore
+ignores the objects that were shipped to the default origin up to the cutoff (`Resolver.is_stale`). No object is
+deleted, and the cutoff's register outlasts the bucket.
 
-A site that looks keys up there sets no cutoff. It attaches no bucket that has copies; and if it continues the
-attachment of a lost site, these may be the only ones.
+A site that looks keys up in the default origin sets no cutoffs. Such a site does not attach a bucket that has copies
+there, and if it continues an attachment that a lost site began, those copies may be the only ones.
 """
 
 from collections.abc import Awaitable, Callable
@@ -20,19 +21,20 @@ from impl.origin.exclusive.tier import OriginTier
 from impl.protocol.operations import NO_CONDITION
 
 CLOCK_KEY: Final = SITE_START + "clock"
-"""An empty object, which is written for its Last-Modified."""
+"""The key of an empty object that is written only to read the origin's clock from its Last-Modified time."""
 TICK_S: Final = 1.5
-"""After this long, an origin that counts whole seconds gives objects a later time."""
+"""The delay after which an origin whose timestamps are whole seconds is certain to use a later timestamp."""
 
 
 class Cutoffs:
-    """Each method can be repeated, and raises AmberioError.
+    """The writer of cutoffs, the times up to which a recovery ignores a bucket's objects in the default origin.
 
-    Each reads the time first, and then checks that nothing live is there: a write after that check has a later time.
+    To set a cutoff, a method first reads the origin's time, and then checks that the bucket has no live objects there.
+    Any write after that check has a later time. The methods raise `AmberioError` on failure, and may be repeated.
     """
 
     def __init__(self, access: OriginAccess, after_change: Callable[[str], Awaitable[None]]) -> None:
-        """`after_change` gets the path of each register that was written, and saves it in the checkpoint."""
+        """Create the writer. `after_change` must save the register at the given path in the checkpoint."""
         self._after_change = after_change
         self._node = access.node
         self._lister = access.registers.requests.lister
@@ -42,7 +44,11 @@ class Cutoffs:
         self._tier = tier if tier is not None and tier.origin.modes != {"none"} else None
 
     async def after_transfer(self, bucket: str, route: Route) -> None:
-        """Call this once all objects of a bucket are where its route says."""
+        """Update a bucket's cutoff once a transfer has put all its objects where `route` says.
+
+        After "attach", all existing copies in the default origin become stale. After "abandon", the cutoff is flagged
+        as possibly too early, for `before_creation` to advance. Other transfers change nothing.
+        """
         if self._tier is None:
             return
         if route.transfer == "attach":
@@ -53,14 +59,18 @@ class Cutoffs:
             await self._write(bucket, Cutoff((await self._read(bucket)).until_ms, may_be_early=True))
 
     async def before_creation(self, bucket: str) -> None:
-        """Call this before an account gets an empty name."""
+        """Advance a cutoff that may be too early, if no objects are stored under the bucket's name.
+
+        Call this method before an account creates the bucket, so that a recovery does not give the account the objects
+        of a former owner.
+        """
         if self._tier is not None and (await self._read(bucket)).may_be_early:
             now_ms = await self._read_time_ms(self._tier)
             if not (await self._lister.page(f"{bucket}/", 1, None, include_deleted=False, with_older=True)).items:
                 await self._write(bucket, Cutoff(now_ms))
 
     async def _read_time_ms(self, tier: OriginTier) -> int:
-        """A time by the origin's clock that has passed on return."""
+        """Read the origin's clock, and return the reading once later writes are certain to get a later time."""
         await tier.origin_bucket.put(key := tier.prefix + CLOCK_KEY, b"")
         now_ms = (await tier.origin_bucket.head(key)).modified_at_ms
         await self._clock.sleep(TICK_S)

@@ -1,4 +1,4 @@
-"""Reads the checkpoint's settings from a running cluster, and has the functions that the cuts of components share."""
+"""The cut (consistent snapshot) of the checkpoint's settings, and functions that the cuts of components share."""
 
 import hashlib
 from collections.abc import Callable
@@ -34,7 +34,10 @@ ATTEMPTS_MAX: Final = 20
 
 @dataclass(frozen=True)
 class SettingsCut:
-    """Buckets, accounts, keys and shares. The digest has a word for the registers, and one for the configuration."""
+    """The `Cut` that saves the checkpoint's settings: buckets, accounts, keys, shares and the configuration.
+
+    Its digest consists of two words. The first covers the registers, and the second this node's configuration.
+    """
 
     node: ObjectNode
     keys: ClusterKeys
@@ -73,7 +76,14 @@ class SettingsCut:
 
 
 async def modes_in(node: RoutedNode, resolver: Resolver, bucket: str) -> set[str]:
-    """How the objects of a bucket reach an origin: the exclusive modes, `none`, `shared` or `log`. Raises NoQuorum."""
+    """Return the set of modes by which a bucket's objects reach an origin.
+
+    The result is {"log"}, {"shared"}, or any of "write_through", "write_back" and "none", because modes can differ by
+    prefix. A bucket without any origin gives {"none"}.
+
+    Raises:
+        NoQuorum: The bucket cannot be read.
+    """
     if node.is_logged(BUCKETS_START + bucket):
         return {"log"}
     origin = origin_of(await node.head(BUCKETS_START + bucket)) if resolver.bucket_of(f"{bucket}/") else None
@@ -85,13 +95,19 @@ async def modes_in(node: RoutedNode, resolver: Resolver, bucket: str) -> set[str
 
 
 async def catalog_modes(node: RoutedNode, resolver: Resolver, bucket: str) -> set[str]:
-    """Return the result of `modes_in`, or only `none` while the bucket's origin lacks files or gets no new ones."""
+    """Return the set of modes by which the files of a bucket's tables reach an origin.
+
+    The result is that of `modes_in`, except that it is {"none"} while the origin lacks files or gets no new ones.
+    """
     origin = origin_of(await node.head(BUCKETS_START + bucket))
     return {"none"} if origin and origin.is_partial else await modes_in(node, resolver, bucket)
 
 
 async def listed(node: ObjectNode, prefix: str) -> dict[str, Head]:
-    """The heads with a prefix. With tombstones, two equal results mean that nothing has changed in between."""
+    """Return the heads of all paths with a prefix, by path, including tombstones.
+
+    Because tombstones are included, two equal results mean that nothing changed between the calls.
+    """
     heads: dict[str, Head] = {}
     after = None
     while True:
@@ -104,7 +120,10 @@ async def listed(node: ObjectNode, prefix: str) -> dict[str, Head]:
 async def save_registers(
     node: ObjectNode, writer: SectionWriter, record: CheckpointRecord, heads: dict[str, Head]
 ) -> dict[str, SavedRegister]:
-    """Add listed registers to a section, and return their entries. Each is as it was listed, or newer."""
+    """Add the live registers among `heads` to a checkpoint section, and return their entries by path.
+
+    Each entry is at least as new as its listed head. A register that turns out to have been deleted is omitted.
+    """
 
     async def add(path: str) -> SavedRegister:
         return await writer.add(path, revision_of(record, heads[path]), partial(_read, node, record, path))
@@ -114,7 +133,7 @@ async def save_registers(
 
 
 async def _read(node: ObjectNode, record: CheckpointRecord, path: str) -> SavedRegister:
-    """Without a revision if it is deleted."""
+    """Read a register with its whole body, as a checkpoint entry. The revision is "" if it does not exist."""
     if (head := await live_head(node, path)) is None:
         return SavedRegister(path, "", "", b"")
     body = await whole_body(node, path, head)
@@ -129,7 +148,10 @@ def _origin_keys(saved: SavedRegister) -> list[str]:
 
 
 def _retired(saved: SavedRegister, record: CheckpointRecord, now_ms: int) -> SavedRegister:
-    """The canary as it will be once this checkpoint is published, so that a recovery does not ask for those keys."""
+    """Return the canary's entry with the master keys in `record.retired_keys` marked as retired.
+
+    The keys are retired once this checkpoint is published, so a recovery must not ask for them.
+    """
     assert isinstance(saved.body, bytes)
     canary = msgspec.json.decode(saved.body, type=Canary)
     for key_id in record.retired_keys:
@@ -139,7 +161,10 @@ def _retired(saved: SavedRegister, record: CheckpointRecord, now_ms: int) -> Sav
 
 
 def revision_of(record: CheckpointRecord, head: Head) -> str:
-    """Return a text that identifies a head. It includes the time, since a restored cluster reuses generations."""
+    """Return a string that identifies one state of a register: the site's epoch, the generation and the time.
+
+    The time is included because a restored cluster reuses generations.
+    """
     return f"{record.epoch} {head.generation} {head.updated_at_ms}"
 
 
@@ -149,5 +174,5 @@ def generations_of(heads: dict[str, Head]) -> dict[str, int]:
 
 
 def digest_of(record: CheckpointRecord, value: object) -> str:
-    """Return the digest of a section whose state is identified by `value`."""
+    """Return a section's digest: a hash of the site's epoch and of `value`, which must identify the section's state."""
     return hashlib.sha256(msgspec.json.encode((record.epoch, value))).hexdigest()[:32]

@@ -1,4 +1,4 @@
-"""Runs the verification of `amberio recover --dry-run` on a schedule, and saves again what it finds damaged."""
+"""Scheduled runs of the check behind `amberio recover --dry-run`, and repair of the damage that they find."""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -20,13 +20,16 @@ from impl.services.recovery.service import Checkpoints
 from impl.services.recovery.verification import RecoveryCheck, verify
 
 POLL_S: Final = 60.0
-"""How often a node reads the last result for its metrics, and a failed verification is repeated."""
+"""The interval at which a node reads the last result for its metrics, and a failed verification is repeated."""
 
 log = structlog.get_logger(__name__)
 
 
 class DryRuns(Job):
-    """The result is in the cluster's record, so that all nodes report it, and it outlasts their restarts."""
+    """The job that periodically verifies that the cluster could be recovered from its checkpoint.
+
+    The result is stored in the replicated `CheckpointRecord`, so that all nodes report it and it survives restarts.
+    """
 
     def __init__(self, access: OriginAccess, checkpoints: Checkpoints, keys: ClusterKeys) -> None:
         self._access = access
@@ -39,7 +42,11 @@ class DryRuns(Job):
         self.tasks = (BackgroundTask("recovery dry run", self.run_pass, wait, waits_first=True),)
 
     async def run_pass(self) -> None:
-        """Verify if that is due, and this node's turn. Raises AmberioError."""
+        """Verify the checkpoint if that is due and this node is responsible, and save a damaged section again.
+
+        Raises:
+            AmberioError: The verification could not be run, or the repair failed.
+        """
         if not self._access.resolver.tiers():
             self._record = CheckpointRecord()
             return
@@ -50,7 +57,13 @@ class DryRuns(Job):
                 await self._repair((await self.run()).damaged)
 
     async def run(self) -> RecoveryCheck:
-        """Verify with this node's master keys. Nothing is written to an origin. Raises AmberioError."""
+        """Verify now that a recovery would work with this node's master keys, and record and return the result.
+
+        Nothing is written to an origin. Problems with the checkpoint are reported in the result.
+
+        Raises:
+            AmberioError: The cluster's record of the checkpoint cannot be read or written.
+        """
         publisher, random = self._checkpoints.publisher, self._access.context.random
         if not self._checkpoints.is_enabled or (tier := (await publisher.locate())[1]) is None:
             return RecoveryCheck(["no state is saved: that takes recovery.enabled, and a writable exclusive origin"])

@@ -1,4 +1,7 @@
-"""Finds out what would be lost with the site. It asks no origin, and names whatever it cannot find out."""
+"""The report of what would be lost if the whole site were lost now.
+
+No request is sent to an origin. Anything that cannot be determined is reported as unknown.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
@@ -27,11 +30,11 @@ from impl.services.stores import require_all_logs
 TIMEOUT_S: Final = 5.0
 NAMED_MAX: Final = 20
 COUNTED_MAX: Final = 1000
-"""For each bucket: counting takes a list."""
+"""The maximum number of objects that are counted in one bucket, because counting requires a listing."""
 
 
 class Exposures:
-    """The reports of one node."""
+    """The service that reports which data and settings would be lost if the whole site were lost now."""
 
     def __init__(
         self,
@@ -49,7 +52,11 @@ class Exposures:
         self._transfers = transfers
 
     async def report(self) -> Exposure:
-        """Takes at most TIMEOUT_S, and needs no quorum."""
+        """Return the data and settings that are not at an origin, and so would be lost with the site.
+
+        The call takes at most `TIMEOUT_S`, and works without a quorum. Anything that cannot be checked is reported as a
+        loss of the kind "unknown".
+        """
         sources = {
             "the backlog": self._of_backlogs(),
             "the buckets without an origin": self._of_buckets(),
@@ -84,7 +91,11 @@ class Exposures:
             yield Loss("unknown", f"the backlog of {', '.join(sorted(failures))}: {reason}", is_exact=False)
 
     def _merged(self, kind: LossKind, what: str, reports: Sequence[tuple[Mapping[str, int], int]]) -> Loss:
-        """Several replicas report each object."""
+        """Merge the nodes' backlogs into one loss, counting each object once although several replicas report it.
+
+        Each report is a pair: the time in milliseconds since which each path has waited, and the number of further
+        paths that are not named.
+        """
         named = {object_of(path) for since_ms, _ in reports for path in since_ms}
         objects = max([len(named), *(len(set(map(object_of, since_ms))) + more for since_ms, more in reports)])
         is_exact = not any(more for _, more in reports)
@@ -92,7 +103,10 @@ class Exposures:
         return Loss(kind, f"{counted(objects, is_exact)} {what}", objects, seconds, is_exact)
 
     async def _of_buckets(self) -> AsyncIterator[Loss]:
-        """Skips from one top-level folder to the next, so it also finds objects that are in no bucket."""
+        """Yield the losses for objects that have no origin or are still being transferred.
+
+        The scan skips from one top-level prefix to the next, so it also finds objects that are in no bucket.
+        """
         if await self._transfers.progress(""):
             yield Loss("transfer", "objects that the default origin is still receiving", is_exact=False)
         for bucket, (origin, _) in list(self._resolver.attached.items()):
@@ -142,7 +156,7 @@ class Exposures:
                 yield Loss("state", f"the {name}, whose files have no origin")
 
     async def _first_change_ms(self, section: str, record: CheckpointRecord) -> int:
-        """The time of the first change that is not saved; if that is not known, of the last save."""
+        """Return the time of a section's oldest unsaved change, or the time of its last save if that is unknown."""
         node, taken_ms = self._node.stores()[0], record.published.taken_ms.get(section, 0)
         heads = {path: head for prefix in prefixes_of(section) for path, head in (await listed(node, prefix)).items()}
         changed = [

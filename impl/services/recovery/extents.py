@@ -22,7 +22,10 @@ log = structlog.get_logger(__name__)
 
 
 class Extents:
-    """Copies the objects of volumes from the checkpoint into registers. `epoch` is the setting `site.epoch`."""
+    """The service that copies the data objects of volumes from the checkpoint into a recovered cluster.
+
+    `epoch` is the setting `site.epoch`, which is 0 if the site was never recovered.
+    """
 
     def __init__(self, node: RoutedNode, publisher: Publisher, epoch: int) -> None:
         self._node = node
@@ -30,7 +33,11 @@ class Extents:
         self._epoch = epoch
 
     async def fetch(self, path: str) -> None:
-        """Restore an object of a volume if only the checkpoint has it. Raises AmberioError."""
+        """Restore one data object of a volume now, if it exists only in the checkpoint.
+
+        Raises:
+            AmberioError: The checkpoint cannot be read, or the object cannot be written.
+        """
         if self._epoch and (await read_record(self._node)).lacks_extents:
             try:
                 await self._restore_extent(path, may_be_cached=True)
@@ -38,7 +45,11 @@ class Extents:
                 await self._restore_extent(path, may_be_cached=False)
 
     async def restore_all(self) -> None:
-        """Restore all objects that only the checkpoint has. Raises AmberioError."""
+        """Restore all data objects of volumes that exist only in the checkpoint, and record that none is left.
+
+        Raises:
+            AmberioError: The checkpoint cannot be read, or an object cannot be written. The call may be repeated.
+        """
         if not (await read_record(self._node)).lacks_extents:
             return
         if (reader := await self._publisher.reader(VOLUMES, may_be_cached=False)) is None:

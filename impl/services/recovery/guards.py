@@ -11,16 +11,23 @@ from impl.base.model import Head
 
 
 class CheckpointGuards(Protocol):
-    """Implemented by `Checkpoints` (service.py), and by `NoCheckpoint` if `recovery.enabled` is false."""
+    """The hooks that delay an action until the checkpoint, the cluster's saved state, is recent enough for it.
+
+    Each method returns once the action is safe for a later recovery. If it raises `AmberioError`, the caller must not
+    take the action. `Checkpoints` (service.py) is the implementation, or `NoCheckpoint` if `recovery.enabled` is false.
+    """
 
     async def before_response(self, path: str, head: Head) -> None:
-        """Wait until the write that has left this head may be acknowledged."""
+        """Wait until the checkpoint is recent enough to acknowledge the write that produced `head`."""
 
     async def before_removal(self, path: str, head: Head) -> None:
-        """Wait until this deletion may be shipped (spec: ShipRemoval of Checkpoint.tla)."""
+        """Wait until no saved table refers to a deleted object, so that the deletion may be sent to the origin.
+
+        This is `ShipRemoval` in Checkpoint.tla.
+        """
 
     async def before_logged_removal(self, path: str) -> None:
-        """Wait until a deletion of this path may go into the log."""
+        """Wait until the tables of the path's bucket are saved, so that its deletion may go into the external log."""
 
     async def release_name(self, bucket: str) -> None:
         """Wait until no recovery would bring back what was deleted under the name of a former bucket."""

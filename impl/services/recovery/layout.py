@@ -29,14 +29,18 @@ CHUNKS: Final = SITE_START + "chunks/"
 SETTINGS: Final = "settings"
 VOLUMES: Final = "volumes"
 TABLES_START: Final = "tables of "
-"""Followed by the name of a bucket, the section with its catalog."""
+"""The prefix of the name of a section that holds a table catalog. The name of the bucket follows it."""
 CONFIGURATION: Final = "configuration"
-"""In place of a path, the entry of SETTINGS whose body is a `Configuration`."""
+"""The pseudo-path of the entry in the section `SETTINGS` whose body is a `Configuration`."""
 _NONCE: Final = bytes(12)  # a chunk's key depends on its content, and so encrypts nothing else
 
 
 class Chunk(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A reference to a chunk; `size_bytes` is as stored."""
+    """A reference to a chunk, an immutable encrypted object that holds part of a checkpoint.
+
+    `number` is the `Section.number` for which the chunk was first written. `key` is its encryption key, not its object
+    key. `size_bytes` is its encrypted size.
+    """
 
     number: int
     key: bytes
@@ -44,7 +48,10 @@ class Chunk(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class SavedRegister(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The value of a register. Equal paths and `revision`s mean equal values."""
+    """The value of one register in a checkpoint. `body` is either the bytes or a reference to their chunk.
+
+    Two entries with the same `path` and `revision` have the same value.
+    """
 
     path: str
     revision: str
@@ -55,9 +62,11 @@ class SavedRegister(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Section(msgspec.Struct, frozen=True):
-    """Registers as of `taken_ms`, in the order of their paths: inline if they are few, and otherwise in `pages`.
+    """An independently saved part of a checkpoint: a set of registers as they were at `taken_ms`.
 
-    `digest` changes with any of them. `route` identifies the settings of the bucket of a catalog.
+    The registers are sorted by path. They are in `registers` if they are few, and otherwise in the chunks `pages`.
+    `number` increases with each save, and `digest` changes whenever a register does. In the section of a table catalog,
+    `route` identifies the settings of the catalog's bucket.
     """
 
     number: int = 0
@@ -69,9 +78,10 @@ class Section(msgspec.Struct, frozen=True):
 
 
 class Configuration(msgspec.Struct, frozen=True):
-    """The configuration as joining nodes get it, and the entries of the credentials file (None without one).
+    """The server configuration that is saved in a checkpoint.
 
-    `modes` are those of the default origin, by prefix.
+    `tree` is the configuration in the form that joining nodes receive. `access_keys` has the entries of the credentials
+    file, or is None if there is no such file. `modes` maps path prefixes to the modes of the default origin.
     """
 
     tree: dict[str, Any]
@@ -79,23 +89,28 @@ class Configuration(msgspec.Struct, frozen=True):
     modes: dict[str, str] = {}
 
     def ships_all(self, start: str) -> bool:
-        """Does the default origin get every path with this prefix?"""
+        """Return whether every path with the prefix `start` is shipped to the default origin."""
         outer = max((prefix for prefix in self.modes if start.startswith(prefix)), key=len, default="")
         inner = (mode for prefix, mode in self.modes.items() if prefix.startswith(start))
         return "none" not in (self.modes.get(outer, "none"), *inner)
 
 
 class Home(msgspec.Struct, frozen=True):
-    """The origin that has the checkpoint: its id, and its bucket in the cluster, which is "" for the default origin."""
+    """The origin that holds the checkpoint.
+
+    `bucket` is the cluster's bucket that is attached to that origin, or "" for the default origin.
+    """
 
     origin_id: str
     bucket: str
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
-    """`site` and `epoch` are the lineage and epoch of a `SiteIdentity`. `sequence` counts the manifests.
+    """The root of a checkpoint, which lists its sections by name and identifies the site that wrote it.
 
-    The origins have all that was acknowledged with write-back before `complete_until_ms`; it is 0 if that is unknown.
+    `site` and `epoch` are the lineage and epoch of a `SiteIdentity`. `sequence` increases with each new manifest. The
+    names and encryption keys of chunks are derived from `salt`. Every write that was acknowledged in write-back mode
+    before `complete_until_ms` has reached its origin. That field is 0 if no such time is known.
     """
 
     site: str
@@ -108,21 +123,24 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     sections: dict[str, Section] = {}
 
     def section(self, name: str) -> Section:
-        """A section; empty if it was never saved."""
+        """Return the named section, or an empty section if it was never saved."""
         return self.sections.get(name, Section())
 
     @property
     def series(self) -> str:
-        """What the keys of all chunks begin with. It changes if a checkpoint has to be written from scratch."""
+        """The object key prefix of all chunks of this checkpoint. It changes if the checkpoint is begun anew."""
         return f"{CHUNKS}{hashlib.sha256(self.salt).hexdigest()[:12]}-"
 
     def prefix_of(self, section: str) -> str:
-        """What the keys of a section's chunks begin with."""
+        """Return the object key prefix of the chunks of the named section."""
         return f"{self.series}{hmac.digest(self.salt, section.encode(), 'sha256').hex()[:12]}-"
 
 
 class Header(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The object MANIFEST. It has either the `sealed` manifest, or the URL of the origin that has that."""
+    """The unencrypted JSON that an origin stores under the key `MANIFEST`.
+
+    Either `sealed` holds the encrypted manifest, or `moved_to` holds the URL of the origin that has the checkpoint.
+    """
 
     format: int
     site: str
@@ -132,7 +150,7 @@ class Header(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def seal_manifest(manifest: Manifest, key: MasterKey) -> bytes:
-    """The bytes of the object MANIFEST."""
+    """Compress and encrypt a manifest, and return the bytes to store under the key `MANIFEST`."""
     sealed = key.seal(
         zlib.compress(msgspec.msgpack.encode(manifest), 1), f"{MANIFEST} {manifest.site} {manifest.epoch}"
     )
@@ -140,7 +158,7 @@ def seal_manifest(manifest: Manifest, key: MasterKey) -> bytes:
 
 
 def header_in(stored: bytes) -> Header | None:
-    """The header in those bytes; None if they are damaged."""
+    """Parse the bytes that are stored under the key `MANIFEST`, or return None if they are malformed."""
     try:
         return msgspec.json.decode(stored, type=Header)
     except (msgspec.DecodeError, UnicodeDecodeError):
@@ -148,23 +166,28 @@ def header_in(stored: bytes) -> Header | None:
 
 
 def open_manifest(header: Header, keys: MasterKeys) -> Manifest:
-    """The manifest in a header. Raises KeyUnavailable, BadSeal."""
+    """Decrypt and return the manifest in a header.
+
+    Raises:
+        KeyUnavailable: `keys` lacks the master key that sealed the manifest.
+        BadSeal: The manifest was altered.
+    """
     opened = keys.open(header.sealed, f"{MANIFEST} {header.site} {header.epoch}")
     return msgspec.msgpack.decode(zlib.decompress(opened), type=Manifest)
 
 
 def chunk_key(salt: bytes, content: bytes) -> bytes:
-    """The key that encrypts this content."""
+    """Derive the encryption key of a chunk from its content and the manifest's salt."""
     return hmac.digest(salt, b"\0" + content, "sha256")
 
 
 def seal_chunk(key: bytes, content: bytes) -> bytes:
-    """A chunk as it is stored."""
+    """Encrypt a chunk's content. `key` must come from `chunk_key` for this content, because the nonce is fixed."""
     return AESGCM(key).encrypt(_NONCE, content, None)
 
 
 def open_chunk(chunk: Chunk, stored: bytes) -> bytes:
-    """The inverse of `seal_chunk`. Raises BadSeal."""
+    """Decrypt the stored bytes of a chunk. Raise `BadSeal` if they were altered."""
     try:
         return AESGCM(chunk.key).decrypt(_NONCE, stored, None)
     except InvalidTag:
@@ -172,18 +195,21 @@ def open_chunk(chunk: Chunk, stored: bytes) -> bytes:
 
 
 def name_of(chunk: Chunk) -> str:
-    """The end of a chunk's key at the origin, after `Manifest.prefix_of`."""
+    """Return `NUMBER-HASH`, the part of a chunk's object key that follows `Manifest.prefix_of`."""
     return f"{chunk.number}-{hashlib.sha256(chunk.key).hexdigest()[:32]}"
 
 
 def may_be_published_later(name: str, section: Section) -> bool:
-    """Was the chunk of this name written for a successor of the section?"""
+    """Return whether the named chunk was uploaded for a later version of the section, and so is not garbage."""
     number = name.partition("-")[0]
     return number.isdecimal() and int(number) > section.number
 
 
 def paginated(registers: Sequence[SavedRegister], rows: int) -> Iterator[Sequence[SavedRegister]]:
-    """Pages of `rows` on average. They end after certain paths, so that a change leaves the other pages as they are."""
+    """Split sorted registers into pages of about `rows` entries on average, and at most four times as many.
+
+    Page boundaries are chosen by a hash of the path, so a change usually leaves the other pages as they are.
+    """
     start = 0
     for end, register in enumerate(registers, 1):
         if zlib.crc32(register.path.encode()) % rows == 0 or end - start == 4 * rows or end == len(registers):

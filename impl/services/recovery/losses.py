@@ -1,4 +1,4 @@
-"""What would be lost if the whole site were lost now, as the admin API reports it. Pure."""
+"""The types in which the admin API reports what would be lost if the whole site were lost now."""
 
 from typing import Literal
 
@@ -8,9 +8,10 @@ LossKind = Literal["unshipped", "quarantined", "no_origin", "transfer", "log", "
 
 
 class Loss(msgspec.Struct, frozen=True):
-    """One reason for a loss. `seconds` is the age of the oldest change; null if that is unknown, or all are lost.
+    """A group of objects or settings that would be lost with the site, and the reason.
 
-    `objects` counts keys, or entries of the log. There may be more unless it `is_exact`.
+    `objects` counts keys, or entries of the log. It is a lower bound unless `is_exact` is true. `seconds` is the age of
+    the oldest affected change, or null if that is unknown or if all changes would be lost.
     """
 
     kind: LossKind
@@ -21,9 +22,11 @@ class Loss(msgspec.Struct, frozen=True):
 
 
 class Exposure(msgspec.Struct, frozen=True):
-    """Nothing would be lost if there are no `losses`. The totals are lower bounds unless it `is_exact`.
+    """A report of what would be lost if the whole site were lost now. Nothing would be if `losses` is empty.
 
-    `url` is the origin with the cluster's state, if there is one. `verified_ms` is the time of the last dry run, or 0.
+    `objects` is the total over the losses, and `seconds` is the age of their oldest change. Both are lower bounds
+    unless `is_exact` is true. `url` is the origin that holds the cluster's saved state, or null. `verified_ms` is the
+    time of the last dry run of a recovery, or 0.
     """
 
     summary: str
@@ -36,7 +39,7 @@ class Exposure(msgspec.Struct, frozen=True):
 
 
 def exposure_of(losses: list[Loss], url: str | None, verified_ms: int) -> Exposure:
-    """The losses with their totals."""
+    """Return the report for a list of losses, with their totals and a one-line summary."""
     objects, seconds = sum(loss.objects for loss in losses), max((loss.seconds or 0 for loss in losses), default=0)
     is_counted, is_timed = all(loss.is_exact for loss in losses), all(loss.seconds is not None for loss in losses)
     parts = [counted(objects, is_counted)] if objects else []
@@ -48,5 +51,5 @@ def exposure_of(losses: list[Loss], url: str | None, verified_ms: int) -> Exposu
 
 
 def counted(objects: int, is_exact: bool) -> str:
-    """A number of objects for people."""
+    """Format a number of objects for a message, such as "1 object" or "at least 1000 objects"."""
     return f"{'' if is_exact else 'at least '}{objects} object{'' if objects == 1 else 's'}"

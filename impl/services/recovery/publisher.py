@@ -35,31 +35,44 @@ from impl.tracing.tracer import Tracer
 
 ATTEMPTS_MAX: Final = 16
 FOREIGN_AGAIN_S: Final = 60.0
-"""How long a node remembers that another site's checkpoint is in the place of ours."""
+"""The time for which a node does not ask an origin again after finding another site's checkpoint there."""
 
 log = structlog.get_logger(__name__)
 
 
 class Cut(Protocol):
-    """The registers of a section. Both methods raise AmberioError."""
+    """A source of consistent snapshots of the registers that belong to one section of the checkpoint.
+
+    The publisher calls `digest` to learn whether the section has changed, and `take` to save it. Both methods must
+    report failures as `AmberioError`.
+    """
 
     async def digest(self, record: CheckpointRecord) -> str:
-        """A value that changes with the registers, and does not change back; "" if there have never been any."""
+        """Return a string that changes whenever the section's registers do, and never reverts to an earlier value.
+
+        The result is "" if the section has never had any registers.
+        """
 
     async def take(self, record: CheckpointRecord, writer: SectionWriter) -> Section:
-        """Upload a consistent state that has all changes from before this call."""
+        """Upload a consistent snapshot of the registers through `writer`, and return the new section.
+
+        The snapshot must include every change that was made before this call. The caller publishes the section.
+        """
 
 
 @dataclass(frozen=True)
 class _Base:
-    """A manifest to build on, and the etag of the object that its successor replaces."""
+    """The manifest from which the next one is derived, and the etag of the object to replace (None if absent)."""
 
     manifest: Manifest
     etag: str | None
 
 
 class Publisher:
-    """One node's access to the checkpoint. All methods raise AmberioError."""
+    """The service through which a node reads and updates the checkpoint, the cluster's saved state at an origin.
+
+    Several nodes may publish concurrently. All methods raise `AmberioError` if the cluster or the origin fails.
+    """
 
     def __init__(
         self, node: RoutedNode, resolver: Resolver, keys: ClusterKeys, clock: Clock, random: Random, tracer: Tracer
@@ -76,11 +89,15 @@ class Publisher:
         self._replacing = asyncio.Lock()
         self._foreign_until_s: dict[str, float] = {}
         self.damaged: set[str] = set()
-        """The sections to upload from scratch."""
+        """The names of the sections whose next save must upload everything again, because chunks are damaged."""
         self.manifests = 0
 
     async def locate(self) -> tuple[CheckpointRecord, OriginTier | None]:
-        """The record, and the origin that should have the checkpoint; None if there is none, or during a recovery."""
+        """Return the cluster's record of the checkpoint, and the origin that should hold the checkpoint.
+
+        If the choice of origin has changed, the record is updated first. The origin is None if there is no suitable
+        one, or while a recovery is in progress.
+        """
         for _ in range(ATTEMPTS_MAX):
             record = await read_record(self._node)
             if record.is_restoring:
@@ -92,13 +109,23 @@ class Publisher:
         raise Overloaded("the origins keep changing; try again")
 
     async def writable(self) -> list[OriginTier]:
-        """The exclusive origins that get writes, as far as this node knows; the best one for the checkpoint first."""
+        """Return the writable exclusive origins that this node knows, in order of preference for the checkpoint.
+
+        The default origin comes first, followed by the origins in write-through mode.
+        """
         routes = [await self._resolver.route(f"{bucket}/") for bucket in sorted(self._resolver.attached)]
         own = [each.target for each in routes if each.target and each.target.bucket and _is_writable(each.target)]
         return [*filter(None, (self._default(),)), *sorted(own, key=lambda tier: tier.origin.mode != "write_through")]
 
     async def save(self, name: str, cut: Cut) -> None:
-        """Return once the checkpoint has all changes of a section from before this call, or has no origin."""
+        """Ensure that the checkpoint includes all changes made to the named section before this call.
+
+        Nothing is written if the section is up to date, or if there is no origin for a checkpoint.
+
+        Raises:
+            ForeignCheckpoint: The origin holds the checkpoint of another site.
+            Overloaded: Every attempt conflicted with a save by another node.
+        """
         first: Manifest | None = None
         for attempt in range(ATTEMPTS_MAX):
             record, tier = await self.locate()
@@ -119,21 +146,29 @@ class Publisher:
         raise Overloaded(f"other nodes keep saving the {name}; try again")
 
     async def complete_until(self, time_ms: int) -> None:
-        """Publish that the origins have all that was acknowledged before this time."""
+        """Record in the checkpoint that every write acknowledged before `time_ms` has reached its origin."""
         record, tier = await self.locate()
         if tier is not None:
             base = await self._base(record, tier, may_be_cached=True)
             await self._replace(record, tier, base, lambda found: replace(found, complete_until_ms=time_ms))
 
     async def reader(self, name: str, *, may_be_cached: bool) -> SectionReader | None:
-        """A section as it is published; None without an origin."""
+        """Return a loaded reader for a published section, or None if there is no origin for a checkpoint.
+
+        If `may_be_cached` is true, the manifest that this node last saw may be used without asking the origin.
+        """
         record, tier = await self.locate()
         if tier is None:
             return None
         return await self._reader(tier, (await self._base(record, tier, may_be_cached=may_be_cached)).manifest, name)
 
     async def require_current(self) -> None:
-        """Raises ForeignCheckpoint, or CheckpointDamaged if an earlier manifest was put back at the origin."""
+        """Check that the manifest at the origin is this site's, and is not older than the last one published.
+
+        Raises:
+            ForeignCheckpoint: The manifest belongs to another site, or to a successor of this one.
+            CheckpointDamaged: The manifest is missing or damaged, or an earlier one was put back.
+        """
         record, tier = await self.locate()
         if tier is not None:
             manifest = manifest_in((await store_of(tier).manifest())[0], self._keys.keys)
@@ -143,7 +178,7 @@ class Publisher:
                 raise CheckpointDamaged(f"{MANIFEST} is older than the last one that was saved")
 
     async def collect_garbage(self) -> None:
-        """Delete the chunks that no manifest will name again (spec: CollectChunks)."""
+        """Delete the chunks that neither the current nor a future manifest needs (spec: `CollectChunks`)."""
         record, tier = await self.locate()
         if tier is None or not record.published.digests:
             return
@@ -161,7 +196,10 @@ class Publisher:
         await store_of(tier).delete(garbage)
 
     async def point(self, other: OriginTier) -> None:
-        """Have another origin say where the checkpoint is, in place of any that it had."""
+        """Store a pointer to the checkpoint's origin at the origin `other`, unless it already has one.
+
+        The pointer replaces any earlier checkpoint of this site there.
+        """
         record, tier = await self.locate()
         if tier is None or not record.published.digests or other.id in (tier.id, *record.pointers):
             return
@@ -171,7 +209,13 @@ class Publisher:
         )
 
     async def vacate(self, other: OriginTier, moved_to: str = "") -> None:
-        """Remove this site's checkpoint or pointer from an origin that is not its home, or replace it by a pointer."""
+        """Remove this site's old checkpoint or pointer from the origin `other`.
+
+        Nothing is done if that origin holds the current checkpoint, or the checkpoint of another site.
+
+        Args:
+            moved_to: The URL of the checkpoint's current origin, to be left as a pointer, or "" to leave none.
+        """
         store = store_of(other)
         chunks, (stored, etag) = await store.sizes(CHUNKS), await store.manifest()
         record = await read_record(self._node)
@@ -216,7 +260,7 @@ class Publisher:
             )
 
     async def _base(self, record: CheckpointRecord, tier: OriginTier, *, may_be_cached: bool) -> _Base:
-        """The manifest at the origin; an empty one if that is missing or beyond repair (spec: ReadManifest)."""
+        """Return the origin's manifest, or a new, empty one if it is missing or unusable (spec: `ReadManifest`)."""
         known = self._known if may_be_cached and (record.published.digests or record.inherited) else None
         if known and known.manifest.home == record.home and known.manifest.sequence >= record.published.sequence:
             return known
@@ -254,7 +298,7 @@ class Publisher:
             return None  # its key was abandoned
 
     async def _forget(self, record: CheckpointRecord) -> None:
-        """The origin does not have what the record says."""
+        """Clear the record of which sections are published, because the origin turned out not to have them."""
 
         def edit(found: CheckpointRecord) -> CheckpointRecord:
             if found.home != record.home:
@@ -283,7 +327,10 @@ class Publisher:
         return self._writers[name]
 
     async def _publish(self, record: CheckpointRecord, tier: OriginTier, base: _Base, name: str, cut: Cut) -> bool:
-        """False if another node has replaced the section first (spec: TakeSection, UploadSection)."""
+        """Snapshot, upload and publish one section. Return False if another node has replaced the section first.
+
+        The spec actions are `TakeSection` and `UploadSection`.
+        """
         await self._keys.sealing_key(DEFAULT_KEY)  # so that the saved canary has it
         await self._resolver.site.create_label_key()  # so that it is saved before any label needs it
         writer = await self._writer(tier, base.manifest, name)
@@ -331,7 +378,7 @@ class Publisher:
         raise Overloaded("other nodes keep replacing the checkpoint; try again")
 
     async def _note(self, tier: OriginTier, manifest: Manifest) -> None:
-        """Record a manifest that the origin has had (spec: NoteManifest)."""
+        """Update the cluster's record with a manifest that is known to be published (spec: `NoteManifest`)."""
         self._trace.note(manifest)
         settings = (await self._reader(tier, manifest, SETTINGS)).registers
         published = Published(
@@ -356,12 +403,12 @@ class Publisher:
 
 
 def store_of(tier: OriginTier) -> SiteStore:
-    """The place of a checkpoint at an origin."""
+    """Return the `SiteStore` that reads and writes the checkpoint's objects at an origin."""
     return SiteStore(tier.origin_bucket, tier.prefix)
 
 
 def url_of(tier: OriginTier) -> str:
-    """Return an origin as `amberio recover` takes it."""
+    """Return an origin's URL or directory, in the form that `amberio recover` accepts."""
     return tier.origin.location.directory or tier.origin.location.url
 
 

@@ -1,4 +1,4 @@
-"""What the cluster remembers of its checkpoint, so that no node has to ask the origin whether it is up to date."""
+"""The cluster's record of its checkpoint, which shows whether that is up to date without asking the origin."""
 
 from collections.abc import Callable
 from typing import Final
@@ -14,12 +14,19 @@ from impl.services.registers import live_head, whole_body
 
 RECORD: Final = SYSTEM_START + "checkpoint"
 WAREHOUSES_START: Final = CONTROL_START + "saved-catalogs/"
-"""Followed by a bucket: a register that exists before its catalog is read for a checkpoint."""
+"""The path prefix of the registers that flag buckets whose table catalogs may be in the checkpoint.
+
+The bucket's name follows the prefix. The register is created before the catalog is first read for a checkpoint.
+"""
 ATTEMPTS_MAX: Final = 32
 
 
 class Published(msgspec.Struct, frozen=True):
-    """A manifest that the origin has had: its sections, and the generations of buckets and canary."""
+    """A summary of the latest checkpoint manifest that is known to have reached the origin.
+
+    `digests` and `taken_ms` are keyed by section name. `generations` has the saved generation of each bucket's register
+    and of the canary (the record of master keys), by path.
+    """
 
     sequence: int = 0
     digests: dict[str, str] = {}
@@ -29,33 +36,46 @@ class Published(msgspec.Struct, frozen=True):
 
 
 class CheckpointRecord(msgspec.Struct, frozen=True):
-    """The value of the register RECORD; `site` and `epoch` are as in a `Manifest`."""
+    """The cluster's replicated record of where its checkpoint is, what it contains, and when it was verified.
+
+    The record is stored in the register `RECORD`. `site` and `epoch` identify the site, as in a `Manifest`.
+    """
 
     site: str = ""
     epoch: int = 0
     home: Home | None = None
     published: Published = Published()
     pointers: tuple[str, ...] = ()
-    """The ids of the other origins that say where the checkpoint is."""
+    """The ids of the other origins that hold a pointer to the checkpoint's origin."""
     retired_keys: tuple[str, ...] = ()
-    """Master keys that only the checkpoint may still need."""
+    """The ids of the master keys that a rotation has replaced everywhere, except perhaps in the checkpoint."""
     verified_ms: int = 0
     problems: tuple[str, ...] = ()
-    """What the last verification has found."""
+    """The problems that the last dry run of a recovery found."""
     inherited: bytes = b""
-    """The sealed manifest that the site was recovered from, until it has published its own."""
+    """The sealed manifest from which this site was recovered. It is cleared once the site publishes its own."""
     is_restoring: bool = False
     lacks_extents: bool = False
-    """Whether objects of volumes may be only in the checkpoint."""
+    """Whether some data objects of volumes may not yet have been restored from the checkpoint."""
 
 
 async def read_record(node: ObjectNode) -> CheckpointRecord:
-    """The current record; the default one if there is none. Raises NoQuorum."""
+    """Return the cluster's record of its checkpoint, or an empty record if none was ever written.
+
+    Raises:
+        NoQuorum: Too few replicas responded.
+    """
     return await _decoded(node, await node.head(RECORD))
 
 
 async def change_record(node: ObjectNode, edit: Callable[[CheckpointRecord], CheckpointRecord]) -> CheckpointRecord:
-    """Change the record atomically, and return it. Raises Overloaded, and the errors of writes."""
+    """Apply `edit` atomically to the cluster's record of its checkpoint, and return the new record.
+
+    `edit` is called again after a conflict. Errors of reads and writes propagate.
+
+    Raises:
+        Overloaded: Every attempt conflicted with another change.
+    """
     for _ in range(ATTEMPTS_MAX):
         head = await node.head(RECORD)
         found = await _decoded(node, head)
@@ -69,12 +89,18 @@ async def change_record(node: ObjectNode, edit: Callable[[CheckpointRecord], Che
 
 
 async def is_warehouse(node: ObjectNode, bucket: str) -> bool:
-    """May a checkpoint name objects of this bucket? Usually answered from memory. Raises NoQuorum."""
+    """Return whether a checkpoint may contain tables that refer to objects in this bucket.
+
+    The answer usually comes from memory. Otherwise the read may raise `NoQuorum`.
+    """
     return await live_head(node, WAREHOUSES_START + bucket) is not None
 
 
 async def add_warehouse(node: ObjectNode, bucket: str) -> None:
-    """Make `is_warehouse` true. Raises the errors of writes."""
+    """Record that a checkpoint may contain tables that refer to objects in this bucket.
+
+    `is_warehouse` is true from then on. Errors of the write propagate.
+    """
     if not await is_warehouse(node, bucket):
         await node.put(WAREHOUSES_START + bucket, b"", condition=Condition("absent"), write_id=None, content_type="")
 

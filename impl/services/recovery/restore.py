@@ -1,4 +1,4 @@
-"""Writes a checkpoint into an empty cluster. Any nodes may do that concurrently, and repeat it after a crash."""
+"""Restoration of a checkpoint into an empty cluster. Nodes may run it concurrently, and repeat it after a crash."""
 
 from functools import partial
 
@@ -18,7 +18,14 @@ from impl.services.recovery.record import CheckpointRecord, add_warehouse, chang
 
 
 async def restore(node: RoutedNode, checkpoint: Checkpoint, epoch: int) -> None:
-    """Restore all but the objects of volumes, which follow later. `epoch` is the new site's. Raises AmberioError."""
+    """Write a checkpoint's registers into a new cluster. The data objects of volumes are left to `Extents`.
+
+    Args:
+        epoch: The epoch of the new site, which must be higher than the checkpoint's.
+
+    Raises:
+        AmberioError: A write failed. The call may be repeated, on any node.
+    """
     manifest, node = checkpoint.manifest, node.stores()[0]
     assert epoch > manifest.epoch, "the new site replaces the manifests of the old one"
     begun = CheckpointRecord(
@@ -43,7 +50,10 @@ async def restore(node: RoutedNode, checkpoint: Checkpoint, epoch: int) -> None:
 
 
 async def restore_register(node: RoutedNode, saved: SavedRegister, body: bytes) -> None:
-    """Write a register unless it has ever been written: a slow node must not undo a delete. Raises AmberioError."""
+    """Write a saved register into the cluster, unless its path has ever been written there.
+
+    The condition keeps a slow node from undoing a later change or deletion. Errors of the write propagate.
+    """
     await node.write(
         saved.path,
         replace(await node.store(saved.path, WholeBody(body)), etag=saved.etag),
@@ -55,7 +65,11 @@ async def restore_register(node: RoutedNode, saved: SavedRegister, body: bytes) 
 
 
 def _still_attached(saved: SavedRegister) -> SavedRegister:
-    """Cancel a detach with `leave`. It looks nothing up, so it would end without the versions that must stay."""
+    """Return a saved register with any unfinished detachment of the kind "leave" cancelled.
+
+    Such a transfer looks nothing up at the origin, so at a recovered site it would end without the versions that must
+    stay in the cluster.
+    """
     text = attribute(saved.attributes, definition.ATTRIBUTE) if saved.path.startswith(BUCKETS_START) else ""
     if not text or (origin := msgspec.json.decode(text, type=definition.Origin)).transfer != "leave":
         return saved
@@ -64,7 +78,10 @@ def _still_attached(saved: SavedRegister) -> SavedRegister:
 
 
 def _stage(path: str) -> int:
-    """Keys and accounts, then buckets, then what is in them; the catalog of volumes after their journals."""
+    """Return the stage, from 0 to 3, in which a register is restored.
+
+    Keys and accounts come first, then buckets, then their contents. The catalog of volumes follows their journals.
+    """
     if path.startswith(CONTROL_START):
         return 0 if section_of(path) == SETTINGS else 3
     return 1 if path.startswith(BUCKETS_START) else 2

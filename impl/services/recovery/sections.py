@@ -1,8 +1,8 @@
-"""How components save their sections of the checkpoint.
+"""The interface through which optional components save their sections of the checkpoint.
 
-Only a component can read its registers in a consistent state, so it supplies the cut. The format of the checkpoint
-(layout.py, contents.py) does not depend on which components are installed. So every node can verify and restore all
-sections, and can tell when it must leave one alone.
+Only a component can read its own registers in a consistent state, so it supplies the `Cut` that takes the snapshot. The
+format of the checkpoint (layout.py, contents.py) does not depend on which components are installed. Every node can
+therefore verify and restore all sections, and can tell when it must leave a section alone.
 """
 
 from collections.abc import Callable
@@ -22,7 +22,10 @@ from impl.services.recovery.store import SectionWriter
 
 @dataclass(frozen=True)
 class SectionSources:
-    """The parts of a server from which cuts read. Writes through `node` do not wait for the checkpoint."""
+    """The services that a component uses to take snapshots of its checkpoint sections.
+
+    Writes through `node` do not wait for the checkpoint, so they can be made during a save.
+    """
 
     origins: OriginAccess
     node: RoutedNode
@@ -31,13 +34,13 @@ class SectionSources:
 
 @dataclass(frozen=True)
 class CheckpointSection:
-    """A component's way to save the sections whose names begin with `start`."""
+    """A component's registration for saving the checkpoint sections whose names begin with `start`."""
 
     start: str
     cut: Callable[[str], Cut]
-    """Returns the cut of one section. Its argument is the rest of the section's name, such as the name of a bucket."""
+    """A function that returns a section's `Cut`, given the part of its name after `start`, such as a bucket name."""
     is_preparatory: Callable[[Head], bool] = lambda head: False
-    """Returns whether a write has no effect until another follows, so that it need not wait for the checkpoint."""
+    """A predicate for writes that take effect only through a later write, and so need not wait for the checkpoint."""
 
 
 @dataclass(frozen=True)

@@ -1,12 +1,12 @@
-"""Decides when the checkpoint is saved, and what waits for that (docs/operate/recovery.md).
+"""The job that decides when the checkpoint is saved, and which actions wait for it (docs/operate/recovery.md).
 
-- A change of settings or tables waits for a while, and succeeds in any case.
-- A write-through is acknowledged only once the checkpoint has its bucket and its master key.
-- A deletion is shipped only once no saved table can name its object.
-- An account gets the name of a deleted bucket only once the default origin has the deletions of its objects.
-- A master key is retired, and an origin detached, only once the checkpoint does without it.
+- A change of settings or tables waits a limited time for the save, and succeeds even if the save does not.
+- A write in write-through mode is acknowledged only once the checkpoint includes its bucket and its master key.
+- A deletion is shipped only once no saved table can refer to its object.
+- An account can reuse the name of a deleted bucket only once the default origin has the deletions of its objects.
+- A master key is retired, and an origin is detached, only once the checkpoint no longer needs it.
 
-One node also saves periodically: volumes, what the others have failed to save, and the progress of write-back.
+In addition, one node periodically saves volumes, the progress of write-back, and anything that others failed to save.
 """
 
 import asyncio
@@ -58,12 +58,12 @@ from impl.services.recovery.sections import CheckpointSection, MissingCut, Secti
 from impl.services.registers import is_ours, live_head
 
 THROUGH_S: Final = 10.0
-"""How long a request waits for the checkpoint with write-through."""
+"""The longest time for which a request waits for the checkpoint in write-through mode."""
 BRIEF_S: Final = 1.0
-"""The same with write-back, or if the last attempt has failed."""
+"""The longest time for which a request waits for the checkpoint in write-back mode, or after a recent failed save."""
 COLLECT_EVERY_PASSES: Final = 6
 FAILURES_MIN: Final = 3
-"""After this many failures in a row, the cluster is degraded."""
+"""The number of consecutive failures to save a section after which the cluster is reported as degraded."""
 
 Outcome = asyncio.Future[AmberioError | None]
 
@@ -71,7 +71,7 @@ log = structlog.get_logger(__name__)
 
 
 class _Saver:
-    """Runs one save at a time. All who ask during one share the next."""
+    """The runner of one section's saves, one at a time. All callers that arrive during a save share the next one."""
 
     def __init__(self, save: Callable[[], Awaitable[None]]) -> None:
         self._save = save
@@ -98,9 +98,10 @@ class _Saver:
 
 
 class Checkpoints(Job):
-    """The checkpoint, as one node keeps it up to date. Nothing waits for it before `start`.
+    """The job that keeps the checkpoint, the cluster's saved state at an origin, up to date on one node.
 
-    Writes through `sources.node` must not wait for the checkpoint, since saving makes writes of its own.
+    The class implements `CheckpointGuards`. Before `start`, writes do not wait for the checkpoint. Writes through
+    `sources.node` must never wait for it, because a save makes writes of its own.
     """
 
     def __init__(
@@ -133,7 +134,7 @@ class Checkpoints(Job):
         self._savers: dict[str, _Saver] = {}
         self._generations: dict[str, int] = {}
         self._removals: dict[tuple[str, int], tuple[Outcome, str]] = {}
-        """For each deletion that waits: its save, and its id in the trace."""
+        """The awaited save and the trace id of each deferred deletion, by (path, generation)."""
         self._shipped: object = None
         self._was_active = False
         self._collected_sequence = 0
@@ -164,24 +165,31 @@ class Checkpoints(Job):
         yield metrics.CHECKPOINT_FAILING.of(len(self.problems()))
 
     def problems(self) -> list[str]:
-        """Why sections are not saved, if this is the node that keeps trying."""
+        """Return a health message for each section whose saves keep failing, if this node does the periodic saves."""
         savers = self._savers.items() if self.is_responsible() else ()
         failed = {name: saver.error for name, saver in savers if saver.failures >= FAILURES_MIN}
         return [f"the {name} are not saved at the origin: {error}" for name, error in failed.items()]
 
     def is_responsible(self) -> bool:
-        """Does this node do the periodic work?"""
+        """Return whether this node currently does the cluster's periodic checkpoint work.
+
+        The result is false if there is no exclusive origin or no quorum.
+        """
         return bool(self._resolver.tiers()) and is_ours(self._node, RECORD) and self._node.no_quorum() is None
 
     def cut(self, section: str) -> Cut:
-        """The registers of a section."""
+        """Return the `Cut` that takes snapshots of a section, or a `MissingCut` if its component is not installed."""
         for kind in self._sections:
             if section.startswith(kind.start):
                 return kind.cut(section.removeprefix(kind.start))
         return self._settings_cut if section == SETTINGS else MissingCut(self._sources, section)
 
     async def sections(self, record: CheckpointRecord) -> list[str]:
-        """The names of all sections but that of volumes. Raises NoQuorum."""
+        """Return the names of all checkpoint sections, saved or not, except the section of volumes.
+
+        Raises:
+            NoQuorum: The table catalogs cannot be listed.
+        """
         names, after = [SETTINGS, *record.published.digests, *self._savers], None
         while items := (await self._node.list(CATALOGS_START, 1, after, False)).items:
             names += filter(None, (section_of(items[0][0]),))
@@ -189,19 +197,32 @@ class Checkpoints(Job):
         return [name for name in dict.fromkeys(names) if name != VOLUMES]
 
     async def save(self, section: str) -> None:
-        """Return once the checkpoint has all changes of a section so far, or has no origin. Raises AmberioError."""
+        """Save a section, and wait until the checkpoint includes all changes made to it before this call.
+
+        Nothing is done if the job is not running, or if there is no origin for a checkpoint.
+
+        Raises:
+            AmberioError: The save failed.
+        """
         if self._is_running and (error := await asyncio.shield(self._begin(section))):
             raise error
 
     async def save_all(self) -> None:
-        """The same for all sections."""
+        """Save every section of the checkpoint, including volumes. Raise `AmberioError` at the first failure."""
         for name in (*await self.sections(await read_record(self._node)), VOLUMES):
             await self.save(name)
 
     # -- what waits for the checkpoint
 
     async def before_response(self, path: str, head: Head) -> None:
-        """Called with the head that a write has left. Raises OutcomeUnknown, but only for an object."""
+        """Wait until the checkpoint is recent enough to acknowledge the write that produced `head`.
+
+        A change of settings or tables waits a limited time, and never fails here. An object in write-through mode waits
+        until its bucket and its master key are saved.
+
+        Raises:
+            OutcomeUnknown: An object was written, but the settings that it needs could not be saved.
+        """
         if not self._is_running:
             return
         if not path.startswith(SYSTEM_START):
@@ -211,7 +232,14 @@ class Checkpoints(Job):
             await self._after_change(path)
 
     async def before_removal(self, path: str, head: Head) -> None:
-        """Called before a deletion is shipped (spec: ShipRemoval). Raises Overloaded until it may be, and NoQuorum."""
+        """Wait until the tables of a bucket are saved, so that an object's deletion may be sent to the origin.
+
+        An older checkpoint might still refer to the object. This is `ShipRemoval` in Checkpoint.tla.
+
+        Raises:
+            Overloaded: The save has failed or is still running. The caller must try again later.
+            NoQuorum: Too few replicas responded.
+        """
         bucket = object_of(path).partition("/")[0]
         if not await is_warehouse(self._node, bucket):
             return
@@ -230,7 +258,12 @@ class Checkpoints(Job):
         self._trace_removal(section, trace_id, outcome)
 
     async def before_logged_removal(self, path: str) -> None:
-        """The same before a deletion goes into the log. Raises Overloaded, NoQuorum."""
+        """Wait until the tables of the path's bucket are saved, so that its deletion may go into the external log.
+
+        Raises:
+            Overloaded: The save failed, or took longer than `THROUGH_S`.
+            NoQuorum: Too few replicas responded.
+        """
         bucket = path.partition("/")[0]
         if not bucket or not await is_warehouse(self._node, bucket):
             return
@@ -242,7 +275,12 @@ class Checkpoints(Job):
         self._trace_removal(section, trace_id, outcome)
 
     async def release_name(self, bucket: str) -> None:
-        """Return once the default origin has all deletions below an empty name. Raises AmberioError."""
+        """Wait until the default origin has all deletions under a bucket name, so that the name can be reused.
+
+        Raises:
+            Overloaded: The deletions were not shipped within `THROUGH_S`.
+            AmberioError: Another request to the cluster or the origin failed.
+        """
         prefix, lister = f"{bucket}/", self._access.registers.requests.lister
         starts = () if self._resolver.default is None else (prefix, VERSIONS_START + prefix)
         try:
@@ -255,14 +293,27 @@ class Checkpoints(Job):
             raise Overloaded(f"a former bucket {bucket} is still being deleted in the origin; try later") from None
 
     async def release_keys(self, key_ids: Collection[str]) -> None:
-        """Return once a recovery does without master keys that nothing else needs any more. Raises AmberioError."""
+        """Save the settings again, so that a recovery no longer needs these master keys.
+
+        The caller must already have resealed everything else that used the keys.
+
+        Raises:
+            AmberioError: The save failed, so the keys must not be retired yet.
+        """
         if (await self.publisher.locate())[1] is not None:
             await change_record(self._node, lambda found: replace(found, retired_keys=tuple(sorted(key_ids))))
             with suppress(ForeignCheckpoint):
                 await self.save(SETTINGS)
 
     async def release_origin(self, bucket: str) -> None:
-        """Return once the checkpoint does without the origin that a bucket is leaving, if any. Raises AmberioError."""
+        """Move the checkpoint away from any origin that a bucket is leaving, before the bucket's transfer ends.
+
+        The bucket's tables are also saved, and its cutoff (cutoffs.py) is updated.
+
+        Raises:
+            NotReady: Volumes are still being restored from that origin.
+            AmberioError: A save failed, so the transfer must not end yet.
+        """
         if await is_warehouse(self._node, bucket):
             with suppress(ForeignCheckpoint, Fenced):
                 await self.save(TABLES_START + bucket)
@@ -302,7 +353,10 @@ class Checkpoints(Job):
             self._tracer.emit(events.EndSave(section))
 
     def _left_s(self, section: str, *, is_through: bool) -> float:
-        """All who wait share one deadline, so that a save which is stuck delays only the first of a queue."""
+        """Return the number of seconds for which a caller may still wait for the running save of a section.
+
+        All callers share one deadline, so a stuck save delays only the first request of a queue.
+        """
         saver, now_s = self._savers[section], asyncio.get_running_loop().time()
         is_failing = saver.error is not None and now_s - saver.ended_s < THROUGH_S
         return max(0, saver.began_s + (THROUGH_S if is_through and not is_failing else BRIEF_S) - now_s)
@@ -368,7 +422,10 @@ class Checkpoints(Job):
             self._begin(VOLUMES)
 
     async def _save_progress(self) -> None:
-        """Advance `complete_until_ms`, unless nothing was shipped since: an idle cluster sends nothing."""
+        """Wait for pending write-back, and then advance the checkpoint's `complete_until_ms`.
+
+        The manifest is not rewritten if nothing was shipped recently, so that an idle cluster sends no requests.
+        """
         tiers, log_tier = self._resolver.tiers(), self._log_tier
         is_behind = log_tier is not None or any("write_back" in tier.origin.modes for tier in tiers)
         if not is_behind and self._shipped is None:
@@ -400,5 +457,5 @@ class Checkpoints(Job):
 
 
 def _is_preparatory(path: str, head: Head) -> bool:
-    """Does this write have no effect on clients until another one follows?"""
+    """Return whether a write of a system register has no effect on clients until another write follows."""
     return path.startswith((CANARY, KEYS_START)) or head.marker or is_marked(head)

@@ -1,4 +1,7 @@
-"""Reads and writes the objects of a checkpoint (layout.py). All methods raise OriginError."""
+"""Reading and writing of the objects that make up a checkpoint at an origin (see layout.py).
+
+Every method that contacts the origin can raise `OriginError`.
+"""
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
@@ -22,7 +25,7 @@ INLINE_SECTION_BYTES_MAX: Final = 32 * 1024
 
 @dataclass(frozen=True)
 class SiteStore:
-    """An origin, whose keys begin with `prefix`."""
+    """Access to a checkpoint's objects at an origin. All keys in arguments and results are relative to `prefix`."""
 
     origin_bucket: OriginBucket
     prefix: str
@@ -33,7 +36,10 @@ class SiteStore:
         return await fetched.read(bytes_max), fetched.about.etag
 
     async def manifest(self) -> tuple[bytes, str | None]:
-        """The stored manifest (empty if it is damaged) and its etag (None if there is no manifest)."""
+        """Return the stored bytes of the checkpoint's manifest, and their etag.
+
+        The result is (b"", None) if there is no manifest, and (b"", etag) if the object is corrupt or too large.
+        """
         try:
             return await self.get(MANIFEST, MANIFEST_BYTES_MAX)
         except NotAtOrigin:
@@ -42,11 +48,15 @@ class SiteStore:
             return b"", (await self.origin_bucket.head(self.prefix + MANIFEST)).etag
 
     async def replace_manifest(self, stored: bytes, etag: str | None) -> str:
-        """Returns the new etag. Raises OriginChanged unless it still has this one."""
+        """Write the manifest if the stored one still has `etag` (None: if there is none), and return the new etag.
+
+        Raises:
+            OriginChanged: The condition does not hold, because the manifest was changed in the meantime.
+        """
         return await self.origin_bucket.put(self.prefix + MANIFEST, stored, if_match=etag, if_absent=etag is None)
 
     async def sizes(self, start: str) -> dict[str, int]:
-        """The size of each object whose key begins with `start`, by key."""
+        """Return the size in bytes of each object whose key begins with `start`, by key."""
         found: dict[str, int] = {}
         token = None
         for _ in range(CHUNKS_MAX // PAGE_MAX):
@@ -57,7 +67,11 @@ class SiteStore:
         raise OriginCorrupted(f"the list of {self.prefix}{start} does not end after {len(found)} objects")
 
     async def delete(self, keys: Iterable[str]) -> None:
-        """Delete objects. An origin with versioning also loses their versions and old manifests, if it allows that."""
+        """Delete the objects with these keys from the origin.
+
+        If the origin has versioning and permits it, all versions of these objects are deleted, and so are all but the
+        newest `MANIFESTS_KEPT` versions of the manifest.
+        """
         is_versioned = await self._delete_versions(MANIFEST, MANIFESTS_KEPT) > 0
 
         async def delete(key: str) -> None:
@@ -67,7 +81,11 @@ class SiteStore:
         await each(delete, list(keys))
 
     async def _delete_versions(self, key: str, kept: int) -> int:
-        """Delete all native versions but the newest few. Returns how many there were; 0 if that is refused."""
+        """Delete all but the newest `kept` of the origin's own versions of an object.
+
+        Returns:
+            The number of versions before the deletion, or 0 if the origin has no versioning or refuses a request.
+        """
         if (native := self.origin_bucket.native) is None:
             return 0
         try:
@@ -81,7 +99,10 @@ class SiteStore:
 
 
 class SectionReader:
-    """One section of a manifest; after `load`, `registers` has its entries by path. Raises CheckpointDamaged, too."""
+    """A reader for one section of a checkpoint. After `load`, `registers` holds the section's entries by path.
+
+    Reads raise `CheckpointDamaged` if a chunk is missing or altered, and `OriginError` if the origin fails.
+    """
 
     def __init__(self, store: SiteStore, manifest: Manifest, name: str) -> None:
         self.store = store
@@ -93,7 +114,10 @@ class SectionReader:
         self.registers: dict[str, SavedRegister] = {}
 
     async def load(self, known: dict[Chunk, Sequence[SavedRegister]]) -> "SectionReader":
-        """Read the pages, except those that are `known`."""
+        """Download the section's pages of entries, fill `registers`, and return this reader.
+
+        Pages that are in `known` are taken from there instead of being downloaded.
+        """
 
         async def page(chunk: Chunk) -> Sequence[SavedRegister]:
             return known.get(chunk) or msgspec.msgpack.decode(await self.content(chunk), type=list[SavedRegister])
@@ -103,12 +127,16 @@ class SectionReader:
         return self
 
     def chunks(self) -> dict[str, Chunk]:
-        """All chunks that the section needs, by key."""
+        """Return all chunks to which the loaded section refers, by their object keys."""
         bodies = (register.body for register in self.registers.values() if isinstance(register.body, Chunk))
         return {self.prefix + layout.name_of(chunk): chunk for chunk in (*self.pages, *bodies)}
 
     async def content(self, body: bytes | Chunk) -> bytes:
-        """The verified bytes of a body."""
+        """Return a body's bytes, downloading and decrypting them if `body` refers to a chunk.
+
+        Raises:
+            CheckpointDamaged: The chunk is missing or was altered.
+        """
         if isinstance(body, bytes):
             return body
         key = self.prefix + layout.name_of(body)
@@ -120,7 +148,7 @@ class SectionReader:
             raise self.damage(key, "was altered") from None
 
     def damage(self, key: str, what: str) -> CheckpointDamaged:
-        """The error for a chunk."""
+        """Return the error for the damaged chunk at `key`. `what` describes the damage, such as "is missing"."""
         return CheckpointDamaged(
             f"the saved {self.name} are damaged: {self.store.prefix}{key} {what}; restore that object at the origin",
             self.name,
@@ -128,7 +156,11 @@ class SectionReader:
 
 
 class SectionWriter:
-    """Uploads the successor of the section `base`. A repeated attempt uploads nothing twice."""
+    """A writer that uploads the next version of the checkpoint section that `base` has read.
+
+    Call `add` for each register, and then `finish`. Chunks that the base or an earlier attempt already has are not
+    uploaded again. `page_rows` is the average number of entries in a page.
+    """
 
     def __init__(self, base: SectionReader, page_rows: int) -> None:
         self.base = base
@@ -138,27 +170,37 @@ class SectionWriter:
         self._registers = dict(base.registers)
         self._chunks = {chunk.key: chunk for chunk in base.chunks().values()}
         self.uploaded: dict[str, int] = {}
-        """The size of each new chunk that the origin is known to have had, by key."""
+        """The size in bytes of each new chunk that is known to have reached the origin, by object key."""
 
     async def resume(self) -> None:
-        """Find what another process has uploaded for this section."""
+        """Find the chunks that another process has uploaded for this section, so that they are not sent again."""
         self.uploaded |= await self.base.store.sizes(f"{self.base.prefix}{self._number}-")
 
     async def add(self, path: str, revision: str, read: Callable[[], Awaitable[SavedRegister]]) -> SavedRegister:
-        """The entry for a register. It is read, and its body uploaded, unless this revision of it is saved."""
+        """Return the checkpoint entry for a register, to be passed to `finish`.
+
+        If this revision is already saved, its entry is reused. Otherwise `read` is called for the register's value, and
+        a large body is uploaded.
+        """
         if (known := self._registers.get(path)) is None or known.revision != revision:
             known = await self.stored(await read())
             self._registers[path] = known
         return known
 
     async def stored(self, register: SavedRegister) -> SavedRegister:
-        """The entry with its body in a chunk, if that is large."""
+        """Upload an entry's body as a chunk if it is large, and return the entry with a reference in its place.
+
+        An entry whose body has at most `INLINE_BODY_BYTES_MAX` is returned unchanged.
+        """
         if isinstance(register.body, bytes) and len(register.body) > INLINE_BODY_BYTES_MAX:
             return replace(register, body=await self._put(register.body))
         return register
 
     async def finish(self, registers: Iterable[SavedRegister], digest: str, taken_ms: int) -> Section:
-        """The section with these entries. All that it names is at the origin."""
+        """Return the new section with exactly these entries, uploading them in pages if they do not fit inline.
+
+        All chunks of the result are at the origin, but the section is not yet published in a manifest.
+        """
         ordered = tuple(sorted(registers, key=lambda register: register.path))
         if len(ordered) <= self._page_rows and len(msgspec.msgpack.encode(ordered)) <= INLINE_SECTION_BYTES_MAX:
             return Section(self._number, digest, taken_ms, registers=ordered)

@@ -1,7 +1,8 @@
-"""Turns empty nodes with a section `site` into the successor of a lost site. Spec: Fence.tla.
+"""The recovery that turns empty nodes into the successor of a lost site. Spec: Fence.tla.
 
-Every node takes all steps, and each step can be repeated, so a recovery survives any crash. Until one node has
-finished, none serves clients, or runs a job that would act on partial state.
+The section `site` of the configuration requests a recovery. Every node takes all steps, and each step can be repeated,
+so a recovery survives any crash. Until one node has finished, no node serves clients or runs a job that would act on
+partial state.
 """
 
 import asyncio
@@ -32,9 +33,12 @@ from impl.services.recovery.store import SiteStore
 from impl.services.registers import whole_body
 
 PINNED: Final = SITE_PATH + "-manifest"
-"""The register with the manifest that all nodes restore: a late request of the lost site may replace the origin's."""
+"""The path of the register that holds the one manifest which all nodes restore.
+
+The manifest is copied there because a late request of the lost site may replace the one at the origin.
+"""
 OPENED: Final = "opened epoch"
-"""The counter by which a node remembers that it has seen the site open."""
+"""The name of the local counter in which a node stores the site's epoch once it knows that the recovery is over."""
 AGAIN_S: Final = 0.5
 FENCES_EVERY_S: Final = 5.0
 
@@ -42,10 +46,14 @@ log = structlog.get_logger(__name__)
 
 
 class Takeover(JobGroup):
-    """Starts `jobs` once the site is open, which one of epoch 0 always is.
+    """The job that recovers a lost site if the configuration asks for that, and then starts `jobs`.
 
-    `step` is what a closed site is doing, in words that anybody may see; "" once it is open. `ended` is set then, or
-    after a `failure` that needs an operator.
+    A site is *open* once its recovery is complete. A site with epoch 0 needs no recovery, and opens at once.
+
+    Attributes:
+        step: The current stage of the recovery, in words that are safe to show to anybody, or "" once the site is open.
+        failure: The error that has stopped the recovery and needs an operator, or None.
+        ended: An event that is set when the site opens or the recovery fails.
     """
 
     def __init__(
@@ -130,7 +138,7 @@ class Takeover(JobGroup):
 
     @asynccontextmanager
     async def _source(self) -> AsyncIterator[SiteStore]:
-        """The origin with the checkpoint, not behind its fence."""
+        """Open the origin that holds the checkpoint, bypassing the check of its fence."""
 
         context, origins, default = self._context, self._access.cache.origins, self._resolver.default
         if not (site := context.settings.site).url:
@@ -152,7 +160,13 @@ class Takeover(JobGroup):
             await origin_bucket.close()
 
     async def _begin(self, source: SiteStore) -> SiteIdentity:
-        """Nothing is written, here or there, unless the checkpoint can be read."""
+        """Return the new site's identity, creating it on the first call.
+
+        Nothing is written to the cluster or the origin unless the checkpoint can be read.
+
+        Raises:
+            Unrecoverable: The checkpoint is unusable, or `site.epoch` does not fit the checkpoint or the disks.
+        """
         if (record := await self._site.read()) is None:
             manifest = (await read_checkpoint(source.origin_bucket, source.prefix, self._keys.keys)).manifest
             if manifest.epoch >= self._epoch:
@@ -167,7 +181,10 @@ class Takeover(JobGroup):
         return record.identity
 
     async def _take(self, source: SiteStore, identity: SiteIdentity) -> OriginFence:
-        """Take and return the source's fence. It decides between two recoveries, so no other is touched before."""
+        """Take and return the fence of the origin that holds the checkpoint.
+
+        This fence decides between two concurrent recoveries, so it must be taken before any other.
+        """
 
         async def identify() -> SiteIdentity:
             return identity
@@ -187,7 +204,7 @@ class Takeover(JobGroup):
         return fence
 
     async def _pinned(self, source: SiteStore) -> Checkpoint:
-        """The checkpoint as it was after the fence was taken (spec: ReadCheckpoint)."""
+        """Return the checkpoint that all nodes restore, read after the fence was taken (spec: `ReadCheckpoint`)."""
         found = None
         while (head := await self._node.head(PINNED)) is None:
             found = await read_checkpoint(source.origin_bucket, source.prefix, self._keys.keys)
@@ -201,7 +218,10 @@ class Takeover(JobGroup):
         await self._node.put(path, WholeBody(body), condition=Condition("absent"), write_id=None, content_type="")
 
     async def _take_origins(self) -> None:
-        """An origin that is down does not keep the site closed. It is not used until it has been taken."""
+        """Try to take the fences of all exclusive origins, ignoring the origins that fail.
+
+        An origin that is down does not keep the site closed. It is not used until its fence has been taken.
+        """
 
         async def take(fence: OriginFence) -> None:
             with suppress(OriginError, TimeoutError):
@@ -211,6 +231,9 @@ class Takeover(JobGroup):
         await asyncio.gather(*(take(tier.fence) for tier in self._resolver.tiers()))
 
     async def _continue_log(self) -> None:
-        """Reseed a log that was lost with the site. Always the same node does, as two would undo each other."""
+        """Make the external log usable, reseeding it from the origin if it was lost with the site.
+
+        The same node always does the reseeding, because two nodes would undo each other's work.
+        """
         if self._log_tier is not None:
             await self._log_tier.resume(seeder=self._node.locate(SITE_PATH)[1].nodes[0])

@@ -1,4 +1,4 @@
-"""Writes the publisher's events for spec/recovery/Checkpoint.tla. spec/recovery/checkpoint.toml maps them to it."""
+"""The trace events of the checkpoint's publisher, which spec/recovery/checkpoint.toml maps to Checkpoint.tla."""
 
 import hashlib
 from collections.abc import Iterable
@@ -12,17 +12,22 @@ from impl.tracing.tracer import Tracer
 
 
 class CheckpointTrace:
-    """The trace of one node's publisher. It has the names of chunks, but never their encryption keys."""
+    """The emitter of one node's trace events about the checkpoint. Events name chunks, but never their secret keys."""
 
     def __init__(self, tracer: Tracer) -> None:
         self._tracer = tracer
 
     def new_exchange(self) -> str:
-        """Return the id for a request to the origin, or "" if tracing is off."""
+        """Return a new id that identifies a request to the origin in the trace, or "" if tracing is off."""
         return self._tracer.new_id()
 
     def read(self, manifest: Manifest, at_origin: events.Exchange | None, *, is_rewound: bool) -> None:
-        """Record the manifest on which this node builds after a read."""
+        """Emit `ReadManifest` for the manifest that this node has read, and from which it will derive the next.
+
+        Args:
+            at_origin: The request that read the manifest, or None if the stored object was malformed.
+            is_rewound: Whether the origin had an older manifest than the last one published.
+        """
         if self._tracer.is_complete:
             sections = tuple(_version(name, section) for name, section in manifest.sections.items())
             self._tracer.emit(
@@ -30,13 +35,13 @@ class CheckpointTrace:
             )
 
     def take(self, manifest: Manifest, base: SectionReader) -> None:
-        """Record that the registers are about to be read for the successor of a section."""
+        """Emit `TakeSection`: the registers are about to be read for the next version of the section `base`."""
         if self._tracer.is_complete:
             chunks = _chunks(base.chunks().values())
             self._tracer.emit(events.TakeSection(_series(manifest), _version(base.name, base.section), chunks))
 
     def upload(self, manifest: Manifest, writer: SectionWriter, section: Section) -> None:
-        """Record the section that a writer has finished."""
+        """Emit `UploadSection` for a finished section, with the chunks that it needs and those that were uploaded."""
         if self._tracer.is_complete:
             registers = (*section.registers, *(each for page in section.pages for each in writer.pages[page]))
             named = _chunks((*section.pages, *(each.body for each in registers if isinstance(each.body, Chunk))))
@@ -45,7 +50,7 @@ class CheckpointTrace:
             self._tracer.emit(events.UploadSection(_series(manifest), version, named, uploaded))
 
     def publish(self, old: Manifest, new: Manifest, at_origin: events.Exchange) -> None:
-        """Record that the origin has replaced one manifest with another."""
+        """Emit `PublishManifest`: the origin has replaced the manifest `old` with `new`."""
         if self._tracer.is_complete:
             changes = tuple(
                 (_version(name, old.section(name)), _version(name, new.section(name)))
@@ -55,12 +60,12 @@ class CheckpointTrace:
             self._tracer.emit(events.PublishManifest(_series(new), new.sequence, changes, at_origin))
 
     def note(self, manifest: Manifest) -> None:
-        """Record that the cluster is about to rely on a manifest."""
+        """Emit `NoteManifest`: the cluster is about to rely on this manifest having been published."""
         if self._tracer.is_complete:
             self._tracer.emit(events.NoteManifest(_series(manifest), manifest.sequence))
 
     def collect(self, manifest: Manifest, reader: SectionReader, garbage: Iterable[str]) -> None:
-        """Record which chunks of the reader's section are among the keys that are about to be deleted."""
+        """Emit `CollectChunks` for the keys in `garbage` that belong to the reader's section."""
         if self._tracer.is_complete:
             own = _numbered(key.removeprefix(reader.prefix) for key in garbage if key.startswith(reader.prefix))
             version, named = _version(reader.name, reader.section), _chunks(reader.chunks().values())
@@ -80,6 +85,6 @@ def _chunks(chunks: Iterable[Chunk]) -> events.Chunks:
 
 
 def _numbered(names: Iterable[str]) -> events.Chunks:
-    """Split the results of `name_of`. Other names are left out, because they are not those of chunks."""
+    """Return sorted (section number, short hash) pairs for chunk names from `name_of`. Other names are ignored."""
     parts = (name.partition("-") for name in names)
     return tuple(sorted({(int(number), digest[:12]) for number, _, digest in parts if number.isdecimal()}))

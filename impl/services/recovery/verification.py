@@ -1,4 +1,4 @@
-"""Verifies that a recovery would work with certain master keys. This needs no cluster, and writes nothing."""
+"""The dry run that verifies that a site could be recovered. It needs no cluster, and writes nothing."""
 
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack, contextmanager
@@ -29,13 +29,17 @@ ATTEMPTS_MAX: Final = 3
 PROBLEMS_MAX: Final = 20
 
 OpenOrigin = Callable[[Origin, AccessKey | None], OriginBucket]
-"""Opens an origin, whose keys then include its prefix. The key is None unless one is stored. The caller closes it."""
+"""A function that connects to an origin, given its stored access key or None if it has no stored key.
+
+Object keys passed to the result must include the origin's prefix. The caller must close the result.
+"""
 
 
 class RecoveryCheck(msgspec.Struct):
-    """What a recovery would bring back; it would work if there are no `problems`. Times are 0 if there is none.
+    """The result of a dry run of a recovery. The recovery would work if `problems` is empty.
 
-    `damaged` names the section that has to be saved again; "" for the manifest.
+    The counts and times describe the state that would be restored. A time is 0 if it is unknown or does not apply.
+    `damaged` is the name of a checkpoint section that must be saved again, "" if the manifest must be, or null.
     """
 
     problems: list[str] = []
@@ -50,7 +54,7 @@ class RecoveryCheck(msgspec.Struct):
     incomplete_buckets: list[str] = []
 
     def lines(self) -> list[str]:
-        """The result for people, without the problems."""
+        """Return lines of text that describe what a recovery would restore. The problems are not included."""
         times = {
             "the state was saved at": self.written_ms,
             "write-back is complete until": self.complete_until_ms,
@@ -66,7 +70,7 @@ class RecoveryCheck(msgspec.Struct):
 
     @contextmanager
     def checking(self, what: str = "") -> Iterator[None]:
-        """An AmberioError within becomes a problem."""
+        """Catch an `AmberioError` in the `with` block, and add it to `problems`, prefixed with `what`."""
         try:
             yield
         except AmberioError as error:
@@ -84,9 +88,14 @@ async def verify(
     *,
     with_versions: bool = True,
 ) -> RecoveryCheck:
-    """Read the checkpoint, unseal its secrets, and open each origin, for tables' metadata and versions.
+    """Check that a site could be recovered with these master keys from the checkpoint under `prefix`.
 
-    Reads all chunks of volumes and records of versions, or with a `sampler` a few.
+    The check reads the checkpoint, unseals its secrets, and connects to each origin to find the metadata of tables and
+    the records of versions. Nothing is written. Failures are not raised, but returned in `problems`.
+
+    Args:
+        sampler: If given, only a random sample of the chunks of volumes and the records of versions is read.
+        with_versions: Whether to check the records of versions at all.
     """
     store = SiteStore(origin_bucket, prefix)
     for _ in range(ATTEMPTS_MAX):

@@ -1,4 +1,4 @@
-"""The part of a dry run that reads records, and finds the bodies of versions (impl/origin/bucket/records.py)."""
+"""The part of a recovery's dry run that checks the records of versions (impl/origin/bucket/records.py)."""
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractContextManager, suppress
@@ -18,9 +18,15 @@ SAMPLED_RECORDS: Final = 16
 async def check_records(
     checking: Callable[[], AbstractContextManager[None]], sampler: Random | None, store: SiteStore, attachment: str
 ) -> None:
-    """Check the records of labels, and of an attachment's versions unless it is "". Raises OriginError.
+    """Check that the records at an origin can be decoded, and that the body of each recorded version exists.
 
-    Checks all, or with a `sampler` a few, each within `checking`.
+    Args:
+        checking: Returns a context manager that collects the error of one record, such as `RecoveryCheck.checking`.
+        sampler: If given, only a random sample of the records is checked.
+        attachment: The id of the attachment whose versions are checked, or "" to check only the records of labels.
+
+    Raises:
+        OriginError: The records cannot be listed.
     """
 
     async def check(key: str) -> None:

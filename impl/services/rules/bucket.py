@@ -1,7 +1,7 @@
-"""A bucket as its register stores it: converts between heads and buckets. Pure.
+"""The `Bucket` type, and its conversion to and from the head of the bucket's register. This module does no I/O.
 
-What lists of buckets and most requests need is in the head's attributes. The documents with which clients configure a
-bucket are in its body, as JSON. So one read of the register returns everything about a bucket.
+The head's attributes hold the fields that bucket listings and most requests need. Its body holds, as JSON, the
+documents with which clients configure the bucket. One read of the register therefore returns everything about a bucket.
 """
 
 import re
@@ -31,9 +31,9 @@ START: Final = BUCKETS_START
 """The prefix of the paths of buckets' registers."""
 NAME_CHARS_MAX: Final = 63
 DECODED_MAX: Final = 256
-"""How many buckets are kept decoded: every request needs its own."""
+"""The number of decoded buckets that are cached, because every request needs its bucket."""
 DOCUMENTS_BYTES_MAX: Final = INLINE_BODY_BYTES_MAX - 128
-"""The limit for all documents together, as JSON: what fits in a head, less space for a quota."""
+"""The maximum size of a bucket's documents as JSON: the size of an inline body, less space for a quota."""
 Versioning = Literal["", "Enabled", "Suspended"]
 _VERSIONINGS: Final[dict[str, Versioning]] = {"": "", "Enabled": "Enabled", "Suspended": "Suspended"}
 _CREATED: Final = "created-ms"
@@ -42,10 +42,10 @@ _VERSIONING: Final = "versioning"
 _ACL: Final = "acl"
 _CREATION_ID: Final = "creation-id"
 OTHER_APIS: Final = frozenset({"internal", "iceberg", "delta-sharing"})
-"""The first segments of other APIs' URLs. A request for an object in such a bucket could be a call of that API."""
+"""The names that no bucket may have, because the URLs of other APIs begin with them."""
 _LABEL: Final = "[a-z0-9](?:[a-z0-9-]*[a-z0-9])?"
 BUCKET_NAMES_MAX: Final = 1024
-"""How many valid names are remembered, as every request has one."""
+"""The number of valid bucket names whose check is cached, because every request has a name to check."""
 _BUCKET: Final = re.compile(rf"(?=.{{3,63}}\Z){_LABEL}(?:\.{_LABEL})*")
 _RESERVED_STARTS: Final = ("xn--", "sthree-", "amzn-s3-demo-")
 _RESERVED_ENDS: Final = ("-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-s3")
@@ -57,7 +57,10 @@ class Tag(Element, frozen=True):
 
 
 class CorsRule(Element, frozen=True):
-    """What pages of other origins may do. Origins and headers may contain one `*` each."""
+    """A CORS rule: the requests that web pages from other sites may make to a bucket.
+
+    Each allowed origin and each allowed header may contain one `*` as a wildcard.
+    """
 
     allowed_origins: tuple[Stripped, ...] = msgspec.field(name="AllowedOrigin")
     allowed_methods: tuple[Stripped, ...] = msgspec.field(name="AllowedMethod")
@@ -68,7 +71,10 @@ class CorsRule(Element, frozen=True):
 
 
 class EncryptionRule(msgspec.Struct, frozen=True, omit_defaults=True):
-    """How new objects are encrypted unless their requests say otherwise, and whether they may use SSE-C."""
+    """A bucket's default encryption for new objects, and whether SSE-C is blocked.
+
+    If `algorithm` is None, an object is encrypted only if its request asks for that.
+    """
 
     algorithm: Literal["AES256", "aws:kms"] | None = None
     key_id: str | None = None
@@ -77,7 +83,10 @@ class EncryptionRule(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Quota(msgspec.Struct, frozen=True):
-    """What a bucket may hold, with old versions and unfinished uploads; null for no limit. Only operators set it."""
+    """The limits on a bucket's bytes and objects, which only operators can set. A null value means no limit.
+
+    Old versions count towards both limits, and unfinished uploads count towards the bytes.
+    """
 
     bytes_max: Annotated[int, msgspec.Meta(ge=0, le=2**62)] | None = None
     objects_max: Annotated[int, msgspec.Meta(ge=0, le=2**62)] | None = None
@@ -109,10 +118,11 @@ _NOTHING_BLOCKED: Final = PublicAccessBlockConfiguration()
 
 
 class Bucket(msgspec.Struct, frozen=True):
-    """A bucket. `owner` is the account whose key created it ("" if unknown), `etag` is that of its register.
+    """An immutable snapshot of a bucket's identity and settings, as its register stores them.
 
-    `versioning` is "" until it is first set. `creation_id` distinguishes the bucket from earlier and later ones of the
-    same name. `origin` is the bucket elsewhere that an operator has attached it to.
+    `owner` is the account whose key created the bucket, or "" if that is unknown. `etag` is the etag of the register.
+    `versioning` is "" until it is first set. `creation_id` distinguishes the bucket from earlier and later buckets of
+    the same name. `origin` is the external bucket or directory to which an operator has attached it, if any.
     """
 
     name: str
@@ -128,7 +138,7 @@ class Bucket(msgspec.Struct, frozen=True):
 
     @property
     def is_shared(self) -> bool:
-        """Whether its objects are those of an origin in shared mode, and have no registers here."""
+        """Whether the bucket has an origin in shared mode, so that the cluster only caches its objects."""
         return self.origin is not None and self.origin.is_shared
 
     @property
@@ -138,77 +148,84 @@ class Bucket(msgspec.Struct, frozen=True):
 
     @property
     def is_versioned(self) -> bool:
-        """Whether each write creates a version of its own, through any API."""
+        """Whether versioning is enabled (not suspended), so that each write through any API creates a new version."""
         return self.versioning == "Enabled"
 
     @property
     def policy(self) -> Policy | None:
-        """Its policy, parsed."""
+        """The parsed bucket policy, or None if the bucket has none."""
         text = self.documents.policy
         return bound(parse, text.encode(), self.name, self.documents.policy_bindings) if text else None
 
     @property
     def blocked(self) -> PublicAccessBlockConfiguration:
-        """The public access block in force."""
+        """The bucket's Block Public Access settings, which block nothing if none were configured."""
         return self.documents.public_access_block or _NOTHING_BLOCKED
 
     @property
     def has_acls(self) -> bool:
-        """Whether ACLs are in force, both its own and those of its objects."""
+        """Whether the ACLs of the bucket and its objects apply, which they do unless ownership is enforced."""
         return self.documents.ownership != "BucketOwnerEnforced"
 
     @property
     def protections(self) -> object:
-        """A value that changes with the settings that decide who may act here, and whether deletes are final."""
+        """An opaque value that changes whenever the bucket's access controls or its versioning state change."""
         policy = self.documents.policy, self.documents.policy_bindings
         return self.owner, self.acl, policy, self.blocked, self.has_acls, self.versioning
 
     def with_documents(self, **changed: object) -> "Bucket":
-        """The bucket with these fields of its `documents` replaced."""
+        """Return a copy of the bucket in which the given fields of `documents` are replaced."""
         return msgspec.structs.replace(self, documents=msgspec.structs.replace(self.documents, **changed))
 
     def writer_of(self, account: str, *, is_handed_over: bool = False) -> str:
-        """The `Acl.writer` of an account's new object. `is_handed_over`: its ACL is bucket-owner-full-control."""
+        """Return `Acl.writer` for an account's new object: the account, or "" if the bucket's owner owns the object.
+
+        Args:
+            is_handed_over: Whether the object is written with the ACL bucket-owner-full-control.
+        """
         ownership = self.documents.ownership
         keeps_it = ownership == "ObjectWriter" or (ownership == "BucketOwnerPreferred" and not is_handed_over)
         return account if keeps_it and account != self.owner else ""
 
     def inherited(self, head: Head) -> bool:
-        """Is this a tombstone from before the bucket was created? Its key belongs to a former owner."""
+        """Return whether a head is a tombstone from before the bucket's creation, whose key is a former owner's."""
         return head.deleted and not head.marker and head.updated_at_ms < self.created_ms
 
     @property
     def is_placeholder(self) -> bool:
-        """Whether an import created it, and nobody has configured it since."""
+        """Whether an import from an origin created the bucket, and nobody has configured it since."""
         return msgspec.structs.replace(self, etag="") == placeholder(self.name, self.created_ms, self.region)
 
     def is_same(self, other: "Bucket") -> bool:
-        """Whether the other is the same bucket, perhaps at another time. A deleted and recreated one is not."""
+        """Return whether both values describe the same bucket, whatever its settings. A recreated bucket differs."""
         return (self.name, self.creation_id) == (other.name, other.creation_id)
 
 
 def placeholder(name: str, created_ms: int, region: str) -> Bucket:
-    """The bucket for imported objects. Its former settings are unknown, so only root keys may use it.
+    """Return the bucket that is created automatically for objects imported from an origin.
 
-    It has no owner, and blocks public access.
+    The former settings are unknown, so only root keys may use the bucket: it has no owner, and blocks public access.
     """
     closed = Documents(public_access_block=PublicAccessBlockConfiguration(True, True, True, True))
     return Bucket(name, created_ms, "", region, documents=closed, creation_id=f"{created_ms:x}-import")
 
 
 def path_of(name: str) -> str:
-    """The path of a bucket's register."""
+    """Return the system path of the register that stores the named bucket."""
     return START + name
 
 
 def object_path(bucket: str, key: str) -> str:
-    """The path of an object's register. Bucket names contain no slash, so no two objects share a path."""
+    """Return an object's path, "bucket/key". The path is unambiguous, because bucket names contain no slash."""
     return f"{bucket}/{key}"
 
 
 @lru_cache(maxsize=DECODED_MAX)
 def of_head(name: str, head: Head) -> Bucket:
-    """Read a bucket from a live head. Heads from lists have no body, so their buckets have no documents."""
+    """Decode a bucket from the head of its register, which must not be deleted.
+
+    A head from a listing has no body, so the resulting bucket has empty `documents`.
+    """
     kept = dict(head.attributes)
     return Bucket(
         name,
@@ -225,12 +242,12 @@ def of_head(name: str, head: Head) -> Bucket:
 
 
 def creation_id_of(head: Head) -> str:
-    """The creation id of the bucket in a live head, without decoding the rest."""
+    """Return the creation id from the head of an existing bucket's register, without decoding the other fields."""
     return dict(head.attributes)[_CREATION_ID]
 
 
 def attributes(bucket: Bucket) -> Attributes:
-    """The attributes of a bucket's head."""
+    """Encode the attributes of a bucket's register. The bucket's documents are encoded by `body` instead."""
     pairs: Attributes = (
         (_CREATED, str(bucket.created_ms)),
         (BUCKET_OWNER, bucket.owner),
@@ -247,7 +264,11 @@ def attributes(bucket: Bucket) -> Attributes:
 
 
 def body(bucket: Bucket) -> bytes:
-    """The body of a bucket's head. Raises InvalidRequest if it is too large."""
+    """Encode a bucket's documents as the JSON body of its register, or return b"" if it has none.
+
+    Raises:
+        InvalidRequest: The documents exceed `DOCUMENTS_BYTES_MAX`.
+    """
     if bucket.documents == NO_DOCUMENTS:
         return b""
     encoded = msgspec.json.encode(msgspec.structs.replace(bucket.documents, quota=None))
@@ -261,9 +282,10 @@ def body(bucket: Bucket) -> bytes:
 
 @lru_cache(maxsize=BUCKET_NAMES_MAX)
 def check_bucket_name(name: str) -> str:
-    """The name, if it is valid for a general purpose bucket in S3. Every such name is also a valid host name.
+    """Return the name unchanged if it is a valid bucket name, and otherwise raise `InvalidBucketName`.
 
-    Raises InvalidBucketName.
+    The rules are those of S3's general purpose buckets, so a valid name is also a valid host name. The names in
+    `OTHER_APIS` are refused too.
     """
     if not _BUCKET.fullmatch(name):
         raise InvalidBucketName(

@@ -11,58 +11,64 @@ from impl.base.model import NULL_VERSION, Version, attribute
 from impl.services.rules.elements import DAY_MS, Element, Rule, Subject
 
 StorageClass = Literal["STANDARD_IA", "INTELLIGENT_TIERING", "ONEZONE_IA", "GLACIER_IR", "GLACIER", "DEEP_ARCHIVE"]
-"""In the order in which an object may pass through them. Here, each stands for the origin."""
+"""The storage classes of a transition, in the order in which an object may pass through them.
+
+In Amberio, every one of these classes means that the body is moved to the origin.
+"""
 STORAGE_CLASS: Final = "x-amz-storage-class"
 TRANSITION_BYTES_MIN: Final = 128 * 1024
-"""Smaller objects are not transitioned, unless the rule has a filter by size."""
+"""The minimum size of an object that is transitioned, unless the rule has its own filter by size."""
 
 Action = Literal["expire", "delete_noncurrent", "delete_marker", "transition", "abort_upload"]
 
 
 class Timed(Element, frozen=True):
-    """An action that is due at a date, or some days after a version was written."""
+    """The time of a lifecycle action: either a date, or a number of days after the version was written."""
 
     date: datetime | None = None
     days: int | None = None
 
 
 class Expiration(Timed, frozen=True):
-    """Deletes the current version as DeleteObject does, or a delete marker that hides nothing."""
+    """The lifecycle action that deletes the current version as DeleteObject does, or removes a lone delete marker."""
 
     expired_object_delete_marker: bool | None = None
 
 
 class Transition(Timed, frozen=True, kw_only=True):
-    """Moves the body of the current version to the origin."""
+    """The lifecycle action that moves the body of the current version to the origin."""
 
     storage_class: StorageClass
 
 
 class Noncurrent(Element, frozen=True):
-    """An action that is due some days after a version was superseded, unless that is among the newest such ones."""
+    """The time of a lifecycle action on a noncurrent version: `noncurrent_days` after it was superseded.
+
+    If `newer_noncurrent_versions` is set, that many of the newest noncurrent versions are exempt.
+    """
 
     noncurrent_days: int
     newer_noncurrent_versions: int | None = None
 
 
 class NoncurrentVersionExpiration(Noncurrent, frozen=True):
-    """Deletes the version."""
+    """The lifecycle action that permanently deletes a noncurrent version."""
 
 
 class NoncurrentVersionTransition(Noncurrent, frozen=True, kw_only=True):
-    """Moves its body to the origin."""
+    """The lifecycle action that moves the body of a noncurrent version to the origin."""
 
     storage_class: StorageClass
 
 
 class AbortIncompleteMultipartUpload(Element, frozen=True):
-    """Aborts an upload some days after it began."""
+    """The lifecycle action that aborts a multipart upload a number of days after it began."""
 
     days_after_initiation: int
 
 
 class LifecycleRule(Rule, frozen=True, kw_only=True):
-    """What happens to the versions that a filter selects."""
+    """A lifecycle rule: a filter, and the actions for the versions and uploads that it selects."""
 
     transition: tuple[Transition, ...] = ()
     expiration: Expiration | None = None
@@ -72,7 +78,7 @@ class LifecycleRule(Rule, frozen=True, kw_only=True):
 
     @property
     def has_transitions(self) -> bool:
-        """Does it move current or noncurrent versions to the origin?"""
+        """Whether the rule moves the bodies of current or noncurrent versions to the origin."""
         return bool(self.transition or self.noncurrent_version_transition)
 
 
@@ -83,7 +89,10 @@ class LifecycleConfiguration(Element, frozen=True):
 
 
 class Step(NamedTuple):
-    """What the rule with this id does to a version, and when. Steps sort by time."""
+    """A lifecycle action on one version or upload, and the time at which it is due. Steps sort by that time.
+
+    `rule` is the id of the rule, and `why` is an explanation for people. `storage_class` is set only for a transition.
+    """
 
     due_ms: int
     action: Action
@@ -94,7 +103,11 @@ class Step(NamedTuple):
 
 
 class Place(NamedTuple):
-    """A version among those of its key: how many are newer, and when the next one was written."""
+    """The position of a version among the versions of its key.
+
+    `newer` is the number of newer versions, and `superseded_ms` is the time at which the next of them was written. Both
+    are 0 for the current version.
+    """
 
     newer: int
     superseded_ms: int
@@ -102,15 +115,19 @@ class Place(NamedTuple):
 
 
 class Schedule(NamedTuple):
-    """The meaning of some rules, with days of this length."""
+    """The evaluator that computes which actions a bucket's lifecycle rules require, and when.
+
+    `day_ms` is the length of a day in the rules.
+    """
 
     rules: tuple[LifecycleRule, ...]
     day_ms: int = DAY_MS
 
     def due(self, key: str, version: Version, place: Place, now_ms: int) -> Step | None:
-        """The step that is due for a version. A deletion takes precedence over a transition.
+        """Return the lifecycle step that is due for a version at `now_ms`, or None if there is none.
 
-        It stays right when those of older versions are taken.
+        A deletion takes precedence over a transition. The step remains valid after the steps of older versions have
+        been executed.
         """
         subject = Subject(key, version.size_bytes, version.attributes)
         if place.newer:
@@ -125,7 +142,7 @@ class Schedule(NamedTuple):
         return step._replace(version=version.id) if step is not None and step.due_ms <= now_ms else None
 
     def expiration(self, subject: Subject, written_ms: int) -> Step | None:
-        """When a current version expires: by the earliest of its rules."""
+        """Return the earliest expiration, past or future, of a current version, or None if no rule expires it."""
         steps = [
             self._timed("expire", rule, rule.expiration, written_ms)
             for rule in self._selecting(subject)
@@ -134,7 +151,7 @@ class Schedule(NamedTuple):
         return min(steps, default=None)
 
     def abort(self, key: str, begun_ms: int) -> Step | None:
-        """When an unfinished upload is aborted."""
+        """Return the earliest step, past or future, that aborts an upload, or None if no rule aborts it."""
         steps = [
             self._timed("abort_upload", rule, Timed(days=abort.days_after_initiation), begun_ms)
             for rule in self._selecting(Subject(key))
@@ -184,7 +201,10 @@ class Schedule(NamedTuple):
 
 
 def end_of_days(start_ms: int, days: int, day_ms: int) -> int:
-    """When a period ends: as in S3, at the first midnight in UTC after this many days."""
+    """Return the time at which a period of `days` from `start_ms` ends: as in S3, at the following midnight UTC.
+
+    For example, one day from noon on Monday ends at 00:00 on Wednesday. `day_ms` is the length of a day.
+    """
     return (start_ms // day_ms + days + 1) * day_ms
 
 

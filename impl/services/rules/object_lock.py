@@ -9,14 +9,14 @@ from impl.services.rules.elements import DAY_MS, Element
 
 
 class DefaultRetention(Element, frozen=True):
-    """The retention of new versions that ask for none: for some days, or some calendar years."""
+    """The retention that a bucket gives to new versions which request none, in days or in calendar years."""
 
     mode: Mode
     days: int | None = None
     years: int | None = None
 
     def until_ms(self, from_ms: int) -> int:
-        """When a retention that starts at this time ends."""
+        """Return the time at which this retention ends if it starts at `from_ms`. Both are milliseconds since 1970."""
         start = datetime.fromtimestamp(from_ms // 1000, UTC)
         year = start.year + (self.years or 0)
         end = start.replace(year=year, day=min(start.day, monthrange(year, start.month)[1]))
@@ -24,26 +24,29 @@ class DefaultRetention(Element, frozen=True):
 
 
 class LockRule(Element, frozen=True):
-    """S3's wrapper of the default retention."""
+    """The `Rule` element of an object lock configuration, which only wraps the default retention."""
 
     default_retention: DefaultRetention
 
 
 class ObjectLockConfiguration(Element, frozen=True):
-    """A bucket's versions can be locked. Once it has this, it keeps it, and its versioning."""
+    """The configuration that enables object lock for a bucket, with an optional default retention.
+
+    Once object lock is enabled, neither it nor versioning can be turned off.
+    """
 
     object_lock_enabled: Literal["Enabled"]
     rule: LockRule | None = None
 
 
 class Retention(Element, frozen=True):
-    """The retention of a version; an empty one removes it."""
+    """The document with a version's retention mode and end date. An empty document removes the retention."""
 
     mode: Mode | None = None
     retain_until_date: datetime | None = None
 
 
 class LegalHold(Element, frozen=True):
-    """The legal hold of a version."""
+    """The document that says whether a version's legal hold is on or off."""
 
     status: Hold

@@ -16,33 +16,37 @@ Scheme = Literal["http", "https"]
 
 
 class IndexDocument(Element, frozen=True):
-    """What is appended to a request for a folder."""
+    """The name, such as "index.html", that a website appends to a request for a folder."""
 
     suffix: str
 
 
 class ErrorDocument(Element, frozen=True):
-    """The page that is sent with a status of 4xx."""
+    """The object that a website sends as the body of responses with a 4xx status."""
 
     key: Annotated[str, Meta(min_length=1)]
 
 
 class Elsewhere(Element, frozen=True):
-    """The host that gets all requests."""
+    """The host to which a website redirects all requests (`RedirectAllRequestsTo`)."""
 
     host_name: Host
     protocol: Scheme | None = None
 
 
 class RoutingCondition(Element, frozen=True):
-    """When a rule applies: before the object is read, or, with an error code, after that has failed."""
+    """The condition of a website's routing rule: a key prefix, an HTTP error status, or both.
+
+    A rule without an error status is checked before the object is read. A rule with one applies after the read has
+    failed with that status.
+    """
 
     key_prefix_equals: str | None = None
     http_error_code_returned_equals: Annotated[int, Meta(ge=400, le=599)] | None = None
 
 
 class Redirect(Element, frozen=True):
-    """What a rule changes of the URL."""
+    """The target of a website's routing rule: the parts of the URL to replace, and the status (301 by default)."""
 
     protocol: Scheme | None = None
     host_name: Host | None = None
@@ -52,18 +56,18 @@ class Redirect(Element, frozen=True):
 
 
 class RoutingRule(Element, frozen=True):
-    """A redirect; without a condition, of every request."""
+    """A website's rule that redirects the requests which match `condition`, or all requests if that is None."""
 
     redirect: Redirect
     condition: RoutingCondition | None = None
 
 
 RoutingRules = Annotated[tuple[RoutingRule, ...], Meta(min_length=1, max_length=50, extra={"item": "RoutingRule"})]
-"""The first rule that matches applies."""
+"""The 1 to 50 routing rules of a website, of which the first that matches applies."""
 
 
 class PageUrl(NamedTuple):
-    """What a browser asked for."""
+    """The URL of a request to a website: its scheme, its host, and the object key that its path denotes."""
 
     scheme: str
     host: str
@@ -71,7 +75,10 @@ class PageUrl(NamedTuple):
 
 
 class WebsiteConfiguration(Element, frozen=True):
-    """Either a redirect of all requests, or an index document and the rest."""
+    """A bucket's static website configuration.
+
+    It has either a redirect of all requests, or an index document with an optional error document and routing rules.
+    """
 
     redirect_all_requests_to: Elsewhere | None = None
     index_document: IndexDocument | None = None
@@ -80,13 +87,13 @@ class WebsiteConfiguration(Element, frozen=True):
 
     @property
     def rules(self) -> tuple[RoutingRule, ...]:
-        """All redirects, in order."""
+        """The routing rules in order of precedence. A redirect of all requests appears as one unconditional rule."""
         if (elsewhere := self.redirect_all_requests_to) is not None:
             return (RoutingRule(Redirect(elsewhere.protocol, elsewhere.host_name)),)
         return self.routing_rules or ()
 
     def why_invalid(self) -> str | None:
-        """Why S3 would refuse it, in S3's words."""
+        """Return S3's error message if this configuration is invalid, or None if it is valid."""
         if self.redirect_all_requests_to is not None:
             has_more = self.index_document or self.error_document or self.routing_rules
             return "RedirectAllRequestsTo cannot be provided in conjunction with other rules." if has_more else None
@@ -102,7 +109,11 @@ class WebsiteConfiguration(Element, frozen=True):
         return None
 
     def redirect(self, page: PageUrl, error_status: int | None) -> tuple[int, str] | None:
-        """The status and the URL of the first rule that matches."""
+        """Return the HTTP status and target URL of the first matching redirect, or None if no rule matches.
+
+        Args:
+            error_status: The status with which reading the object has failed, or None before it is read.
+        """
         for rule in self.rules:
             condition, to = rule.condition or RoutingCondition(), rule.redirect
             prefix = condition.key_prefix_equals or ""
@@ -113,7 +124,11 @@ class WebsiteConfiguration(Element, frozen=True):
 
 
 def _path(to: Redirect, key: str, prefix: str) -> str:
-    """The owner's replacements may have a query or a fragment, such as `#!/`; the visitor's key may not."""
+    """Return the percent-encoded path of a redirect's target, without the leading slash.
+
+    A replacement that the owner has configured may contain a query or a fragment, such as `#!/`. In the visitor's key,
+    such characters are escaped.
+    """
     if to.replace_key_with is not None:
         return quote(to.replace_key_with, safe=punctuation)
     if to.replace_key_prefix_with is not None:

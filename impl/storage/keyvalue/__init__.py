@@ -1,5 +1,5 @@
-"""Builds an engine from any atomic, durable map from text to bytes (`backend.py`); `engine.py` is its entry point.
+"""A storage engine built on any atomic, durable map from text to bytes (`backend.py`). Start at `engine.py`.
 
-It adds what such a map lacks: the format and checksums of records (`records.py`), indexes in memory (`index.py`), and
-the queries (`view.py`). So a start reads every record, and each path costs some hundred bytes of memory.
+This package adds the format and checksums of records (`records.py`), in-memory indexes (`index.py`) and the queries
+(`view.py`). To build the indexes, startup reads every record, and each path costs a few hundred bytes of memory.
 """

@@ -1,52 +1,70 @@
-"""The least that an engine must provide: an atomic, durable map from text to bytes. It need not be ordered."""
+"""The minimal interface for a new storage engine: an atomic, durable map from text to bytes, in any order."""
 
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Protocol
 
 Changes = Mapping[str, bytes | None]
-"""The new value of each key; None removes it."""
+"""The changes of one commit: the new value for each key, or None to remove the key."""
 
 
 class KeyValueBackend(Protocol):
-    """All methods block, and raise the errors of `impl/storage/engine.py`. One thread calls them, and others `get`.
+    """An atomic, durable map from text to bytes, from which `KeyValueEngine` builds a storage engine.
 
-    Values carry checksums, and the set of all values a digest. So a backend need not notice a value that is corrupt or
-    vanished; it must notice a commit that is missing between two others, and raise Damaged when it is opened.
+    A commit is a call to `log` followed by a call to `apply`. All methods block, and raise the errors listed in
+    `impl/storage/engine.py`. One thread makes all changes, while other threads may call `get`.
+
+    A backend need not detect a corrupt or missing value, because each value has a checksum and the set of all values
+    has a digest. A backend must detect a commit that is missing between two others, and raise Damaged when it is
+    opened.
     """
 
     @property
     def place(self) -> Path:
-        """Its file or directory, within the data directory."""
+        """The path of the backend's file or directory within the data directory."""
         ...
 
     def all_keys(self) -> Iterable[str]:
-        """Each key once, in any order; called once, at the start."""
+        """Return every stored key exactly once, in any order. The engine calls this method only when it opens."""
         ...
 
     def get(self, key: str) -> bytes | None:
-        """The value as of the last `apply`; None if there is none. It may overlap `log` and `checkpoint`."""
+        """Return the value of a key as of the last `apply`, or None if there is none.
+
+        Calls may run concurrently with `log` and `checkpoint`.
+        """
         ...
 
     def log(self, changes: Changes) -> None:
-        """Make all of the changes durable, or none; `get` does not show them yet.
+        """Make the changes durable atomically, without making them visible to `get` yet.
 
-        DiskFull promises that none was made. After any other error, nothing more is logged until the next start.
+        Raise DiskFull only if none of the changes was stored. After any other error, the engine logs nothing more until
+        the next start.
         """
         ...
 
     def apply(self, changes: Changes) -> None:
-        """Show the changes that were just logged. No `get` runs meanwhile, so this must not wait for a sync."""
+        """Make the changes that were just logged visible to `get`.
+
+        Readers are locked out during this call, so it must not wait for a sync.
+        """
         ...
 
     def checkpoint_in_s(self, log_bytes_max: int | None) -> float | None:
-        """See `Engine`."""
+        """Return the seconds until `checkpoint` should be called: 0 for now, or None if no checkpoint is needed.
+
+        The method must not block. `log_bytes_max` limits the log while the disk is short of space, and is otherwise
+        None.
+        """
         ...
 
     def checkpoint(self) -> None:
-        """See `Engine`. It is also called when the disk is full, and before a clean stop."""
+        """Move committed changes from the log to the main storage. An error must not affect committed data.
+
+        The engine calls this method when it is due, when the disk is full, and before a clean stop.
+        """
         ...
 
     def close(self) -> None:
-        """Release what is open, without writing anything. It may be called again."""
+        """Release all resources without writing anything. The method may be called repeatedly."""
         ...

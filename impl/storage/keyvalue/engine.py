@@ -1,4 +1,4 @@
-"""An engine on a key-value backend: implements `Engine` of `impl/storage/engine.py`, which documents it."""
+"""The implementation of `Engine` on a key-value backend. `impl/storage/engine.py` documents the methods."""
 
 import time
 from collections.abc import Callable
@@ -32,7 +32,15 @@ from impl.storage.listing import deletion_of, without_body
 
 
 class KeyValueEngine(KeyValueView):
-    """Reads and verifies all that the backend holds; raises Damaged, ConfigError, InternalError."""
+    """A storage engine that keeps checksummed records in a key-value backend, and their indexes in memory.
+
+    The constructor reads and verifies every record, and closes the backend if that fails.
+
+    Raises:
+        Damaged: A record is missing or was rolled back, or a record other than a register is corrupt.
+        ConfigError: The records have an unsupported format.
+        InternalError: The disk failed.
+    """
 
     has_snapshots = False
     needs_structure_check = True
@@ -127,7 +135,7 @@ class KeyValueEngine(KeyValueView):
         return True
 
     def repair(self, slot_of: Callable[[str], int], *, keep: bool) -> list[str]:
-        """Write the records that `check_structure` reads again, from memory."""
+        """Rewrite the node, floor and digest records from memory. No register is lost, so the result is empty."""
         self.commit(Batch(floors=self._state.floors, disk_generations=self._state.disk_generations))
         return []
 
@@ -142,7 +150,7 @@ class KeyValueEngine(KeyValueView):
         self._backend.close()
 
     def _registers(self, batch: Batch) -> dict[str, tuple[RegisterRecord, bytes]]:
-        """The registers that a batch writes, with their bodies."""
+        """Return the record and the inline body of each register that a batch writes, by path."""
         written = {put.path: self._stored(put) for put in batch.puts}
         for path, ballot in batch.agreed:
             found = None if path in batch.gone else written.get(path) or self._fresh(path, ballot)
@@ -164,7 +172,10 @@ class KeyValueEngine(KeyValueView):
         return RegisterRecord(put.slot, unbodied, True, is_agreed, is_unshipped), head.body
 
     def _fresh(self, path: str, ballot: Ballot) -> tuple[RegisterRecord, bytes] | None:
-        """The record of a deletion at this ballot that is not agreed on yet; not if it is corrupt."""
+        """Return the record and body of a deletion accepted at `ballot` that is not yet marked as agreed.
+
+        The result is None if the path has no such deletion, or if its record is corrupt.
+        """
         entry = self._index.entries.get(path, LOST)
         if entry.deletion and not entry.is_agreed and entry.accepted == ballot:
             with suppress(BadRecord):
@@ -172,7 +183,7 @@ class KeyValueEngine(KeyValueView):
         return None
 
     def _others(self, batch: Batch, state: DiskState) -> dict[str, bytes | None]:
-        """The changes of a batch to all but registers."""
+        """Return the changes that a batch makes to the event, floor and node records."""
         changes: dict[str, bytes | None] = {
             f"{EVENTS}{last}": None for last in self._contents.events if last <= batch.prune
         }
@@ -212,7 +223,7 @@ class KeyValueEngine(KeyValueView):
         contents.events += [number for number, _ in batch.events[-1:]]
 
     def _read_everything(self) -> None:
-        """Build the indexes, and compare all records with the digest. Raises BadRecord if one is missing."""
+        """Build the indexes, and verify all records against the digest. Raises BadRecord on a mismatch."""
         keys = sorted(self._backend.all_keys())
         if not keys:
             return
@@ -237,7 +248,10 @@ class KeyValueEngine(KeyValueView):
         self._digest = Digest(recorded.format, hashes, values)
 
     def _read(self, key: str, floors: dict[int, Register]) -> int:
-        """Take in one record; returns its checksum, or 0 if it is corrupt and the disk can do without it."""
+        """Load one record into memory, and return its checksum.
+
+        A corrupt register is indexed as lost, and the result is 0. Any other corrupt record raises BadRecord.
+        """
         value = self._backend.get(key)
         try:
             if key.startswith(REGISTERS):

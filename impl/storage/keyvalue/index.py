@@ -1,4 +1,4 @@
-"""The indexes of a key-value engine, in memory: what queries must know of each path without reading its record."""
+"""The in-memory indexes of a key-value engine, with which queries select paths without reading their records."""
 
 from collections.abc import Iterator
 from itertools import takewhile
@@ -14,7 +14,14 @@ from impl.storage.listing import MARKER, TOMBSTONE, deletion_of
 
 
 class IndexEntry(msgspec.Struct, frozen=True, gc=False):
-    """`unshipped` has the time and size of a head that waits for the origin; `unfinalized` its generation there."""
+    """The fields of one register that a key-value engine keeps in memory.
+
+    Attributes:
+        deletion: TOMBSTONE or MARKER, or 0 if the path is not deleted.
+        is_agreed: Whether the deletion is known to be on a write quorum.
+        unshipped: The write time in milliseconds and the size in bytes of a head that waits to be shipped, or None.
+        unfinalized: The generation at the origin if it is not finalized yet, otherwise 0.
+    """
 
     slot: int
     accepted: Ballot
@@ -26,11 +33,11 @@ class IndexEntry(msgspec.Struct, frozen=True, gc=False):
 
 
 LOST: Final = IndexEntry(-1, NO_BALLOT)
-"""For a record that was corrupt before the start: only its path is known."""
+"""The index entry for a register that was already corrupt at startup, so that only its path is known."""
 
 
 def entry_of(stored: RegisterRecord) -> IndexEntry:
-    """What is indexed of a register."""
+    """Return the index entry for a stored register."""
     register, head = stored.register, stored.register.head
     return IndexEntry(
         stored.slot,
@@ -44,20 +51,24 @@ def entry_of(stored: RegisterRecord) -> IndexEntry:
 
 
 class SortedPaths:
-    """Some of the paths, in order. Python orders texts by code point, which is the byte order of UTF-8."""
+    """A sorted set of paths. Python orders strings by code point, which matches the byte order of UTF-8."""
 
     def __init__(self) -> None:
         self.sorted = SortedList()
 
     def after(self, after: str | None, prefix: str = "") -> Iterator[str]:
-        """Those that follow `after` and start with `prefix`."""
+        """Iterate in order over the paths that start with `prefix` and sort after `after`, unless that is None."""
         is_first = after is None or after < prefix
         paths: Iterator[str] = self.sorted.irange(prefix if is_first else after, inclusive=(is_first, True))
         return takewhile(lambda path: path.startswith(prefix), paths) if prefix else paths
 
 
 class RegisterIndex:
-    """Not thread-safe. `objects` has all paths that are not deleted; `fresh` the deletions that are not agreed on."""
+    """The index entries of all registers on a disk, with a sorted set of paths for each kind of query.
+
+    `objects` contains all paths that are not deleted. `fresh` contains the deletions that are not known to be on a
+    write quorum. The class is not thread-safe.
+    """
 
     def __init__(self) -> None:
         self.entries: dict[str, IndexEntry] = {}
@@ -69,7 +80,7 @@ class RegisterIndex:
         self.unfinalized = SortedPaths()
         self.quarantined = SortedPaths()
         self.unshipped = SortedList()
-        """Times and paths."""
+        """The heads that wait to be shipped, as sorted pairs of the write time in milliseconds and the path."""
 
     @property
     def waiting(self) -> Waiting:
@@ -77,7 +88,7 @@ class RegisterIndex:
         return len(self.unshipped), size_bytes, len(self.quarantined.sorted)
 
     def change(self, path: str, entry: IndexEntry | None) -> None:
-        """Set or remove the entry of a path."""
+        """Set the entry of a path, or remove it if `entry` is None, and update all sorted sets."""
         before = self.entries.pop(path, None)
         if entry is not None:
             self.entries[path] = entry

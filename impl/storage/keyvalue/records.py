@@ -1,15 +1,17 @@
-"""The keys and values of a key-value engine. Pure. People can read a value (docs/internals/engines.md):
+"""The human-readable format of a key-value engine's records (docs/internals/engines.md). This module is pure.
+
+Each value consists of:
 
     line 1   the checksum of the key and of all that follows: xxh3_64, in hex
-    line 2   one JSON object
-    the rest the inline body of a register as it is, or the events of a commit, one a line
+    line 2   one JSON value
+    the rest the raw inline body of a register, or the events of a commit, one on each line
 
 | key | JSON |
 |---|---|
 | `registers/<path>` | `RegisterRecord` |
 | `node` | `NodeRecord` |
 | `floors/<slot>` | a register |
-| `events/<number>` | the number again: that of the last event |
+| `events/<number>` | the number of the commit's last event, as in the key |
 | `digest` | `Digest` |
 """
 
@@ -26,27 +28,33 @@ from impl.base.model import Register
 from impl.storage.disk_labels import DiskEntry
 
 OLDEST_FORMAT: Final = 2
-"""It only lacks the index of versions, and becomes format 3 with the first commit (see impl/protocol/upgrade.py)."""
+"""The oldest record format that this release can read.
+
+Format 2 lacks only the index of versions, and becomes format 3 with the first commit (impl/protocol/upgrade.py).
+"""
 REGISTERS: Final = "registers/"
 NODE: Final = "node"
 FLOORS: Final = "floors/"
 EVENTS: Final = "events/"
 DIGEST: Final = "digest"
 CHECKSUM_BYTES: Final = 17
-"""The length of the first line."""
+"""The length of a value's checksum line: 16 hexadecimal digits and a newline."""
 
 Value = TypeVar("Value")
 _encode = msgspec.json.Encoder().encode
 
 
 class BadRecord(Exception):
-    """A value is not what was written under its key."""
+    """A stored record is missing, corrupt or out of date."""
 
 
 class RegisterRecord(msgspec.Struct, frozen=True):
-    """A register without its inline body, which follows if it `has_body`.
+    """The JSON fields of a stored register, which exclude its inline body.
 
-    `is_agreed`: it is a deletion that is known to be on a write quorum. `is_unshipped`: it waits for the origin.
+    Attributes:
+        has_body: Whether the inline body follows the JSON line.
+        is_agreed: Whether the register is a deletion that is known to be on a write quorum.
+        is_unshipped: Whether the head waits to be shipped to its origin.
     """
 
     slot: int
@@ -57,7 +65,7 @@ class RegisterRecord(msgspec.Struct, frozen=True):
 
 
 class NodeRecord(msgspec.Struct, frozen=True):
-    """`DiskState` without its floors."""
+    """The stored form of `DiskState`, except for its floors and version, which have other records."""
 
     numbers: dict[str, int]
     disk_generations: dict[str, int]
@@ -66,9 +74,15 @@ class NodeRecord(msgspec.Struct, frozen=True):
 
 
 class Digest(msgspec.Struct, frozen=True):
-    """The XOR of the hashes of all other keys, and that of their values' checksums. Each commit writes it.
+    """A checksum over all other records of a disk, which each commit rewrites.
 
-    A register that has vanished, or gone back to an older value, would be a silently forgotten promise.
+    The digest reveals a record that has vanished or reverted to an older value. Otherwise the node could silently
+    forget a promise.
+
+    Attributes:
+        format: The number of the record format.
+        keys: The XOR of the hashes of all other keys.
+        values: The XOR of the checksums of their values.
     """
 
     format: int
@@ -77,24 +91,31 @@ class Digest(msgspec.Struct, frozen=True):
 
 
 def hash_of(key: str) -> int:
-    """What a key adds to `Digest.keys`."""
+    """Return the 64-bit hash that a key contributes to `Digest.keys`."""
     return xxhash.xxh3_64_intdigest(key.encode())
 
 
 def checksum_of(value: bytes) -> int:
-    """What a value that was made or verified here adds to `Digest.values`."""
+    """Return the checksum in the first line of a value, which must come from `pack` or have been verified."""
     return int(value[: CHECKSUM_BYTES - 1], 16)
 
 
 def pack(key: str, fields: Any, rest: bytes = b"", kind: Any = None) -> bytes:
-    """The value for a key. `kind` is the type of `fields`, where that is not their class."""
+    """Encode the value to store under a key: a checksum line, `fields` as a line of JSON, and then `rest`.
+
+    `kind` is the type of `fields`. It is needed only if their class is not enough, as for a list.
+    """
     kind = kind or type(fields)
     content = b"%b\n%b" % (_encode(msgspec.convert(fields, _named(kind), from_attributes=True)), rest)
     return _first_line(key, content) + content
 
 
 def unpack(key: str, value: bytes | None, kind: type[Value]) -> tuple[Value, bytes]:
-    """The fields of a value, and what follows them. Raises BadRecord."""
+    """Verify a value written by `pack`, and return its fields, decoded as `kind`, and the bytes that follow them.
+
+    Raises:
+        BadRecord: The value is None, fails its checksum, or cannot be decoded.
+    """
     if value is None:
         raise BadRecord(f"{key} is missing")
     content = value[CHECKSUM_BYTES:]
@@ -118,7 +139,7 @@ def _decoder(kind: Any) -> msgspec.json.Decoder[Any]:
 
 @cache
 def _named(kind: Any) -> Any:
-    """The same type, with structs that are encoded with the names of their fields; the model's are arrays."""
+    """Return an equivalent type whose structs are encoded with field names, unlike the model's array-like structs."""
     if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
         fields = [(field.name, _named(field.type), field.default) for field in msgspec.structs.fields(kind)]
         return msgspec.defstruct(kind.__name__, fields, frozen=True, kw_only=True, omit_defaults=True)

@@ -1,4 +1,4 @@
-"""The queries of a key-value engine: implements `View` of `impl/storage/engine.py`, which documents it."""
+"""The implementation of `View` for a key-value engine. `impl/storage/engine.py` documents the methods."""
 
 import threading
 from collections.abc import Collection, Iterable, Iterator, Sequence
@@ -16,9 +16,9 @@ from impl.storage.listing import TOMBSTONE, accepted_nothing, merged, without_ol
 
 
 class KeyValueContents:
-    """A backend and what is known of it in memory, shared by an engine and its views.
+    """A backend with its in-memory indexes and checksums, shared by an engine and its views.
 
-    Only the engine's thread changes it, with `lock`; other threads read it with `lock`.
+    Only the engine's thread makes changes, and holds `lock` while it does. Other threads must hold `lock` to read.
     """
 
     def __init__(self, backend: KeyValueBackend) -> None:
@@ -26,12 +26,16 @@ class KeyValueContents:
         self.lock = threading.Lock()
         self.index = RegisterIndex()
         self.checksums: dict[str, int] = {}
-        """Of each value as it was written; 0 if that is unknown."""
+        """The checksum of the value last written under each key, or 0 if it is unknown."""
         self.events: list[int] = []
-        """The numbers in the keys of events, in order."""
+        """The numbers of the stored `events/<number>` records, in ascending order."""
 
     def get(self, key: str, kind: type[Value]) -> tuple[Value, bytes]:
-        """Read a value that must be there. Raises BadRecord, also for an older value of the same key."""
+        """Read a record that must exist, and return its fields, decoded as `kind`, and the bytes that follow them.
+
+        Raises:
+            BadRecord: The record is missing or corrupt, or is not the value that was last written.
+        """
         value = self.backend.get(key)
         found = records.unpack(key, value, kind)
         if value is None or records.checksum_of(value) != self.checksums[key]:
@@ -40,6 +44,8 @@ class KeyValueContents:
 
 
 class KeyValueView:
+    """A `View` that selects paths from the in-memory indexes, and reads their records from the backend."""
+
     def __init__(self, contents: KeyValueContents) -> None:
         self._contents = contents
         self._index = contents.index
@@ -144,7 +150,10 @@ class KeyValueView:
         return Loaded(path, stored.slot, register, len(msgspec.msgpack.encode(register.head)))
 
     def _listed(self, scan: DiskScan) -> Rows:
-        """Objects, delete markers if versions are listed, and the ballots of other deletions that are not agreed on."""
+        """Return a page of objects, which includes delete markers if older versions are requested.
+
+        Other deletions appear only as ballots, and only if they are not known to be on a write quorum.
+        """
         index = self._index
         pages = [self._rows(index.objects, scan) if scan.with_heads else self._without_heads(scan)]
         if scan.with_older:
@@ -187,7 +196,7 @@ class KeyValueView:
 
 
 def _intact(rows: Iterable[Loaded | CorruptRow]) -> list[tuple[str, Register]]:
-    """Paths and registers; raises CorruptRows with all that are corrupt."""
+    """Return the path and register of each row, or raise CorruptRows with all rows that are corrupt."""
     rows = list(rows)
     if corrupt := [row for row in rows if isinstance(row, CorruptRow)]:
         raise CorruptRows(corrupt)

@@ -1,8 +1,9 @@
-"""The parts with which a node uses several disks as one. impl/node/disks changes the set of disks.
+"""The modules with which a node uses several disks as one store. impl/node/disks adds and removes disks.
 
-discovery.py     finds a node's disks at its start
+discovery.py     finds a node's disks at startup
 directories.py   the open data directories, and the disk table on them
-views.py         views that hide the rows of other disks' slots, and the engine of a disk that is missing
+databases.py     opens, creates and deletes the copies of databases
+views.py         views that hide the rows of other disks' slots, and the engine of a missing disk
 mirror.py        an engine with copies on several disks
-files.py         parts and shards on whichever disk has them
+files.py         access to parts and shards on whichever disk has them
 """

@@ -15,7 +15,11 @@ ABOUT: Final = "README"
 
 
 class Databases:
-    """A copy is named by its directory, and by the number of the disk whose database it is."""
+    """The operations that find, open, create and delete copies of databases in a node's data directories.
+
+    A copy is identified by the `directory` that holds it and the `number` of the disk that owns the database. All
+    methods block.
+    """
 
     def __init__(self, settings: Settings, budget: MemoryQuota, may_migrate: bool) -> None:
         self._engine = settings.storage.engine
@@ -25,16 +29,22 @@ class Databases:
         self.kind = engines.ENGINES[self._engine]
 
     def exists(self, directory: DataDirectory, number: int) -> bool:
-        """Raises ConfigError."""
+        """Return whether a directory holds a copy of disk `number`'s database. Raises ConfigError if unreadable."""
         return engines.exists(self._engine, directory.of_database(number), directory.disk)
 
     def open(self, directory: DataDirectory, number: int) -> Engine:
-        """Open a copy; an empty one if there is none. Raises Damaged, ConfigError, DiskFull."""
+        """Open a directory's copy of disk `number`'s database, creating an empty one if there is none.
+
+        Raises Damaged, ConfigError or DiskFull, as `engines.open_engine` does.
+        """
         options = engines.EngineOptions(directory.disk, self._budget, self._may_migrate, self._advanced)
         return engines.open_engine(self._engine, directory.of_database(number), options)
 
     def open_copies(self, record: DiskRecord, directories: Directories) -> dict[DataDirectory, Engine]:
-        """Those copies that the table lists, and that have data. A disk that fails goes out of service."""
+        """Open the copies of a disk's database that its record in the disk table lists, and return them by directory.
+
+        Copies that are missing, empty or damaged are omitted. An unusable directory is also taken out of service.
+        """
         opened = {}
         for directory in (directories.by_number[number] for number in record.copies):
             engine = None
@@ -52,7 +62,10 @@ class Databases:
         return opened
 
     def create(self, directory: DataDirectory, number: int) -> Engine:
-        """An empty copy, in place of any that is there. Raises OSError, ConfigError, DiskFull."""
+        """Create and open an empty copy of disk `number`'s database in a directory, deleting any existing copy there.
+
+        Raises OSError, ConfigError or DiskFull if the directory cannot be written to.
+        """
         place = directory.of_database(number)
         directory.check()
         self.remove(directory, number)
@@ -63,12 +76,15 @@ class Databases:
         return engine
 
     def remove(self, directory: DataDirectory, number: int) -> None:
-        """Delete a copy that is not open. Raises OSError."""
+        """Delete a directory's copy of disk `number`'s database, which must be closed. Raises OSError."""
         engines.remove(self._engine, directory.of_database(number), directory.disk)
         if number != directory.number:
             directory.disk.remove_all(directory.of_database(number))
 
     def mirrored_in(self, directory: DataDirectory) -> set[int]:
-        """The other disks of whose databases a directory has something. Raises OSError."""
+        """Return the numbers of the other disks whose databases have a copy, even a partial one, in a directory.
+
+        Raises OSError if the directory cannot be read.
+        """
         names = (name.partition("/")[0] for name in directory.disk.names(directory.path / MIRRORS))
         return {int(name) for name in names if name.isdigit()}

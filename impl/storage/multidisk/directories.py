@@ -1,7 +1,7 @@
-"""The open data directories of a node, and the disk table on them (impl/protocol/disks.py). Thread-safe.
+"""Thread-safe access to a node's open data directories and the disk table on them (impl/protocol/disks.py).
 
-A table is first written under another name on every disk, and then renamed on each. So a disk that is full refuses a
-change before any disk has taken it.
+A new table is first written under a temporary name on every disk, and then renamed on each. A full disk therefore makes
+a change fail before it has taken effect on any disk.
 """
 
 import errno
@@ -27,7 +27,10 @@ NEXT_TABLE: Final = f"{DISK_TABLE}.next"
 NO_SPACE: Final = (errno.ENOSPC, errno.EDQUOT)
 _NOT_OF_THE_DISK: Final = (*NO_SPACE, errno.EMFILE, errno.ENFILE, errno.ENOMEM)
 RESERVE_FOR_TABLE: Final = 3 / 4
-"""The share of a full disk's reserve that its table may use. Deletes get half, which another program may have taken."""
+"""The fraction of a full disk's reserved space that may be used to write the disk table.
+
+The fraction exceeds the half that is released for deletes, because another program may have taken that half.
+"""
 Edit = Callable[[DiskTable], DiskTable]
 
 log = structlog.get_logger(__name__)
@@ -35,7 +38,14 @@ log = structlog.get_logger(__name__)
 
 @dataclass(eq=False)
 class DataDirectory:
-    """The directory of one disk. `failure` says why it is out of service; `sequence` is that of its table, or 0."""
+    """The open data directory of one of a node's disks.
+
+    Attributes:
+        number: The disk's number within the node.
+        failure: The reason why the disk is out of service, or "" if it is in service.
+        sequence: The sequence number of the disk table on this disk, or 0 if it has none.
+        unlock: Releases the directory's lock, or is None if no lock is held.
+    """
 
     number: int
     path: Path
@@ -46,40 +56,47 @@ class DataDirectory:
     unlock: Callable[[], None] | None = None
 
     def of_database(self, number: int) -> Path:
-        """Where it has, or would have, its copy of a disk's database."""
+        """Return the directory in which this disk keeps, or would keep, its copy of disk `number`'s database."""
         return self.path if number == self.number else self.path / MIRRORS / str(number)
 
     def check(self) -> None:
-        """Raises OSError if the disk is gone. A write to its empty mount point would go to another file system."""
+        """Raise OSError if the disk was removed or unmounted, as shown by the absence of its disk table.
+
+        Call this method before writing, because a write to an empty mount point would go to another file system.
+        """
         if self.sequence and self.disk.size_bytes(self.path / DISK_TABLE) is None:
             raise OSError(errno.ENOENT, "it was removed or unmounted")
 
     def release(self) -> None:
-        """Give up its lock."""
+        """Release the lock on the directory, if it is held."""
         unlock, self.unlock = self.unlock, None
         if unlock is not None:
             unlock()
 
 
 class Directories:
-    """`by_number` has a directory for each disk of `table`. Both are replaced as a whole, never changed.
+    """The data directories of a node, and the disk table that is replicated on all of them.
 
-    `changed` is emitted, in any thread, when a disk has failed or a database has lost a copy. `written` is emitted
-    with the number of a disk and a table, in the thread that has just made the table durable there.
+    Attributes:
+        table: The current disk table.
+        by_number: The directory of each disk in the table. Like the table, it is replaced and never modified.
+        changed: A signal that is emitted, in any thread, when a disk has failed or a database has lost a copy.
+        written: A signal that is emitted with a disk's number and a table, in the thread that has just made the table
+            durable on that disk.
     """
 
     def __init__(self, table: DiskTable, directories: Iterable[DataDirectory]) -> None:
         self.changed: Signal[[]] = Signal()
         self.written: Signal[[int, DiskTable]] = Signal()
         self.of_slots: list[Path] = []
-        """The directory of each slot's disk; it changes in place."""
+        """The data directory of each slot's disk, indexed by slot. The list is updated in place."""
         self._writing = threading.Lock()
         self._lending = threading.RLock()
         self._least_sequence = 1
         self.adopt(table, directories)
 
     def adopt(self, table: DiskTable, directories: Iterable[DataDirectory]) -> None:
-        """Use this table and these directories from now on."""
+        """Switch to a disk table and the directories of its disks, in memory only."""
         by_number = {each.number: each for each in directories if each.number in table.numbers}
         self.of_slots[:] = (by_number[number].path for number in table.slots)
         self.by_number: Mapping[int, DataDirectory] = by_number
@@ -92,12 +109,12 @@ class Directories:
 
     @property
     def is_whole(self) -> bool:
-        """Are all disks in service?"""
+        """Whether all disks are in service."""
         return not any(each.failure for each in self.by_number.values())
 
     @property
     def is_current(self) -> bool:
-        """Does every disk in service have the table, and does that exclude exactly the others?"""
+        """Whether every disk in service has the current table, and the table excludes exactly the failed disks."""
         table, serving = self.table, self.serving
         is_written = all(each.sequence == table.sequence >= self._least_sequence for each in serving.values())
         return is_written and is_complete(table, set(table.numbers).difference(serving))
@@ -110,13 +127,16 @@ class Directories:
             self.changed.emit()
 
     def fail_on(self, directory: DataDirectory, error: OSError) -> None:
-        """Take a disk out of service after an error; raises that again if the disk is not at fault."""
+        """Take a disk out of service because of an I/O error.
+
+        If the error only reports a lack of space, file descriptors or memory, it is raised again instead.
+        """
         if error.errno in _NOT_OF_THE_DISK:
             raise error
         self.fail(directory, error.strerror or str(error))
 
     def probe(self) -> None:
-        """Take the disks out of service that are gone. Blocks."""
+        """Take every disk that has been removed or unmounted out of service. The call blocks."""
         for directory in self.serving.values():
             try:
                 directory.check()
@@ -125,7 +145,7 @@ class Directories:
 
     @contextmanager
     def lent(self, directories: Collection[DataDirectory]) -> Iterator[None]:
-        """A context in which the reserves of several disks may be used."""
+        """Return a context in which writes may use the reserved space of the given disks."""
         with self._lending, ExitStack() as reserves:
             for directory in directories:
                 try:
@@ -135,9 +155,10 @@ class Directories:
             yield
 
     def complete(self) -> None:
-        """At a start: give the table to the disks that a crash has kept it from (spec: Start). Raises as `change`.
+        """Finish, at startup, a write of the disk table that a crash interrupted (spec: OpenDisks of Handover.tla).
 
-        A disk that was joining has no label yet. Its prepared table distinguishes it from an empty mount point.
+        A disk that was joining has no label yet, and is distinguished from an empty mount point by the temporary file
+        with its table. The errors are those of `change`.
         """
         table = self.table
         lagging = [
@@ -152,17 +173,29 @@ class Directories:
             self._install(table, joining, None)
 
     def supersede(self) -> None:
-        """At a start: get above any table that a missing or excluded disk has (spec: Start). Raises as `change`."""
+        """Rewrite the disk table with a higher sequence number than any missing or excluded disk can have.
+
+        Call this method at startup (spec: OpenDisks of Handover.tla, Start of Mirror.tla). Nothing is written if all
+        disks are in service and have the current table. The errors are those of `change`.
+        """
         if not (self.is_whole and self.is_current):
             self._least_sequence = self.table.sequence + 2
             self.change()
 
     def change(self, edit: Edit = lambda table: table, *, first: int = 0, joining: DataDirectory | None = None) -> None:
-        """Durably replace the table by what `edit` makes of it. That may be applied again to its own result. Blocks.
+        """Durably replace the disk table with `edit(table)` on all disks in service. The call blocks.
 
-        No disk gets the new table unless the one with the number `first` has it. `joining` is the directory of a disk
-        that `edit` adds or replaces. Raises DiskFull, DiskFailed, NotReady; `table` is the new one if any disk in
-        service has it.
+        Even after an error, `table` is the new table if any disk in service has it.
+
+        Args:
+            edit: Returns the new table. It must be idempotent, because it may be applied to its own result.
+            first: The number of a disk that must have the new table before any other disk gets it, or 0 for none.
+            joining: The directory of a disk that `edit` adds or replaces.
+
+        Raises:
+            DiskFull: A disk has no space for the table, even in its reserve.
+            DiskFailed: The write failed on the disk `first`, or on all disks.
+            NotReady: The process is out of memory or file descriptors.
         """
         try:
             self._change(edit, first, joining)
@@ -171,7 +204,7 @@ class Directories:
                 self._change(edit, first, joining)
 
     def release(self) -> None:
-        """Give up the locks of all directories."""
+        """Release the locks on all directories."""
         for directory in self.by_number.values():
             directory.release()
 

@@ -1,8 +1,8 @@
-"""Finds a node's disks: those in its configuration, and those that the disk table on any of them names.
+"""Discovery of a node's disks, from its configuration and from the disk tables on the disks that are found.
 
-Each disk has a *label*: its number, and a copy of the table. So a disk is recognised wherever it is mounted, and the
-table, not the configuration, says which disks a node has. A node without a table has never served in cluster version 2;
-its disks are those of the configuration (impl/storage/disk_labels.py).
+Each disk has a *label* with its number and a copy of the disk table. A disk is therefore recognised wherever it is
+mounted, and the table, not the configuration, determines which disks a node has. A node without a table has never
+served in cluster version 2, and uses the configured disks (impl/storage/disk_labels.py).
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -19,25 +19,30 @@ from impl.protocol.disks import DiskRecord, DiskTable, newest, was_used_apart
 from impl.storage.layout import DISK_TABLE
 
 NO_MEMBER: Final = 0
-"""The number in the label of a disk that was drained, or is about to be added. It holds nothing of value."""
+"""The disk number in the label of a disk that holds no data, because it was drained or is about to be added."""
 
 
 class Label(msgspec.Struct, frozen=True):
-    """The content of a disk's file `disk-table`, after a line with its checksum."""
+    """The content of a disk's file `disk-table`: the disk's own number, and its copy of the node's disk table."""
 
     number: int
     table: DiskTable
 
     def encoded(self) -> bytes:
+        """Return the bytes of the file: a checksum line, followed by the label as JSON."""
         content = msgspec.json.encode(self) + b"\n"
         return _checksum_line(content) + content
 
 
 class FoundDisks(msgspec.Struct, frozen=True):
-    """`usable` has the directory of each disk that can be used, by number; those of the configuration come first.
+    """The result of searching for a node's disks.
 
-    Those without an entry in `labels` take the place of a disk. `missing` says why each other disk cannot be used.
-    `new` are the directories of the configuration that the node does not have yet.
+    Attributes:
+        table: The newest disk table, or None if no disk has one.
+        usable: The directory of each usable disk, by number. Configured disks come first, and draining disks last.
+        labels: The labels of the usable disks, by number. If there is a table, a disk without a label is a replacement.
+        missing: The reason why each other disk in the table cannot be used, by number.
+        new: The configured disks that do not belong to the node yet.
     """
 
     table: DiskTable | None
@@ -48,7 +53,7 @@ class FoundDisks(msgspec.Struct, frozen=True):
 
 
 def read_label(directory: Path, disk: Disk) -> Label | None:
-    """None if there is none, or it is corrupt. Raises OSError."""
+    """Return the label in a data directory, or None if it is missing or corrupt. Raises OSError if the read fails."""
     try:
         line, _, content = disk.read(directory / DISK_TABLE).partition(b"\n")
     except FileNotFoundError:
@@ -57,7 +62,10 @@ def read_label(directory: Path, disk: Disk) -> Label | None:
 
 
 def with_disks_in_use(node: NodeSettings) -> NodeSettings:
-    """The node with the disks that it can use, in place of those of its configuration. Raises as `find_disks`."""
+    """Return a node's settings with the configured disks replaced by the usable disks of its disk table.
+
+    The settings are unchanged if there is no table. Raises ConfigError in the same cases as `find_disks`.
+    """
     found = find_disks(node, lambda _: RealDisk())
     if found.table is None:
         return node
@@ -66,7 +74,14 @@ def with_disks_in_use(node: NodeSettings) -> NodeSettings:
 
 
 def find_disks(node: NodeSettings, disk_at: Callable[[Path], Disk]) -> FoundDisks:
-    """Changes nothing. Raises ConfigError for a disk of another node or one that is there twice, or if none is left."""
+    """Locate a node's disks by reading the labels in its configured directories and the directories that those name.
+
+    Nothing is written. `disk_at` returns the file system interface for a directory.
+
+    Raises:
+        ConfigError: A configured disk belongs to another node, a disk appears twice or has diverged from the others, or
+            no disk is usable.
+    """
     search = _Search(node.node_id, disk_at)
     configured = {disk.path.absolute(): disk for disk in node.disks}
     for path in configured:
@@ -99,7 +114,7 @@ def find_disks(node: NodeSettings, disk_at: Callable[[Path], Disk]) -> FoundDisk
 
 
 class _Search:
-    """The directories that were looked at so far."""
+    """The state of a search for disks: the directories visited so far, with their labels or errors."""
 
     def __init__(self, node_id: str, disk_at: Callable[[Path], Disk]) -> None:
         self._node_id = node_id
@@ -109,7 +124,7 @@ class _Search:
         self.labels: dict[Path, Label] = {}
 
     def visit(self, path: Path) -> str | None:
-        """Read a directory's label; returns its owner if that is another node."""
+        """Read and record a directory's label. Return the owner's id if the disk belongs to another node, else None."""
         self._visited.add(path)
         try:
             label = read_label(path, self._disk_at(path))
@@ -124,7 +139,7 @@ class _Search:
         return None
 
     def follow_tables(self) -> DiskTable | None:
-        """The newest table, after a look wherever one expects a disk that was not found elsewhere."""
+        """Visit the recorded paths of all disks not found yet, and return the newest disk table, if any."""
         while (table := newest(label.table for label in self.labels.values())) is not None:
             unfound = (Path(disk.path) for disk in table.disks if not self._paths_of(disk))
             if not (paths := [path for path in unfound if path not in self._visited]):
@@ -134,7 +149,11 @@ class _Search:
         return table
 
     def members(self, table: DiskTable) -> dict[int, Path]:
-        """The directory of each disk that was found, in the order of the search."""
+        """Return the directories of the table's disks that were found, by number and in the order of the search.
+
+        Raises:
+            ConfigError: A disk appears twice, or has diverged from the others.
+        """
         found: dict[Path, int] = {}
         for record in table.disks:
             paths = self._paths_of(record)

@@ -1,9 +1,9 @@
-"""Parts and shards on whichever disk of a node has them. All methods block, and raise OSError.
+"""Access to part and shard files on a node with several disks. Methods block, and may raise OSError.
 
-A part belongs on the disk of its slot, and on the others that have a copy of that disk's database. The shards of one
-stripe belong on different disks. A file that is elsewhere is still found, so nothing is recorded when one moves:
-`settle` writes it where it belongs, and then deletes it where it was. A search that misses a file because it has just
-moved is repeated.
+A part belongs on the disk of its slot, and on the other disks that mirror that disk's database. The shards of one
+stripe belong on different disks. A file that is on the wrong disk is still found by searching, so no record changes
+when a file moves: `settle` writes the file where it belongs, and then deletes the old copy. A search is repeated if it
+may have missed a file that was moving.
 """
 
 import errno
@@ -26,11 +26,14 @@ from impl.storage.slot_files import Fits, SlotFiles
 T = TypeVar("T")
 LOCKS: Final = 256
 Misplaced = dict[str, list[DataDirectory]]
-"""The names of files, each with the directories in which it belongs."""
+"""A mapping from the name of each misplaced file to the directories in which the file belongs."""
 
 
 class SpreadFiles(SlotFiles):
-    """The parts of a node. `disk` reaches all its directories."""
+    """The part files of a node, which may be mirrored on several disks or be moving between disks.
+
+    `disk` must give access to all of the node's data directories.
+    """
 
     folder = "parts"
 
@@ -44,7 +47,7 @@ class SpreadFiles(SlotFiles):
 
     @property
     def is_spread(self) -> bool:
-        """May a file be elsewhere than on the disk of its slot?"""
+        """Whether the node has several disks and a disk table, so that a file need not be on its slot's disk."""
         return len(self._directories.by_number) > 1 and self._directories.table.sequence > 0
 
     def directory(self, slot: int) -> Path:
@@ -114,31 +117,36 @@ class SpreadFiles(SlotFiles):
             return next(filter(None, moved), None)
 
     def holders(self, slot: int, name: str) -> list[DataDirectory]:
-        """The disks in service that have a file."""
+        """Return the disks in service that have a copy of a file, without verifying the copies."""
         with self._lock(slot):
             return [each for each in self._searched(slot) if self._size(each, slot, name) is not None]
 
     def count_intact(self, slot: int, name: str, fits: Fits) -> int:
-        """How many disks have a file with the right content."""
+        """Return the number of disks whose copy of a file passes the check `fits`."""
         with self._lock(slot):
             return len(self._intact(slot, name, self.holders(slot, name), fits)[1])
 
     # -- moving
 
     def slots(self) -> set[int]:
-        """The slots that may have files on a disk in service."""
+        """Return the slots that have a directory, and so may have files, on any disk in service."""
         names = (name for each in self._directories.serving.values() for name in self._disk.names(each.path / SLOTS))
         return {int(slot) for name in names if (slot := name.partition("/")[0]).isdigit()}
 
     def misplaced(self, slot: int) -> Misplaced:
-        """The files of a slot that are not on exactly the disks on which they belong."""
+        """Return the files of a slot that are not on exactly the right disks, each with the disks where it belongs."""
         wanted = self._wanted(slot)
         return {name: wanted for name, holders in self._listed(slot).items() if set(holders) != set(wanted)}
 
     def settle(self, slot: int, name: str, wanted: Collection[DataDirectory], fits: Fits) -> int | None:
-        """Give these disks an intact copy of a file, then delete it from all others. Returns the bytes written.
+        """Put an intact copy of a file on each disk in `wanted`, and then delete the file from all other disks.
 
-        Returns None, and changes nothing, if all copies are corrupt.
+        Returns:
+            The number of bytes written, which is 0 if the file does not exist or is already in place. None means that
+            no copy passes the check `fits`, and that nothing was changed.
+
+        Raises:
+            OSError: A wanted disk is full or out of service, or an I/O operation failed.
         """
         with self._lock(slot):
             holders = self.holders(slot, name)
@@ -188,7 +196,10 @@ class SpreadFiles(SlotFiles):
         return [serving[number] for number in wanted_copies(table, table.slots[slot], serving)]
 
     def _searched(self, slot: int) -> list[DataDirectory]:
-        """The disks that may have files of a slot. A slow disk delays only its own slots, unless files are moving."""
+        """Return the disks to search for the files of a slot, most likely first.
+
+        Unless files are mirrored or moving, only the slot's own disk is searched, so a slow disk delays no other slots.
+        """
         wanted, table = self._wanted(slot), self._directories.table
         if not self.is_spread:
             return wanted
@@ -222,7 +233,11 @@ class SpreadFiles(SlotFiles):
         return self._tolerating(directory, slot, partial(self._disk.size_bytes, file), None)
 
     def _tolerating(self, directory: DataDirectory, slot: int, call: Callable[[], T], otherwise: T) -> T:
-        """A disk that cannot be searched must not fail what the others can do, so it goes out of service."""
+        """Return `call()`. If it fails, take the disk out of service and return `otherwise`.
+
+        A bad disk must not fail a search that other disks can answer. The error is raised if there is no other disk to
+        search, or if the disk is not at fault.
+        """
         try:
             return call()
         except OSError as error:
@@ -234,7 +249,11 @@ class SpreadFiles(SlotFiles):
     def _intact(
         self, slot: int, name: str, holders: Sequence[DataDirectory], fits: Fits
     ) -> tuple[bytes | None, list[DataDirectory]]:
-        """The content of a file, and the disks that have it. Raises OSError if none has, and one cannot be read."""
+        """Return the correct content of a file, or None if no copy is intact, and the disks with intact copies.
+
+        Raises:
+            OSError: No copy is intact, and at least one could not be read.
+        """
         content, intact, failure = None, [], None
         for directory in holders:
             try:
@@ -253,12 +272,15 @@ class SpreadFiles(SlotFiles):
         return _folder(directory.path, slot, self.folder)
 
     def _lock(self, slot: int) -> threading.RLock:
-        """Held to move or delete a file, so that a move never brings back one that was deleted."""
+        """Return the lock for moving or deleting a slot's files, which keeps a move from restoring a deleted file."""
         return self._locks[slot % LOCKS]
 
 
 class SpreadShards(SpreadFiles):
-    """The shards of a node. `nodes` returns how many nodes share the shards of a stripe."""
+    """The shard files of a node, placed so that the shards of one stripe are on different disks where possible.
+
+    `nodes` returns the number of nodes among which the shards of a stripe are divided.
+    """
 
     folder = "shards"
 
@@ -273,10 +295,10 @@ class SpreadShards(SpreadFiles):
         return self.is_spread or super().has_free_space(slot)  # `_write` asks the disk that is chosen
 
     def complete(self, slot: int, name: str, fits: Fits) -> None:
-        """Nothing: a shard has one copy."""
+        """Do nothing, because a node keeps only one copy of each shard."""
 
     def disks_of(self, slot: int, stripe: PartRef) -> dict[int, int]:
-        """The number of the disk that has each shard of a stripe, by index."""
+        """Return a mapping from the index of each local shard of a stripe to the number of the disk that has it."""
         names = {shard.name_of(stripe, index): index for index in range(shard.code_of(stripe).width)}
         return {names[name]: directory.number for name, directory in self._located(slot, names).items()}
 
@@ -319,7 +341,10 @@ class SpreadShards(SpreadFiles):
     def _choose(
         self, slot: int, name: str, placed: dict[str, DataDirectory], full: Collection[DataDirectory]
     ) -> DataDirectory | None:
-        """The disk for a shard. A full disk is no reason to give another one a second shard."""
+        """Choose the disk for a shard and record it in `placed`, or return None if no eligible disk has space.
+
+        Only disks with the fewest shards of the stripe are eligible, even if all of those are full.
+        """
         with self._lock(slot):
             if name not in placed or placed[name].failure:
                 serving = self._directories.serving
@@ -355,7 +380,7 @@ class SpreadShards(SpreadFiles):
         return list(self._directories.serving.values()) if self.is_spread else self._wanted(slot)
 
     def _wanted(self, slot: int) -> list[DataDirectory]:
-        """Where the shards of a slot are unless they are spread."""
+        """Return the slot's own disk, which holds all its shards while `is_spread` is false."""
         return [self._directories.by_number[self._directories.table.slots[slot]]]
 
 

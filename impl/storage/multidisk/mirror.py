@@ -1,15 +1,16 @@
-"""An engine with copies on several disks. It implements impl/storage/engine.py, which documents it.
+"""A storage engine that mirrors one database on several disks (spec/handover/Mirror.tla).
 
-Spec: spec/handover/Mirror.tla.
+impl/storage/engine.py documents the interface.
 
-A commit goes to one copy after the other, and last to the one that is read. The disk table lists the copies that have
-every acknowledged commit: one that fails leaves the table before the commit returns, and is never read again. If a copy
-is full, the commit is undone on the others, so a full disk costs no redundancy.
+A commit is written to the copies one after another, and last to the copy that serves reads. The disk table lists the
+copies that have every acknowledged commit. A copy that fails is removed from the table before the commit returns, and
+is never read again. If one copy's disk is full, the commit is undone on the others, so a full disk does not reduce
+redundancy.
 
-Each commit also stores its number and the paths that it has changed. A crash leaves the copies at most one commit
-apart, so a start copies only those paths.
+Each commit also stores its number and the paths that it changed. A crash leaves the copies at most one commit apart, so
+startup needs to copy only those paths.
 
-A corrupt row is rewritten from another copy. A copy with corrupt pages is dropped, and made again.
+A corrupt row is rewritten from another copy. A copy with corrupt pages is dropped and recreated.
 """
 
 import threading
@@ -43,7 +44,7 @@ from impl.storage.multidisk.views import ViewProxy
 T = TypeVar("T")
 Page = list[Loaded | CorruptRow]
 OF_MIRROR: Final = "mirror/"
-"""Begins the keys of `DiskState.numbers` that only this module reads."""
+"""The prefix of the keys in `DiskState.numbers` that are private to this module."""
 COMMITS: Final = f"{OF_MIRROR}commits"
 CHANGED: Final = f"{OF_MIRROR}changed/"
 
@@ -51,7 +52,7 @@ log = structlog.get_logger(__name__)
 
 
 class _Strict(ViewProxy):
-    """Shows or skips a corrupt row only after `run` has failed on it, as another copy may have the row."""
+    """A view that reports or skips a corrupt row only after `run` has failed to repair the row from another copy."""
 
     def page(self, after: str, limit: int, *, with_bodies: bool) -> Page:
         return self._page(lambda view: view.page(after, limit, with_bodies=with_bodies))
@@ -71,9 +72,17 @@ class _Strict(ViewProxy):
 
 
 class Mirror(_Strict):
-    """The database of the disk `number`, from the open `copies` that the table lists. Also its own reserve.
+    """A storage engine that writes each commit to copies on several disks, and reads from the first copy.
 
-    Raises InternalError if none of them can be read.
+    The constructor brings the copies to the same commit. The class also implements `Lender`, by combining the reserved
+    space of the copies' disks.
+
+    Args:
+        number: The number of the disk that owns the database.
+        copies: The open copies that the disk table lists, by directory.
+
+    Raises:
+        InternalError: None of the copies can be read.
     """
 
     has_snapshots = False
@@ -92,7 +101,7 @@ class Mirror(_Strict):
         self._slot_of = slot_of
         self._lock = threading.RLock()
         self.copies = dict(copies)
-        """Those that are current; the first is read. It is replaced as a whole, never changed."""
+        """The up-to-date copies by directory. The first serves reads. The dict is replaced, never modified."""
         self._joining: tuple[DataDirectory, Engine] | None = None
         self._recorded = directories.table.disk(number).copies
         self._commits = 0
@@ -168,7 +177,10 @@ class Mirror(_Strict):
         return all(is_intact for _, is_intact in self._check(lambda each: (0, each.check_structure(lambda: False))))
 
     def repair(self, slot_of: Callable[[str], int], *, keep: bool) -> list[str]:
-        """No copy is intact: rebuild the first, from which the others are made again."""
+        """Rebuild the first copy and drop the others, and return the paths of the lost registers.
+
+        The method is needed only if no copy is intact. The other copies are later recreated from the first.
+        """
         with self._lock:
             self.cancel_copy()
             self.keep_only(list(self.copies)[:1])
@@ -196,7 +208,10 @@ class Mirror(_Strict):
     # -- its copies; these block
 
     def record(self) -> None:
-        """Drop the copies on failed disks, and have the table list the rest. Raises as `Directories.change`."""
+        """Drop the copies on failed disks, and record the remaining copies in the disk table.
+
+        Raises InternalError if all their disks have failed, and otherwise the errors of `Directories.change`.
+        """
         with self._lock:
             self._drop_failed()
             numbers = tuple(directory.number for directory in self.copies)
@@ -206,7 +221,10 @@ class Mirror(_Strict):
                 self._recorded = numbers
 
     def keep_only(self, directories: Sequence[DataDirectory]) -> None:
-        """Drop all other copies, provided that each of these has one. The first is read from then on."""
+        """Drop all copies except those in `directories`, and serve reads from the first of those.
+
+        Nothing happens unless each of the directories has an up-to-date copy.
+        """
         with self._lock:
             if all(directory in self.copies for directory in directories):
                 before, self.copies = self.copies, {directory: self.copies[directory] for directory in directories}
@@ -215,16 +233,29 @@ class Mirror(_Strict):
                 self.record()
 
     def begin_copy(self, directory: DataDirectory, engine: Engine) -> None:
-        """Begin a copy in an empty engine, which gets all commits from now on. Raises NotReady."""
+        """Start a new copy in an empty engine, which receives all later commits. `copy_page` adds the existing rows.
+
+        Any earlier incomplete copy is cancelled.
+
+        Raises:
+            NotReady: The new copy's disk is full or has failed.
+        """
         with self._lock:
             self.cancel_copy()
             self._joining = directory, engine
             self._commit_joining(self._difference(engine, self._first, ()))
 
     def copy_page(self, after: str, limit: int) -> tuple[str | None, int]:
-        """Copy the next rows; returns the last path and their bytes. At the end, the path is None and the copy counts.
+        """Copy up to `limit` rows that follow the path `after` to the copy started by `begin_copy`.
 
-        Raises NotReady if the copy has failed, CorruptRows.
+        After the last page, the copy is complete and is recorded in the disk table.
+
+        Returns:
+            The `after` argument for the next call, or None if the copy is complete, and the number of bytes copied.
+
+        Raises:
+            NotReady: The new copy has failed or was cancelled.
+            CorruptRows: A row is corrupt in every existing copy.
         """
         with self._lock:
             rows = self.run(lambda view: _intact(view.page(after, limit, with_bodies=True)))
@@ -235,14 +266,14 @@ class Mirror(_Strict):
             return rows[-1].path if len(rows) == limit else None, sum(row.size_bytes for row in rows)
 
     def cancel_copy(self) -> None:
-        """Give up a copy that is not complete."""
+        """Close the incomplete copy started by `begin_copy`, if there is one."""
         with self._lock:
             if self._joining is not None:
                 self._joining[1].abandon()
                 self._joining = None
 
     def verify_others(self, after: str, limit: int) -> None:
-        """Verify the next rows of the copies that are not read, and rewrite those that are corrupt."""
+        """Verify up to `limit` rows after the path `after` in every copy but the first, and repair corrupt rows."""
         with self._lock:
             for directory, engine in list(self.copies.items())[1:]:
                 try:
@@ -284,7 +315,10 @@ class Mirror(_Strict):
         return sync_s
 
     def _record_outcome(self) -> None:
-        """A start must not use a copy that a commit has dropped, as it may differ (spec: Acknowledge, Refuse)."""
+        """Record in the disk table which copies remain after a commit, or raise InternalError.
+
+        Startup must not use a copy that a commit has dropped, because the copy may differ (spec: Acknowledge, Refuse).
+        """
         try:
             self.record()
         except AmberioError as error:
@@ -301,7 +335,7 @@ class Mirror(_Strict):
         return joining
 
     def _align_all(self) -> None:
-        """Bring the copies to the same commit. One that is further behind was rolled back."""
+        """Update the copies that are one commit behind, and drop those further behind, which were rolled back."""
         states = {}
         for directory, engine in self.copies.items():
             try:
@@ -320,7 +354,7 @@ class Mirror(_Strict):
                 self._drop(directory, CorruptPages("it lacks commits that another copy has"))
 
     def _align(self, directory: DataDirectory, source: Engine, paths: Sequence[str]) -> None:
-        """Make a copy equal to one from which it differs in these paths and its state, or else drop it."""
+        """Copy the given paths, the state and the events from `source` to a directory's copy. Drop it on failure."""
         engine = self.copies[directory]
         try:
             batch = self._difference(engine, source, paths)
@@ -352,7 +386,7 @@ class Mirror(_Strict):
         )
 
     def _healing(self, engine: Engine, query: Callable[[View], T]) -> T:
-        """Run a query on one copy, after rewriting the corrupt rows that it meets."""
+        """Run a query on one copy. If it finds corrupt rows, rewrite them from other copies and retry."""
         tried: set[str] = set()
         while True:  # each round has another path
             try:
@@ -382,7 +416,7 @@ class Mirror(_Strict):
         return False
 
     def _check(self, check: Callable[[Engine], tuple[int, bool]]) -> list[tuple[int, bool]]:
-        """Drop the copies that fail a check, except the last."""
+        """Run a check on every copy, drop the copies that fail it except the last, and return the others' results."""
 
         def strictly(engine: Engine) -> tuple[int, bool]:
             read, is_intact = check(engine)
@@ -393,7 +427,10 @@ class Mirror(_Strict):
         return self._on_each(strictly)
 
     def _on_each(self, call: Callable[[Engine], T]) -> list[T]:
-        """The results of the copies that do not fail. If one is full, raises DiskFull after the others."""
+        """Call a function on every copy, drop the copies that fail, and return the results of the others.
+
+        A failure of the last copy is raised. DiskFull drops no copy, and is raised after all copies have been called.
+        """
         results, full = [], None
         with self._lock:
             for directory, engine in self._engines().items():
@@ -417,7 +454,7 @@ class Mirror(_Strict):
             self._drop(directory, InternalError(directory.failure))
 
     def _drop(self, directory: DataDirectory, error: AmberioError) -> None:
-        """Stop using a copy. Unless only that is corrupt or has no space, its whole disk is out of service."""
+        """Stop using a copy, and take its whole disk out of service unless the error is CorruptPages or DiskFull."""
         if directory in self.copies:
             self.copies[directory].abandon()
             self.copies = {other: engine for other, engine in self.copies.items() if other is not directory}
@@ -430,7 +467,10 @@ class Mirror(_Strict):
 
 
 class _MirrorView(_Strict):
-    """Reads the first copy without waiting for commits. After an error, the mirror reads, and tries the others."""
+    """A view that reads a mirror's first copy without waiting for commits.
+
+    After an error, the query is repeated through `Mirror.run`, which can use the other copies.
+    """
 
     def __init__(self, mirror: Mirror) -> None:
         self._mirror = mirror

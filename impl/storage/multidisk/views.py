@@ -1,4 +1,4 @@
-"""Views and engines that stand in for another. They implement impl/storage/engine.py, which documents them."""
+"""Views that wrap another view, and the engine of a missing disk. impl/storage/engine.py documents the methods."""
 
 from collections.abc import Callable, Collection, Iterator, Sequence
 from operator import attrgetter, itemgetter
@@ -20,10 +20,10 @@ _PATH: Final = attrgetter("path")
 
 
 class ViewProxy:
-    """Passes each call to `run`."""
+    """A base class that implements every query of `View` by passing it to `run`, which a subclass must override."""
 
     def run(self, query: Callable[[View], T]) -> T:
-        """Apply a query to the view behind this one."""
+        """Call `query` with the underlying view, and return its result."""
         raise NotImplementedError
 
     def read_all(self, paths: Sequence[str]) -> dict[str, Register]:
@@ -73,9 +73,10 @@ class ViewProxy:
 
 
 class OwnedView(ViewProxy):
-    """Shows only the rows of these slots. A database has others while slots move to it, and after they have left.
+    """A view that shows only the rows of the given slots.
 
-    Calls that name paths or a slot are not filtered: they go to the disk that has those.
+    A database contains rows of other slots while those slots are moving to it, and after they have left. Queries for
+    specific paths or one slot are not filtered, because they are already routed to the disk that owns those.
     """
 
     def __init__(self, view: View, slots: frozenset[int], slot_of: Callable[[str], int]) -> None:
@@ -121,7 +122,11 @@ class OwnedView(ViewProxy):
         return count, size_bytes, refused
 
     def scan(self, scan: DiskScan) -> tuple[Rows, int]:
-        """A page must be of one commit, and must not be empty if more follows. So it is read again, twice as long."""
+        """Return a page of the owned slots' registers, and the number of the last trace event in the same commit.
+
+        A page must come from a single commit, and must not be empty if more rows follow. If filtering leaves it empty,
+        the scan is therefore repeated with doubled limits.
+        """
         limit = scan.limit
         while True:
             found, last = self._view.scan(scan)
@@ -147,7 +152,7 @@ class OwnedView(ViewProxy):
         key_of: Callable[[T], K],
         path_of: Callable[[T], str] | None = None,
     ) -> list[T]:
-        """The next `limit` rows that are shown: callers take a shorter page for the last one."""
+        """Call `read` until there are `limit` owned rows, because callers treat a shorter page as the last one."""
         rows: list[T] = []
         while self._slots and len(rows) < limit:
             page = read(after, limit)
@@ -159,12 +164,12 @@ class OwnedView(ViewProxy):
 
 
 def _is_unknown(row: object) -> bool:
-    """A row whose path is corrupt may be of any slot."""
+    """Return whether a row's path is corrupt, so that the row may belong to any slot."""
     return isinstance(row, CorruptRow) and not row.is_path_right
 
 
 class AbsentEngine(ViewProxy):
-    """The engine of a disk that a start could not open. It has no state, and refuses everything."""
+    """The placeholder engine of a disk that could not be opened at startup. Queries and commits raise DiskFailed."""
 
     has_snapshots = needs_structure_check = False
 

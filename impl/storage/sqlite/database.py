@@ -1,9 +1,9 @@
-"""The SQLite database that holds a node's registers: opening, writes and errors. Blocking; for threads only.
+"""Functions that open and write a disk's SQLite database. They block, so do not call them on the event loop.
 
-The schema and its migrations are in `migrate.py`, queries in `engine.py` and `scans.py`.
+The schema and its migrations are in `migrate.py`, and the queries are in `engine.py` and `scans.py`.
 
-All slots share one database: a commit costs one fsync whatever is in it, so requests of all slots can share it. Inline
-bodies are the last column of their row, on overflow pages that lists and digests never read.
+All slots of a disk share one database, so that their requests can share the single fsync of a commit. An inline body is
+the last column of its row, and lies on overflow pages that listings and digests never read.
 """
 
 import contextlib
@@ -33,15 +33,18 @@ from impl.storage.sqlite.rows import (
 )
 
 WAL_PAGES_MAX: Final = 2000
-"""Pages in the log before they are copied back: 8 MiB. Commits wait for that, and so do others on the same disk."""
+"""The number of pages in the write-ahead log (8 MiB) that triggers a checkpoint.
+
+A checkpoint delays commits, and other users of the same disk.
+"""
 FREE_PAGES_MAX: Final = 256
 FREE_SHARE_MAX: Final = 0.2
-"""With more free pages than both of these, the file shrinks."""
+"""The fraction of free pages above which the file is shrunk, provided that they also exceed `FREE_PAGES_MAX`."""
 COMPACT_PAGES: Final = 32
-"""So many pages can be moved within the reserve of a very small disk."""
+"""The number of pages that one compaction step releases, chosen to fit in the reserve of a very small disk."""
 BUSY_MS: Final = 5000
 START_BYTES: Final = 256 * 1024
-"""What SQLite needs to open a database, and a node to record its start."""
+"""The free space that is needed to open a database and record the node's start."""
 CACHE_KIB: Final = 16 * 1024
 
 
@@ -53,13 +56,21 @@ def open_database(
     is_fsynced: bool = True,
     may_migrate: bool = True,
 ) -> apsw.Connection:
-    """Open the database, and create it if it is missing. An older format is migrated, if `may_migrate`.
+    """Open a register database in WAL mode, creating or migrating it unless `read_only` is true.
 
-    Raises ConfigError for a file that is not our database or has an unsupported format; Damaged; DiskFull.
+    Every connection sees the last commit, but only one may write. Automatic checkpoints are off, and the caller must
+    use `copy_back`, so that a failed commit can be distinguished from a failed checkpoint.
 
-    Every connection to a file sees what was committed last (WAL); only one may write. With a `vfs`, such as a simulated
-    disk, there can be one connection only, as it has no shared memory. COMMIT never copies the log back: `copy_back`
-    does, so that an error shows which of the two failed.
+    Args:
+        vfs: The name of a SQLite VFS, such as a simulated disk, or None for the real file system. Such a VFS has no
+            shared memory, so it allows only one connection.
+        is_fsynced: Whether commits are synced to disk.
+        may_migrate: Whether a database in an older format is migrated instead of refused.
+
+    Raises:
+        ConfigError: The file is inaccessible, belongs to another program, or has an unsupported format.
+        Damaged: The database or its log is corrupt.
+        DiskFull: There is not enough space to open or migrate the database.
     """
     pages.need_checksums()
     found_log = Path(f"{file}-wal")
@@ -104,9 +115,9 @@ def open_database(
 
 
 def abandon(connection: apsw.Connection) -> None:
-    """Close the connection without copying the log back.
+    """Close a connection without a final checkpoint.
 
-    That would delete the log, and what was corrupt there would be missing unnoticed at the next start.
+    A checkpoint would delete the log, so the next start could not detect commits lost to corruption in the log.
     """
     with contextlib.suppress(apsw.ConnectionClosedError):
         connection.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1)
@@ -134,7 +145,7 @@ def _has_free_space(directory: Path) -> bool:
 
 
 def as_error(error: apsw.Error) -> AmberioError:
-    """Translate an error of SQLite into one of an engine's."""
+    """Convert a SQLite error into DiskFull, CorruptPages or, for any other failure, InternalError."""
     if isinstance(error, apsw.FullError):
         return DiskFull(f"the disk is full: {error}; nothing was written here")
     if pages.is_damage(error):
@@ -143,10 +154,9 @@ def as_error(error: apsw.Error) -> AmberioError:
 
 
 def commit(connection: apsw.Connection, write_all: Callable[[], None]) -> float:
-    """Run `write_all` in one transaction, durable on return; returns how long its COMMIT took, in seconds.
+    """Run `write_all` in one durable transaction, and return the duration of its COMMIT in seconds.
 
-    The duration is for operators only; nothing depends on it. On any error the transaction is rolled back, and the
-    error is raised.
+    The duration is used only for monitoring. After any error, the transaction is rolled back and the error is raised.
     """
     connection.execute("BEGIN IMMEDIATE")
     try:
@@ -161,12 +171,18 @@ def commit(connection: apsw.Connection, write_all: Callable[[], None]) -> float:
 
 
 def copy_back(connection: apsw.Connection) -> None:
-    """Copy the log into the database, except for pages that readers still need. An error changes nothing committed."""
+    """Checkpoint the write-ahead log into the database file, except for pages that readers still need.
+
+    An error does not affect committed data.
+    """
     connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_PASSIVE)
 
 
 def is_sparse(connection: apsw.Connection) -> bool:
-    """Is it worth calling `shrink`? Never for a migrated database, which cannot move its pages."""
+    """Return whether the database has enough free pages to make `shrink` worthwhile.
+
+    The result is always false for an older database that was created without auto-vacuum, and cannot move its pages.
+    """
     free = int(connection.execute("PRAGMA freelist_count").get)  # `pragma` would compile it at each commit
     if free <= FREE_PAGES_MAX or not connection.pragma("auto_vacuum"):
         return False
@@ -174,7 +190,10 @@ def is_sparse(connection: apsw.Connection) -> bool:
 
 
 def shrink(connection: apsw.Connection, count: int = WAL_PAGES_MAX) -> bool:
-    """Give up to `count` free pages back to the file system, from the next `copy_back` on; True if more can follow."""
+    """Release up to `count` free pages, and return whether another call can release more.
+
+    The file becomes smaller at the next `copy_back`. A full disk or a corrupt page makes the result false.
+    """
 
     def vacuum() -> None:
         connection.execute(f"PRAGMA incremental_vacuum({count})").fetchall()
@@ -189,7 +208,7 @@ def shrink(connection: apsw.Connection, count: int = WAL_PAGES_MAX) -> bool:
 
 
 def cut_log(connection: apsw.Connection) -> None:
-    """Copy the log back and truncate it, if there is space to do so and there are no readers."""
+    """Checkpoint and truncate the write-ahead log. Give up silently if space is lacking or a reader uses the log."""
     connection.set_busy_timeout(0)
     try:
         connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
@@ -200,7 +219,7 @@ def cut_log(connection: apsw.Connection) -> None:
 
 
 def write_batch(connection: apsw.Connection, batch: Batch) -> None:
-    """Write all of a batch; within the caller's transaction."""
+    """Write all changes of a batch within the caller's transaction."""
     if batch.version > OLDEST:
         upgrade(connection, batch.version)
     if batch.puts:
@@ -243,7 +262,7 @@ def _write_state(connection: apsw.Connection, batch: Batch) -> None:
 
 
 def read_state(connection: apsw.Connection) -> DiskState:
-    """The contents of the small tables."""
+    """Read a disk's counters, floors and other `DiskState` from its database."""
     disks = connection.execute("SELECT disk, node, weight, disk_generation FROM disks ORDER BY disk").fetchall()
     return DiskState(
         numbers={key: value for key, value in connection.execute("SELECT key, value FROM node")},
@@ -264,7 +283,7 @@ def read_state(connection: apsw.Connection) -> DiskState:
 
 
 def read_events(connection: apsw.Connection) -> Iterator[tuple[int, bytes]]:
-    """The stored events, in order of their numbers."""
+    """Yield the stored trace events in ascending order, each as its number and a line of JSON."""
     for last, lines in connection.execute("SELECT number, events FROM events ORDER BY number"):
         group = bytes(lines).split(b"\n")
         yield from enumerate(group, last - len(group) + 1)

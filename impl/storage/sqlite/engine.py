@@ -1,4 +1,4 @@
-"""The engine `sqlite`: implements `impl/storage/engine.py`, which documents it, and translates APSW's errors."""
+"""The engine `sqlite`. `impl/storage/engine.py` documents its methods, and the errors that replace APSW's."""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
@@ -55,9 +55,12 @@ def _inode(file: Path) -> int | None:
 
 
 class SqliteView:
-    """Reads through one connection, which it closes unless it `is_borrowed`.
+    """A `View` that reads registers through one SQLite connection.
 
-    `inodes` identifies the files that were opened; it is empty for a simulated disk.
+    Args:
+        inodes: The inode of each database file when it was opened, used to detect a deleted or replaced file. The
+            mapping is empty for a simulated disk.
+        is_borrowed: Whether the connection belongs to the engine, so that `close` must leave it open.
     """
 
     def __init__(
@@ -215,9 +218,14 @@ class SqliteView:
 
 
 class Sqlite(SqliteView):
-    """The database in `file`. `vfs` and `log_pages_max` come from the disk (impl/base/environment.py).
+    """The storage engine that keeps a disk's registers in the SQLite database `file`.
 
-    An older format is migrated, if `may_migrate`.
+    The constructor opens or creates the database, and raises the errors of `database.open_database`.
+
+    Args:
+        vfs: The disk's SQLite VFS (impl/base/environment.py), or None for the real file system.
+        log_pages_max: The number of log pages that triggers a checkpoint, or None for the default.
+        may_migrate: Whether a database in an older format is migrated instead of refused.
     """
 
     def __init__(

@@ -1,10 +1,14 @@
-"""Checks the log that a killed node left, and makes it durable. SQLite mistakes corruption for the log's end.
+"""Functions that verify the write-ahead log left by a killed node, and make that log durable.
 
-Each entry of the log (a frame: a header and a page) has a checksum over everything before it. So for SQLite the log
-ends at the first wrong frame, whether that is corrupt, or belongs to a commit that a power cut interrupted. But no
-commit begins before the last one is on disk. So if a frame beyond that end continues a whole commit, the log is
-corrupt. It is not enough to count the commits there: several may have been interrupted, at earlier starts or by failed
-syncs. Format: https://sqlite.org/fileformat2.html#walformat
+SQLite mistakes corruption in the log for the end of the log. Each entry (a *frame*: a header and a page) has a checksum
+over everything before it, and SQLite stops at the first wrong frame, whether that frame is corrupt or belongs to a
+commit that a power cut interrupted.
+
+The two cases can be distinguished, because no commit begins before the previous one is on disk. If a frame beyond
+SQLite's end continues from a complete commit, the log is corrupt. Counting the commits beyond the end is not enough,
+because several may have been interrupted, at earlier starts or by failed syncs.
+
+The format is described at https://sqlite.org/fileformat2.html#walformat
 """
 
 import struct
@@ -18,20 +22,20 @@ import apsw
 from impl.storage.sqlite.pages import PAGE_BYTES
 
 HEADER_BYTES: Final = 32
-"""The header of the log. It is within one sector, so a power cut leaves the old one or the new one."""
+"""The size of the log's header. The header lies within one sector, so a power cut cannot tear it."""
 FRAME_HEADER_BYTES: Final = 24
 FRAME_BYTES: Final = FRAME_HEADER_BYTES + PAGE_BYTES
 BIG_ENDIAN: Final = 0x377F0683
 CHUNK_BYTES: Final = 64 * 1024
-"""How much is rewritten at a time. SQLite never writes more than 128 KiB at once, and reports a full disk if asked to.
-"""
+"""The number of bytes rewritten in one call. SQLite reports a full disk if asked to write more than 128 KiB."""
 Checksum = tuple[int, int]
 
 
 def is_corrupt(log: Path, vfs: str | None, taken: int) -> bool:
-    """Did SQLite ignore whole commits of this log, of which it accepted `taken` frames? Raises apsw.Error.
+    """Return whether corruption made SQLite ignore completed commits in a write-ahead log.
 
-    Call it before anything is written. The very last commit may be corrupt unnoticed: it looks like a torn one.
+    `taken` is the number of frames that SQLite accepted. Call this function before any new commit. Corruption of the
+    very last commit goes unnoticed, because it looks like a torn write. Raises apsw.Error if the log cannot be read.
     """
     with _opened(log, vfs, apsw.SQLITE_OPEN_READONLY) as file:
         return file is not None and file.xFileSize() >= HEADER_BYTES and _Frames(file).go_on_after(taken)
@@ -57,7 +61,7 @@ def write_again(log: Path, vfs: str | None) -> None:
 
 @contextmanager
 def _opened(log: Path, vfs: str | None, access: int) -> Iterator[apsw.VFSFile | None]:
-    """The log; None if the last process was stopped, or there was none."""
+    """Return a context with the open log, or with None if there is no log, as after a clean stop."""
     try:
         file = apsw.VFSFile(vfs or "unix", str(log), [apsw.SQLITE_OPEN_MAIN_DB | access, 0])
     except apsw.CantOpenError:
@@ -79,7 +83,7 @@ class _Frames:
         self._order = ">" if struct.unpack_from(">I", self._header)[0] == BIG_ENDIAN else "<"
 
     def go_on_after(self, taken: int) -> bool:
-        """Does a frame continue a commit that ends after frame `taken`? Also true if the log's header is corrupt."""
+        """Return whether a frame continues a commit that ends after frame `taken`, or the log's header is corrupt."""
         if struct.unpack_from(">II", self._header, 24) != self._sum(self._header[:24], (0, 0)):
             return True
         salts = self._header[16:24]  # frames with other salts are left over from an earlier log
@@ -92,17 +96,17 @@ class _Frames:
         return False
 
     def _continues(self, number: int) -> bool:
-        """Was this frame written after the one before it? That one may be corrupt: its page, or its checksum."""
+        """Return whether a frame's checksum chains from the previous frame, whose page or checksum may be corrupt."""
         before = self._checksum(number - 1), self._calculated(number - 1, self._checksum(number - 2))
         return self._checksum(number) in (self._calculated(number, checksum) for checksum in before)
 
     def _checksum(self, number: int) -> Checksum:
-        """The checksum in the header of a frame, or of the log for 0."""
+        """Return the checksum stored in a frame's header, or in the log's header if `number` is 0."""
         first, second = struct.unpack(">II", self._file.xRead(8, _start(number) + 16 if number else 24))
         return first, second
 
     def _calculated(self, number: int, before: Checksum) -> Checksum:
-        """The checksum that a frame should have, after a frame with that one."""
+        """Return the checksum that a frame should have if the previous frame has the checksum `before`."""
         frame = self._file.xRead(FRAME_BYTES, _start(number))
         return self._sum(frame[:8] + frame[FRAME_HEADER_BYTES:], before)
 

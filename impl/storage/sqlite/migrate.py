@@ -77,7 +77,10 @@ def _create(connection: apsw.Connection) -> None:
 
 
 def _add_summaries(connection: apsw.Connection) -> None:
-    """With summaries in its index, a list of objects reads no row. Corrupt rows get none."""
+    """Add object summaries to the rows and the index `objects`, so that a listing reads only the index.
+
+    Corrupt rows get no summary.
+    """
 
     @lru_cache(maxsize=1)  # called twice for each row
     def columns_of(*row: Any) -> tuple[bytes | None, bytes | None]:
@@ -102,16 +105,22 @@ def _add_summaries(connection: apsw.Connection) -> None:
 
 
 def _drop_imported(connection: apsw.Connection) -> None:
-    """Imported bodies are cached in the page cache."""
+    """Drop the table `imported`, which is unused because imported bodies are kept in the page cache."""
     connection.execute("DROP TABLE imported")
 
 
 def _allow_version_index(connection: apsw.Connection) -> None:
-    """Heads are shortened while the node serves. An earlier version would ignore their index, and lose versions."""
+    """Change nothing, because this format exists only to lock out releases that do not know version indexes.
+
+    Heads are shortened later, while the node serves. An earlier release would ignore their index and lose versions.
+    """
 
 
 def _allow_version_2(connection: apsw.Connection) -> None:
-    """The number keeps release 0.1 out of a cluster in which it could not read the other nodes."""
+    """Change nothing, because this format exists only to lock release 0.1 out of cluster version 2.
+
+    That release could not read the messages of the other nodes.
+    """
 
 
 STEPS: Final[Mapping[int, Callable[[apsw.Connection], None]]] = {
@@ -120,25 +129,33 @@ STEPS: Final[Mapping[int, Callable[[apsw.Connection], None]]] = {
     14: _drop_imported,
     15: _allow_version_index,
 }
-"""The step that leads to each format, the first from an empty file; within the caller's transaction."""
+"""The migration to each format from the previous one, by format number. The first starts from an empty file.
+
+Each step runs within the caller's transaction.
+"""
 ONLINE_STEPS: Final[Mapping[int, Callable[[apsw.Connection], None]]] = {16: _allow_version_2}
 OLDEST_FORMAT: Final = min(STEPS)
 FORMAT: Final = max(STEPS)
 """The format of a new database, and of one that a start has migrated."""
 NEWEST_FORMAT: Final = max(ONLINE_STEPS)
 COPIES: Final = 4
-"""How often a migration may write the data: as a backup, as new rows, to the log, and to repair corrupt pages."""
+"""The free space that a migration needs, as a multiple of the database's size.
+
+The data may be written as a backup, as new rows, to the log, and once more to repair corrupt pages.
+"""
 SPARE_BYTES: Final = 16 * 1024 * 1024
-"""What a disk must have free beyond the copies, for the transaction of the steps and a start."""
+"""The free space that a migration needs in addition to the copies of the data, for its transaction and for startup."""
 
 log = structlog.get_logger(__name__)
 
 
 def format_of(connection: apsw.Connection, file: Path, may_migrate: bool = True) -> int:
-    """The format of a database, 0 if it is new. Changes nothing, not even the journal mode.
+    """Return the format number of a database, or 0 if it is new. Not even the journal mode is changed.
 
-    Raises ConfigError for an unknown format, for an older one if `may_migrate` is false, and for a
-    database of another program; apsw.Error.
+    Raises:
+        ConfigError: The format is unknown, or needs a migration and `may_migrate` is false, or the database belongs to
+            another program.
+        apsw.Error: The database cannot be read.
     """
     seen = int(connection.pragma("user_version"))
     if seen and not OLDEST_FORMAT <= seen <= NEWEST_FORMAT:
@@ -158,10 +175,15 @@ def format_of(connection: apsw.Connection, file: Path, may_migrate: bool = True)
 
 
 def migrate(connection: apsw.Connection, file: Path, seen: int, vfs: str | None = None) -> None:
-    """Bring the database from the format `seen` to FORMAT. No other connection may have it open.
+    """Back up a database, and migrate it from the format `seen` (0 if it is new) to `FORMAT`.
 
-    Raises DiskFull, and ConfigError if the backup cannot be made; then the registers are as they were, except that
-    corrupt pages are repaired. Raises apsw.Error if the disk fails.
+    Nothing happens if the database is up to date. No other connection may have it open. After DiskFull or ConfigError
+    the registers are unchanged, except that corrupt pages may have been repaired.
+
+    Raises:
+        DiskFull: There is not enough space for the backup or the migration.
+        ConfigError: The backup cannot be made.
+        apsw.Error: The disk failed.
     """
     if seen >= FORMAT:
         return
@@ -193,27 +215,30 @@ def migrate(connection: apsw.Connection, file: Path, seen: int, vfs: str | None 
 
 
 def version_of(connection: apsw.Connection) -> int:
-    """The cluster version whose format an open database has."""
+    """Return the cluster version that corresponds to the format of an open database."""
     seen = int(connection.pragma("user_version"))
     return min(version for version, formats in VERSIONS.items() if formats.sqlite_format >= seen)
 
 
 def upgrade(connection: apsw.Connection, version: int) -> None:
-    """Take the format of a cluster version, unless the database has it already; within the caller's transaction."""
+    """Upgrade a database to the format of a cluster version, if it is older, within the caller's transaction."""
     for number in range(int(connection.pragma("user_version")) + 1, VERSIONS[version].sqlite_format + 1):
         ONLINE_STEPS[number](connection)
         connection.pragma("user_version", number)
 
 
 def backup_of(file: Path, number: int) -> Path:
-    """Where the backup of a database with this format is kept."""
+    """Return the path of the backup that is made before a database is migrated from the format `number`."""
     return file.with_name(f"{file.name}.format-{number}.backup")
 
 
 def back_up(connection: apsw.Connection, to: Path, vfs: str | None = None) -> None:
-    """Copy the database durably, replacing what an earlier attempt left there.
+    """Durably copy the database to the file `to`, replacing any earlier backup, and verify the copy.
 
-    Raises DiskFull; ConfigError if another file is in the way or the copy differs from the original; apsw.Error.
+    Raises:
+        DiskFull: There is not enough space for the backup and the migration that follows.
+        ConfigError: The file exists and is not a database, or the copy differs from the original.
+        apsw.Error: A page is corrupt, or the disk failed.
     """
     _require_space(connection, to, vfs)
     try:

@@ -1,12 +1,11 @@
-"""Checksums of the database's pages, by SQLite's extension `cksumvfs`, which comes with APSW.
+"""Checksums of database pages, provided by SQLite's extension `cksumvfs`, which comes with APSW.
 
-Every page ends with a checksum, written with the page and verified whenever the page is read from the database file, be
-it of a table, an index or the free list. So corrupt data is never taken for what was written. A page that fails is a
-disk error, `is_damage`, as is one on a sector that cannot be read; `repair.py` deals with both. The log has its own
-checksums, which SQLite verifies when it finds a log at a start: see `log_end.py`.
+Every page of a table, an index or the free list ends with a checksum, which is verified whenever the page is read from
+the database file. A wrong checksum and an unreadable sector both raise an error that `is_damage` recognises, and
+`repair.py` handles both. The log has its own checksums, which SQLite verifies at startup (see `log_end.py`).
 
-A page of zeros has the right checksum, and an intact database may have such pages: free ones, those that are still in
-the log, and the end of a body of zeros. Only the structure tells them from a page that was wiped: `check_structure`.
+A page of zeros has a valid checksum, and an intact database may contain such pages: free pages, pages that are still in
+the log, and the end of a body of zeros. Only `check_structure` can distinguish them from a page that was wiped.
 
 The extension makes itself the default VFS of this process. A simulated disk has its own VFS, with its own checks.
 """
@@ -23,19 +22,25 @@ from impl.base.errors import ConfigError
 
 PAGE_BYTES: Final = 4096
 CHECKSUM_BYTES: Final = 8
-"""Reserved at the end of each page. The extension ignores databases that reserve another number of bytes."""
+"""The bytes reserved for the checksum at the end of each page. The extension ignores databases with any other size."""
 _VFS: Final = "cksmvfs"
 _DAMAGE: Final = (apsw.SQLITE_IOERR_DATA, apsw.SQLITE_IOERR_CORRUPTFS)
 """SQLite's codes for a wrong checksum, and for EIO while reading."""
 _ZEROS: Final = bytes(PAGE_BYTES)
 _PAGE_COUNT: Final = slice(28, 32)
-"""The number of pages, in the header of a database (SQLite's file format, section 1.3)."""
+"""The position of the page count in the header of a database (SQLite's file format, section 1.3)."""
 _UNREADABLE: Final = b"\xff" * PAGE_BYTES
-"""What replaces an unreadable page. Its checksum is wrong, whereas that of a page of zeros would be right."""
+"""The content that overwrites an unreadable page. It fails the checksum, which a page of zeros would pass."""
 
 
 class PageCheck(NamedTuple):
-    """How many pages were `read`, and whether all checksums are right. `has_gaps`: some are zeros, or cut off."""
+    """The result of verifying a range of database pages.
+
+    Attributes:
+        read: The number of pages read, or the number requested if a page is corrupt.
+        is_right: Whether all pages were readable and had valid checksums.
+        has_gaps: Whether a page is all zeros, or the file is shorter than its header says. Either may be harmless.
+    """
 
     read: int
     is_right: bool
@@ -67,10 +72,10 @@ def need_checksums() -> None:
 
 
 def check_file(file: Path, vfs: str | None, first: int, count: int) -> PageCheck:
-    """Read `count` pages of a database from its file, starting with page `first` (0, 1…).
+    """Verify the checksums of up to `count` pages of a database file, starting at the zero-based page `first`.
 
-    Safe during writes. SQLite opens the file, because closing it in any other way would release
-    SQLite's locks.
+    The function may be called during writes. It opens the file through SQLite, because closing any other descriptor of
+    the file would release SQLite's locks.
     """
     read, is_right, has_gaps = 0, True, False
     opened = apsw.VFSFile(vfs or "", str(file), [apsw.SQLITE_OPEN_MAIN_DB | apsw.SQLITE_OPEN_READONLY, 0])
@@ -91,9 +96,10 @@ def check_file(file: Path, vfs: str | None, first: int, count: int) -> PageCheck
 
 
 def check_structure(connection: apsw.Connection) -> bool:
-    """Whether all trees, their overflow chains and the free list are whole, and the indexes match the rows.
+    """Return whether the B-trees, overflow chains and free list are intact, and the indexes match the rows.
 
-    It reads the whole database as of one commit, the log included. Raises apsw.Error unless that `is_damage`.
+    The check reads the whole database as of one commit, including the log. Raises apsw.Error for failures other than
+    corruption.
     """
     try:
         return connection.execute("PRAGMA integrity_check(1)").fetchall() == [("ok",)]
@@ -104,9 +110,9 @@ def check_structure(connection: apsw.Connection) -> bool:
 
 
 def make_readable(file: Path, vfs: str | None) -> None:
-    """Overwrite the pages that cannot be read, so that the drive replaces their sectors; they are corrupt pages then.
+    """Overwrite the unreadable pages of a database file, so that the drive remaps their sectors.
 
-    Nothing else may write to the database meanwhile.
+    The pages can then be read, but fail their checksums. Nothing else may write to the database meanwhile.
     """
     opened = apsw.VFSFile(vfs or "", str(file), [apsw.SQLITE_OPEN_MAIN_DB | apsw.SQLITE_OPEN_READWRITE, 0])
     try:
@@ -123,7 +129,7 @@ def make_readable(file: Path, vfs: str | None) -> None:
 
 
 def is_damage(error: BaseException | None) -> bool:
-    """Does this error mean that the contents of the database are not as they were written?"""
+    """Return whether a SQLite error reports a corrupt structure, a wrong checksum or an unreadable sector."""
     if isinstance(error, apsw.IOError):
         return getattr(error, "extendedresult", 0) in _DAMAGE
     return isinstance(error, apsw.CorruptError)
@@ -131,10 +137,10 @@ def is_damage(error: BaseException | None) -> bool:
 
 @contextmanager
 def transaction(connection: apsw.Connection) -> Iterator[None]:
-    """One snapshot for reads, and one commit for writes; within a transaction, it is part of that.
+    """Return a context that runs as one transaction, or joins the transaction that is already open.
 
-    On a corrupt page or a full disk, SQLite rolls back by itself. APSW's `with connection` then fails to do so again,
-    and raises that error in place of the one which says what to do.
+    Use this function instead of APSW's `with connection`. After a corrupt page or a full disk, SQLite rolls back by
+    itself. APSW's own rollback then fails, and that error hides the original one.
     """
     if connection.in_transaction:
         yield

@@ -1,10 +1,12 @@
-"""Rebuilds a database in which pages are corrupt, from everything that can still be read. Blocking.
+"""The rebuilding of a database with corrupt pages from the data that is still readable. All functions block.
 
-Nothing is taken from a corrupt page (pages.py), not even a row whose own checksums are right: a corrupt pointer may
-lead to an older one. But each path is stored twice, in its row and in one of the indexes `objects`, `fresh_deletions`
-and `agreed`. So indexes are rebuilt from rows, and the paths of unreadable rows are known from the indexes: those
-registers are lost to this node, which recovers them from other nodes (impl/node/maintenance/recoverer.py). If neither
-can be read, or a page of another table is corrupt, it is unknown what is missing, and the whole disk is lost.
+Nothing is taken from a corrupt page (pages.py), not even a row with valid checksums, because a corrupt pointer may lead
+to an older row. However, each path is stored twice: in its row, and in one of the indexes `objects`, `fresh_deletions`
+and `agreed`. Indexes are therefore rebuilt from the rows, and the paths of unreadable rows are taken from the indexes.
+The node recovers those registers from other nodes (impl/node/maintenance/recoverer.py).
+
+If both the rows and the indexes are unreadable, or another table is corrupt, the node cannot tell what is missing, and
+the whole disk is lost.
 """
 
 import shutil
@@ -21,7 +23,7 @@ from impl.storage.sqlite.rows import UNKNOWN_SLOT, lost_row
 
 REGISTERS: Final = "registers"
 IMPORTED: Final = "imported"
-"""A table of older formats that only saved work: unreadable rows are left out."""
+"""The name of a table in older formats that was only a cache, so a rebuild may omit its unreadable rows."""
 BY_ROWS: Final = "SELECT CAST(path AS BLOB) FROM registers NOT INDEXED"
 BY_INDEXES: Final = (
     "SELECT CAST(path AS BLOB) FROM registers INDEXED BY objects WHERE deletion = 0 UNION ALL "
@@ -29,7 +31,7 @@ BY_INDEXES: Final = (
     "SELECT CAST(path AS BLOB) FROM registers INDEXED BY agreed WHERE deletion IN (3, 4)"
 )
 COPIES: Final = 2
-"""How often a rebuild writes the data: to a copy, and to the log."""
+"""The free space that a rebuild needs, as a multiple of the database's size: a temporary copy and the log."""
 
 
 def rebuild(
@@ -39,11 +41,14 @@ def rebuild(
     slot_of: Callable[[str], int] = lambda _: UNKNOWN_SLOT,
     keep: bool = False,
 ) -> list[str]:
-    """Rewrite the whole database in one transaction; returns the paths whose registers are lost.
+    """Rewrite a database from its readable pages in one transaction, and return the paths of the lost registers.
 
-    With `keep`, a copy of the old database is kept if anything is lost.
-    Raises apsw.Error, and then nothing has changed: FullError, or one that `is_damage` if it is unknown what is
-    missing.
+    Each lost register gets a placeholder row that reads as corrupt. If `keep` is true and a register is lost, the old
+    database is saved at `kept(file)`.
+
+    Raises:
+        apsw.Error: The rebuild failed, and the data is unchanged. FullError means a lack of space. An error that
+            satisfies `pages.is_damage` means that the missing data cannot be identified.
     """
     with _copy(connection, file, vfs) as copy:
         schema = [
@@ -69,12 +74,16 @@ def rebuild(
 
 
 def kept(file: Path) -> Path:
-    """Where the old database is kept if something was lost."""
+    """Return the path at which `rebuild` saves the corrupt database if registers were lost."""
     return file.with_name(f"{file.name}.corrupt")
 
 
 def check_other_tables(connection: apsw.Connection) -> None:
-    """Read the small tables. Raises apsw.Error if one is unreadable, and then the disk is lost."""
+    """Read every table except `registers` and `imported` in full, to detect corruption.
+
+    Raises:
+        apsw.Error: A table is unreadable. These tables cannot be repaired, so the disk is lost.
+    """
     for (name,) in connection.execute("SELECT name FROM sqlite_master WHERE type = 'table'").fetchall():
         if name not in (REGISTERS, IMPORTED):
             for _ in connection.execute(f"SELECT * FROM {name}"):
@@ -99,7 +108,7 @@ class _Table:
         self._copy.executemany(self._insert, self._source.execute(self._select))
 
     def copy_each(self, paths: str, slot_of: Callable[[str], int]) -> Iterator[str]:
-        """Copy the registers whose paths this query returns; yields the paths of unreadable ones."""
+        """Copy one by one the registers that the SQL query `paths` selects, and yield the paths of unreadable rows."""
         self._copy.execute(f"DELETE FROM {self.name}")
         find = f"{self._select} WHERE path = CAST(? AS TEXT)"
         for (path,) in self._source.execute(paths):
@@ -116,7 +125,7 @@ class _Table:
 
 
 def _take_over(table: _Table, slot_of: Callable[[str], int]) -> list[str]:
-    """Copy a table; returns the paths of lost registers."""
+    """Copy the readable rows of a table, and return the paths of the registers that are lost."""
     try:
         table.copy_all()
         return []
@@ -135,7 +144,7 @@ def _take_over(table: _Table, slot_of: Callable[[str], int]) -> list[str]:
 
 @contextmanager
 def _copy(connection: apsw.Connection, file: Path, vfs: str | None) -> Iterator[apsw.Connection]:
-    """A temporary empty database beside this one; in memory for a simulated disk."""
+    """Return a context with an empty temporary database, beside `file` or, for a simulated disk, in memory."""
     beside = file.with_name(f"{file.name}.rebuilt")
     if vfs is None:
         beside.unlink(missing_ok=True)

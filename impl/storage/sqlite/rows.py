@@ -1,9 +1,9 @@
-"""Registers as rows of the table `registers`, each with its own checksums.
+"""The encoding of registers as checksummed rows of the table `registers`.
 
-A row has a checksum of its path, one of all columns but the body, one of the body, and one each of the head and the
-summary as lists read them (scans.py). Every load verifies what it uses. A register whose row has changed is lost to
-this node, which must not vote on what is left of it: spec/register/Healing.tla, Rejoin. Only the summary is a mere
-copy: if it has changed, lists read the head.
+A row has separate checksums for its path, for its other columns except the body, for the body, and for the head and the
+summary in the form that listings read (scans.py). Every read verifies the columns that it uses. A register with a
+corrupt row is lost to this node, which must not vote on it until it is recovered (Rejoin in spec/register/Healing.tla).
+The summary is an exception, because it is only a copy: if it is corrupt, listings read the head instead.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -30,26 +30,27 @@ PUT: Final = (
     f"ON CONFLICT (path) DO UPDATE SET deletion = iif({_KEEPS_MARK}, deletion, ?12), "
     + ", ".join(f"{column} = excluded.{column}" for column in _COLUMNS if column not in ("path", "deletion"))
 )
-"""Insert or update a row. A deletion known to be on a write quorum keeps that mark until another ballot is accepted.
+"""The SQL statement that inserts or updates the row of a register.
 
-An update leaves the row in its page. REPLACE would move it to the table's end, and write up to twice as many pages.
+A deletion known to be on a write quorum keeps that mark until another ballot is accepted. An update leaves the row in
+its page, whereas REPLACE would move the row to the end of the table and write up to twice as many pages.
 """
 PLAIN: Final = (
     "slot, promised_round, CAST(promised_node AS BLOB), accepted_round, CAST(accepted_node AS BLOB), "
     "archived, is_finalized, unshipped_since_ms, unshipped_bytes, quarantined"
 )
-"""Texts are read as bytes, as corrupt ones may not be valid text."""
+"""The SQL list of a row's slot, ballot and origin columns. Text is read as bytes, because it may be corrupt."""
 WITHOUT_BODY: Final = f"CAST(path AS BLOB), path_checksum, checksum, body_checksum, head, deletion, {PLAIN}"
 T = TypeVar("T")
 
 UNKNOWN_SLOT: Final = -1
 """The slot of a register that was lost in a migration, which does not know how many slots there are."""
 FRESH: Final = f"{TOMBSTONE}, {MARKER}"
-"""In SQL: the values of `deletion` that are not known to be on a write quorum."""
+"""The SQL list of the values of the column `deletion` for deletions not known to be on a write quorum."""
 AGREED: Final = {TOMBSTONE: 3, MARKER: 4}
-"""The column `deletion` has `deletion_of` the register, or these once a write quorum is known to have the same.
+"""The value of the column `deletion` for each kind of deletion, once a write quorum is known to have the deletion.
 
-It has no checksum, as it is also updated by itself.
+Until then, the column holds `deletion_of(register)`. It has no checksum, because it is also updated on its own.
 """
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -72,7 +73,7 @@ _hash: Final = xxhash.xxh3_64_digest
 
 
 def row_of(path: str, slot: int, register: Register) -> SqlRow:
-    """A register as a row, with the body in its own column."""
+    """Encode a register as the parameters of `PUT`, with checksums, and with the inline body in its own column."""
     head, promised, accepted = register.head, register.promised, register.accepted
     body = encoded = since_ms = size_bytes = None
     if head is not None:
@@ -99,9 +100,10 @@ def row_of(path: str, slot: int, register: Register) -> SqlRow:
 
 
 def summary_columns(path: str, register: Register) -> tuple[bytes | None, bytes | None]:
-    """An object's summary, and the checksum of that and the accepted ballot; both None if there is no object.
+    """Return the columns `summary` and `summary_checksum` for a register, or (None, None) if it has no object.
 
-    The column has the fields after the path, in JSON without brackets, for SQLite to put between path and ballot.
+    The summary holds the listing fields that follow the path, as a JSON array without brackets. A scan puts it between
+    the path and the accepted ballot, and the checksum covers that whole line.
     """
     head, accepted = register.head, register.accepted
     if head is None or head.deleted or not accepted:
@@ -111,7 +113,7 @@ def summary_columns(path: str, register: Register) -> tuple[bytes | None, bytes 
 
 
 def entry_checksum(path: str, accepted: Ballot, head: bytes | None) -> bytes:
-    """The checksum of a path, the ballot accepted there, and the encoded head."""
+    """Return the checksum of a path, its accepted ballot and its encoded head, which bulk scans verify."""
     return _hash(_encode((path, accepted)) + (head or _encode(None)))
 
 
@@ -120,14 +122,17 @@ def _checksum(*columns: object) -> bytes:
 
 
 def _current(encoded: bytes) -> Head:
-    """A head without its older versions, which are most of a long one."""
+    """Decode a head without its older versions, which make up most of a long head."""
     return Head(**{**msgspec.structs.asdict(_decode_unread(encoded)), "older": ()})
 
 
 def unbodied(row: Sequence[Any], *, with_older: bool = True, long_bytes: int = 0) -> tuple[str, Register]:
-    """Decode the columns of WITHOUT_BODY into a path and a register without body; raises CorruptRows.
+    """Verify the columns of `WITHOUT_BODY`, and decode them into a path and a register without its inline body.
 
-    Unless `with_older`, the older versions in a head of `long_bytes` or more are not decoded.
+    If `with_older` is false, older versions are omitted from a head whose encoding has at least `long_bytes`.
+
+    Raises:
+        CorruptRows: The row fails verification.
     """
     path, path_checksum, checksum, body_checksum, head, deletion, *plain = row
     try:
@@ -148,7 +153,11 @@ def unbodied(row: Sequence[Any], *, with_older: bool = True, long_bytes: int = 0
 
 
 def whole(row: Sequence[Any]) -> tuple[str, Register]:
-    """Like `unbodied`, but with the body, which is the last column."""
+    """Verify the columns of `WITHOUT_BODY` followed by the body, and decode them into a path and a complete register.
+
+    Raises:
+        CorruptRows: The row or its body fails verification.
+    """
     *rest, body = row
     path, register = unbodied(rest)
     if (None if body is None else _hash(body)) != rest[3]:
@@ -159,7 +168,7 @@ def whole(row: Sequence[Any]) -> tuple[str, Register]:
 
 
 def lost_row(path: bytes, slot: int) -> SqlRow:
-    """A placeholder for a register of which only the path is known; it fails verification whenever it is loaded."""
+    """Return a placeholder row for a register of which only the path is known. The row always reads as corrupt."""
     return path, slot, 0, b"", 0, b"", 0, 0, None, None, None, 0, _hash(path), b"", *[None] * 6
 
 
@@ -181,9 +190,11 @@ def _corrupt(row: Sequence[Any]) -> CorruptRow:
 
 
 def each(rows: Iterable[Sequence[Any]], read: Callable[[Sequence[Any]], T]) -> Iterator[T]:
-    """Apply `read` to each row.
+    """Yield `read(row)` for each intact row.
 
-    Raises CorruptRows with all corrupt ones after the last row: callers must read them all.
+    Raises:
+        CorruptRows: Some rows are corrupt. The error is raised only after the last row, so the caller must exhaust the
+            iterator.
     """
     corrupt: list[CorruptRow] = []
     for row in rows:

@@ -1,10 +1,11 @@
-"""Queries for lists: ranges of one disk's registers.
+"""The SQLite queries for listings, which read a range of one disk's registers. All functions block.
 
-A bucket may have many more deleted paths than objects, so lists read objects through an index of their own. Deletions
-that are known to be on a write quorum are skipped; for the others there is only the ballot. Blocking; for threads only.
+A bucket may have many more deleted paths than objects, so listings read objects through a dedicated index. Deletions
+that are known to be on a write quorum are skipped, and other deletions are returned only as ballots.
 
-Objects are read in bulk where possible: SQLite joins the rows of a page into one. Row by row, Python takes ten times as
-long, and hands the GIL back and forth for each. That is left for corrupt rows and very long heads.
+Where possible, objects are read in bulk: SQLite concatenates the rows of a page into one result row. Reading row by row
+takes ten times as long and releases the GIL for each row, so it is only the fallback for corrupt rows and very long
+heads.
 """
 
 import struct
@@ -32,12 +33,12 @@ _SUMMARIES: Final = (
     "CAST(group_concat(concat("
     f"'[', {_PATH}, ',', summary, ',', accepted_round, ',\"', accepted_node, '\"]'), char(10)) AS BLOB)"
 )
-"""Each line is what `rows.summary_columns` has made a checksum of."""
+"""The SQL aggregate that builds one JSON line for each object, exactly as `rows.summary_columns` checksummed it."""
 _EMPTY: Final = "x''"
 _NOTHING_ACCEPTED: Final = b'""]'
 _ARRAY: Final = struct.Struct("!BI")
 _ARRAY_32: Final = 0xDD
-"""How MessagePack begins a long array; 0xC0 is its nil."""
+"""The first byte of a MessagePack array with a 32-bit length. The byte 0xC0 in `_bulk_heads` is MessagePack's nil."""
 
 _encode = msgspec.msgpack.Encoder().encode
 _split = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
@@ -50,9 +51,13 @@ Entries = tuple[Packed, int]
 
 
 def scan(connection: apsw.Connection, request: DiskScan) -> Rows:
-    """A page for `Queries.scan`. With older versions, a path that ends in a delete marker counts as an object.
+    """Return the page of one database's registers that `request` describes. See `Queries.scan`.
 
-    Raises CorruptRows, as a page without a register states that there is none; unless the request `may_skip`.
+    If older versions are requested, a path whose current version is a delete marker counts as an object.
+
+    Raises:
+        CorruptRows: A row is corrupt and `request.may_skip` is false. Omitting the row would claim that its path does
+            not exist.
     """
     if request.with_tombstones:
         return _rows(connection, request)
@@ -90,7 +95,10 @@ def _objects(connection: apsw.Connection, request: DiskScan) -> Rows:
 def _in_bulk(
     connection: apsw.Connection, request: DiskScan, read: Callable[[apsw.Connection, str, Arguments], T | None]
 ) -> T | None:
-    """Call `read` with the query of the objects in the range, from FROM on. None if they must be read row by row."""
+    """Read the requested objects in bulk, or return None if they must be read row by row.
+
+    `read` receives the connection, the text of the query from FROM onwards, and the query's parameters.
+    """
     if request.limit * request.advanced.long_head_bytes > request.bytes_max:
         return None
     where, arguments = _range(request.prefix, request.after)
@@ -127,7 +135,10 @@ def _rows(connection: apsw.Connection, request: DiskScan, index: str = "", only:
 
 
 def _deletions(connection: apsw.Connection, request: DiskScan, page: Rows, kind: str) -> Rows:
-    """Deletions in the range, as far as `page` goes, that may not be on a write quorum; from an index alone."""
+    """Return the deletions up to the end of `page` that are not known to be on a write quorum.
+
+    `kind` is an SQL comparison for the column `deletion`, such as "> 0". Only an index is read.
+    """
     where, arguments = _range(request.prefix, request.after)
     if page.has_more:
         where, arguments = f"{where} AND path <= ?", (*arguments, page.end)
@@ -141,24 +152,24 @@ def _deletions(connection: apsw.Connection, request: DiskScan, page: Rows, kind:
 
 
 def _range(prefix: str, after: str | None) -> tuple[str, tuple[str | bytes, ...]]:
-    """The condition of a path that starts with `prefix` and follows `after`."""
+    """Return the SQL condition, and its parameters, for paths that start with `prefix` and sort after `after`."""
     where, arguments = ("path >= ?", prefix) if after is None or after < prefix else ("path > ?", after)
     beyond = _beyond(prefix)
     return (where, (arguments,)) if beyond is None else (f"{where} AND path < CAST(? AS TEXT)", (arguments, beyond))
 
 
 def _beyond(prefix: str) -> bytes | None:
-    """The first UTF-8 text, as bytes, after all that start with `prefix`; None if there is none.
+    """Return the exclusive upper bound, as bytes, of all paths that start with `prefix`, or None if it is empty.
 
-    Valid UTF-8 has no byte 0xFF, so adding one to the last byte never needs a carry; the result need not be valid text
-    for SQLite to compare with.
+    Valid UTF-8 has no byte 0xFF, so incrementing the last byte never carries. SQLite can compare with the result even
+    if it is not valid text.
     """
     encoded = prefix.encode()
     return encoded[:-1] + bytes([encoded[-1] + 1]) if encoded else None
 
 
 def _bulk_summaries(connection: apsw.Connection, rows: str, arguments: Arguments, with_ballots: bool) -> Entries | None:
-    """Ballots and summaries, verified, from an index alone; None also if a path has no object."""
+    """Read a verified page of summaries from the index. Return None if one is corrupt or a path has no object."""
     ((count, end, ballots, lines, checksums),) = connection.execute(
         f"SELECT count(*), CAST(max(path) AS BLOB), {_BALLOTS if with_ballots else _EMPTY}, {_SUMMARIES}, "
         "CAST(group_concat(summary_checksum, '') AS BLOB) "
@@ -173,7 +184,10 @@ def _bulk_summaries(connection: apsw.Connection, rows: str, arguments: Arguments
 
 
 def _bulk_ballots(connection: apsw.Connection, rows: str, arguments: Arguments) -> Entries | None:
-    """Ballots, from an index alone. Only its pages are verified: ballots count where another node's row agrees."""
+    """Read a page of accepted ballots from the index, or return None if the rows must be read instead.
+
+    Only page checksums are verified, which suffices because a ballot counts only if another node's row agrees with it.
+    """
     ((ballots,),) = connection.execute(
         f"SELECT {_BALLOTS} FROM (SELECT path, accepted_round, accepted_node {rows})", arguments
     )
@@ -186,7 +200,7 @@ def _bulk_ballots(connection: apsw.Connection, rows: str, arguments: Arguments) 
 def _bulk_heads(
     connection: apsw.Connection, rows: str, arguments: Arguments, head_bytes_max: int
 ) -> list[tuple[str, Register]] | None:
-    """Paths and what they have accepted, verified."""
+    """Read paths with their accepted ballots and heads, or return None if a head is too long or fails verification."""
     ((ballots, heads, checksums),) = connection.execute(
         f"SELECT {_BALLOTS}, CAST(group_concat(head, '') AS BLOB), CAST(group_concat(entry_checksum, '') AS BLOB) "
         "FROM (SELECT path, accepted_round, accepted_node, entry_checksum, "

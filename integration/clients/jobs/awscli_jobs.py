@@ -1,6 +1,6 @@
-"""Runs `aws` once for each line of input, a JSON list of arguments, in one process: starting it takes half a second.
+"""A script that runs many `aws` commands in one process, because starting the CLI takes half a second.
 
-For each it prints a line of JSON: the exit code, the output and the errors.
+Each line of input is a JSON list of arguments. For each, the script prints the line `[exit code, stdout, stderr]`.
 """
 
 import io

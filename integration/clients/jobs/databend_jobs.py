@@ -1,4 +1,7 @@
-"""Jobs for Databend: a column store with tables in a bucket; its catalogue is in the working directory."""
+"""Test jobs for Databend, a column store that keeps its tables in a bucket.
+
+Databend's catalogue is in the working directory.
+"""
 
 from typing import Any
 
@@ -9,7 +12,7 @@ BATCH_ROWS = 50_000
 
 
 class Session:
-    """A SQL session; the jobs use table `t`."""
+    """A SQL session of an embedded Databend. The jobs name their table `t`."""
 
     def __init__(self) -> None:
         self._context = SessionContext()
@@ -36,9 +39,11 @@ def _read(session: Session) -> dict[str, Any]:
 
 
 def write(url: str, location: str, batches: int) -> dict[str, Any]:
-    """Create a table at a location, insert batches of rows, update and delete some, compact.
+    """Create a table at a location, insert batches of rows, update and delete some rows, and compact it.
 
-    Returns the table's prefix, the number of rows in each snapshot, oldest first, and the table's contents.
+    Returns:
+        The table's key prefix (`within`), the number of rows in each snapshot, oldest first (`snapshots`), and a
+        summary of the table's contents (`holds`).
     """
     session = Session()
     session.do(f"create table t (number bigint unsigned, state string, text string) '{location}' {connection(url)}")
@@ -55,7 +60,7 @@ def write(url: str, location: str, batches: int) -> dict[str, Any]:
 
 
 def attach(url: str, location: str) -> dict[str, Any]:
-    """The contents of a table that this database has never seen, from the objects at its location alone."""
+    """Attach an existing table from only the objects at its location, and return a summary of its contents."""
     session = Session()
     session.do(f"attach table t '{location}' {connection(url)}")
     return _read(session)

@@ -1,4 +1,4 @@
-"""Jobs for delta-rs: the table's log is one object per commit, created only if that number is free."""
+"""Test jobs for delta-rs, which commits by creating the next numbered log object only if it is absent."""
 
 from typing import Any
 
@@ -27,14 +27,18 @@ def rows(writer: int, turn: int, count: int) -> pa.Table:
 
 
 def make(url: str, uri: str) -> None:
-    """Create an empty table. Do not race: some writers would fail, because delta-rs would create several tables."""
+    """Create an empty Delta table.
+
+    Do not call this concurrently: delta-rs would create several tables, and some writers would fail.
+    """
     DeltaTable.create(uri, schema=rows(0, 0, 0).schema, storage_options=options(url))
 
 
 def append(url: str, uri: str, writer: int, turns: int, count: int) -> list[int]:
-    """Commit `count` rows in each turn; return the versions that this writer saw after its own commits.
+    """Make `turns` commits of `count` rows each, and return the table's version as read after each commit.
 
-    If another writer took its number, delta-rs itself tries the next one; when it gives up, this function tries again.
+    If another writer has taken a commit's number, delta-rs tries the next number. When delta-rs gives up, this function
+    tries the commit again, up to `TRIES_MAX` times in all.
     """
     seen = []
     for turn in range(turns):
@@ -51,17 +55,17 @@ def append(url: str, uri: str, writer: int, turns: int, count: int) -> list[int]
 
 
 def _rows(table: DeltaTable, query: str) -> list[dict[str, Any]]:
-    """Query the table, as `t`, with delta-rs's own engine.
+    """Run a SQL query, in which the table is named `t`, with delta-rs's own engine, and return the rows.
 
-    Not with `to_pyarrow_table`: PyArrow reads in threads that call back into Python, and occasionally abort the process
-    when it exits.
+    `to_pyarrow_table` is avoided because PyArrow reads in threads that call back into Python, and those threads
+    occasionally abort the process when it exits.
     """
     rows = QueryBuilder().register("t", table).execute(query).read_all()
     return list(pa.table(rows).to_pylist())
 
 
 def _counts(table: DeltaTable) -> dict[str, int]:
-    """The number of rows of each commit; fails if any row is there twice."""
+    """Return the row count of each commit, keyed by "writer.turn", and assert that no row is duplicated."""
     grouped = "select writer, turn, count(*) as n, count(distinct number) as d from t group by writer, turn"
     commits = _rows(table, grouped)
     assert all(each["n"] == each["d"] for each in commits), commits
@@ -69,7 +73,11 @@ def _counts(table: DeltaTable) -> dict[str, int]:
 
 
 def read(url: str, uri: str) -> dict[str, Any]:
-    """The versions of all commits, the number of rows of each commit now, and the number of rows in each version."""
+    """Return a summary of a Delta table and its history.
+
+    The summary has the version numbers (`history`), the number of rows that remain from each commit (`commits`), and
+    the number of rows in each version (`past`).
+    """
     newest = DeltaTable(uri, storage_options=options(url))
     past = [DeltaTable(uri, version, options(url)) for version in range(newest.version() + 1)]
     return {
@@ -80,9 +88,11 @@ def read(url: str, uri: str) -> dict[str, Any]:
 
 
 def alter(url: str, uri: str) -> dict[str, Any]:
-    """Merge, delete, compact, write a checkpoint, and remove the files that only older versions need.
+    """Merge and delete rows, compact the table, write a checkpoint, and remove the files of older versions.
 
-    Returns the contents before and after, and the files that are left.
+    Returns:
+        The result of `read` before the changes (`before`), the rows that remain from each commit as counts (`after`),
+        and the URIs of the table's data files (`files`).
     """
     before = read(url, uri)
     table = DeltaTable(uri, storage_options=options(url))

@@ -1,4 +1,4 @@
-"""Jobs for pyiceberg: tables in the server's own catalog, with their files in its bucket."""
+"""Test jobs for pyiceberg, which use the server's own Iceberg catalog and keep table files in its bucket."""
 
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -34,7 +34,11 @@ def catalog(url: str, bucket: str) -> Catalog:
 
 
 def append(urls: list[str], bucket: str, writers: int, turns: int) -> dict[str, Any]:
-    """Append from several writers at once, through all nodes: the acknowledged rows, and the uncertain ones."""
+    """Create a table, and append rows to it from concurrent writers that are spread over the nodes at `urls`.
+
+    Returns:
+        The [writer, turn] rows whose commit was acknowledged (`sure`), and those whose outcome is unknown (`unsure`).
+    """
     first = catalog(urls[0], bucket)
     first.create_namespace("sales")
     first.create_table(TABLE, schema=SCHEMA, properties={"commit.retry.num-retries": "20"})
@@ -61,13 +65,13 @@ def append(urls: list[str], bucket: str, writers: int, turns: int) -> dict[str, 
 
 
 def read(url: str, bucket: str) -> list[list[int]]:
-    """The rows of the table, read through this node."""
+    """Return the table's rows as sorted [writer, turn] pairs, read through the node at `url`."""
     found = catalog(url, bucket).load_table(TABLE).scan().to_arrow()
     return sorted([row["writer"], row["turn"]] for row in found.to_pylist())
 
 
 def change(url: str, bucket: str) -> dict[str, Any]:
-    """Take a table through all its states, from staged to purged."""
+    """Stage, fill, alter, rename and purge a table, and return what the client observed along the way."""
     lake = catalog(url, bucket)
     lake.create_namespace(("a b", "ü"), {"owner": "tests"})
     name = ("a b", "ü", "t 1")

@@ -1,4 +1,4 @@
-"""Jobs for Icechunk: arrays with commits and branches, as in Git.
+"""Test jobs for Icechunk, which stores arrays with commits and branches as Git does.
 
 A branch is an object that is replaced only if it is unchanged since the commit's parent was read.
 """
@@ -16,7 +16,7 @@ from job import KEY_ID, SECRET, md5, respond
 BRANCH = "main"
 CHUNK = 1000
 WAIT_S = 60.0
-"""How long writers wait for each other: one may have failed."""
+"""The longest time for which writers wait for each other, so that a failed writer cannot hang the job."""
 
 
 def repository(url: str, bucket: str, prefix: str) -> icechunk.Repository:
@@ -35,15 +35,18 @@ def repository(url: str, bucket: str, prefix: str) -> icechunk.Repository:
 
 
 def numbers(writer: int, turn: int) -> np.ndarray[Any, Any]:
-    """An incompressible chunk."""
+    """Return a chunk of incompressible numbers that depends only on the writer and the turn."""
     return np.random.default_rng([writer, turn]).integers(0, 2**31, CHUNK)
 
 
 def commit(urls: list[str], bucket: str, prefix: str, writers: int, turns: int) -> dict[str, Any]:
-    """Commit to one branch from several writers at once, through all nodes, each to its own chunks.
+    """Commit separate chunks to one branch from concurrent writers that are spread over the nodes at `urls`.
 
-    In each turn, all start from the same snapshot; those that lose the race rebase and commit again. Returns how often
-    that happened, the results of two commits to the same chunk at once, and the digest of the expected contents.
+    In each turn, all writers start from the same snapshot. A writer that loses the race rebases and commits again.
+
+    Returns:
+        The number of lost races (`conflicts`), the outcomes of two final, concurrent commits to the same chunk
+        (`quarrel`), and the digest of the array's expected contents (`md5`).
     """
     repository(urls[0], bucket, prefix)
     repositories = [repository(urls[number % len(urls)], bucket, prefix) for number in range(writers)]
@@ -80,7 +83,10 @@ def commit(urls: list[str], bucket: str, prefix: str, writers: int, turns: int) 
 
 
 def _quarrel(repositories: list[icechunk.Repository]) -> list[str]:
-    """Commit to the same chunk from two sessions at once; return both results. Neither may silently undo the other."""
+    """Commit to the same chunk from two sessions concurrently, and return both outcomes, sorted.
+
+    An outcome is "committed", "rebased" or "refused". Neither commit may silently undo the other.
+    """
     sessions = [repository.writable_session(BRANCH) for repository in repositories[:2]]
     for session in sessions:
         zarr.open_array(session.store, mode="r+")[:CHUNK] = numbers(0, 0)
@@ -113,13 +119,18 @@ def _read(there: icechunk.Repository) -> dict[str, Any]:
 
 
 def read(url: str, bucket: str, prefix: str) -> dict[str, Any]:
-    """The history, newest first, with the message and size of each commit; the newest contents' digest; the tags."""
+    """Return a repository's `history`, its `tags`, and the `md5` of its newest contents.
+
+    The history has a [message, number of written elements] pair for each commit, newest first.
+    """
     return _read(repository(url, bucket, prefix))
 
 
 def tidy(url: str, bucket: str, prefix: str) -> dict[str, Any]:
-    """Tag the newest snapshot, expire the others, and delete everything that is no longer referenced. Returns the
-    contents before and after, and the number of deleted snapshots.
+    """Tag the newest snapshot, expire the others, and delete everything that is no longer referenced.
+
+    Returns:
+        The results of `read` before and after the cleanup, and the number of deleted snapshots.
     """
     there = repository(url, bucket, prefix)
     before = _read(there)

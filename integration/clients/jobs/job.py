@@ -1,6 +1,8 @@
-"""The interface of the jobs in this folder: `python minio_jobs.py FUNCTION ARGUMENTS` prints the result as JSON.
+"""The shared code of the jobs, which are functions that exercise a third-party client in a separate process.
 
-Jobs run in an environment that has the clients and none of our code (`integration/support/clients.py: library`).
+For example, `python minio_jobs.py FUNCTION ARGUMENTS` calls a function with a JSON object of keyword arguments, and
+prints its result as JSON. Jobs run in an environment that has the clients and none of our code (see `library` in
+`integration/support/clients.py`).
 """
 
 import hashlib
@@ -15,13 +17,13 @@ KEY_ID, SECRET = "AKIAALICE", "alice-secret-0123456789"
 
 
 def respond(functions: Mapping[str, Any]) -> None:
-    """Run the function that the command line names, and print its result."""
+    """Call the function that the command line names, with its JSON arguments, and print the result as JSON."""
     _, name, arguments = sys.argv
     print(json.dumps(functions[name](**json.loads(arguments))))
 
 
 def files(root: str) -> Iterator[tuple[str, Path]]:
-    """The files below `root`: their names relative to it, and their paths."""
+    """Yield (name relative to `root`, path) for each file below `root`, in sorted order."""
     for path in sorted(Path(root).rglob("*")):
         if path.is_file():
             yield path.relative_to(root).as_posix(), path
@@ -32,7 +34,7 @@ def md5(body: bytes) -> str:
 
 
 def pieces(path: str, size_bytes: int = MIB) -> Iterator[bytes]:
-    """The bytes of a file, in pieces."""
+    """Yield the contents of a file in chunks of at most `size_bytes`."""
     with Path(path).open("rb") as file:
         while piece := file.read(size_bytes):
             yield piece

@@ -1,6 +1,7 @@
-"""Jobs for the clients of the catalog and of Delta Sharing. None is given a key for S3, except deltalake.
+"""Test jobs for clients of the Iceberg catalog and of Delta Sharing.
 
-The keys are those of `Nodes`; alice owns the warehouse `lake`.
+These clients are given no S3 key. Only deltalake and the SQL catalog of `time_commits` get one. The credentials are
+those that `Nodes` configures, and alice owns the warehouse `lake`.
 """
 
 import json
@@ -42,7 +43,11 @@ def ids(found: Any) -> list[int]:
 
 
 def fill(url: str, names: list[str]) -> None:
-    """Iceberg tables and a Delta table, by region. Versions 1 to 3 add two rows each, and 4 deletes row 1."""
+    """Create the named Iceberg tables and one Delta table, all partitioned by region.
+
+    Versions 1 to 3 of each table add two rows each, and version 4 deletes row 1. `names` must include "renamed", a
+    table whose column `email` is then renamed to `mail`.
+    """
     from deltalake import DeltaTable, write_deltalake
 
     (lake := catalog(url)).create_namespace("db")
@@ -66,7 +71,12 @@ def fill(url: str, names: list[str]) -> None:
 
 
 def evolve(url: str) -> dict[str, Any]:
-    """What pyiceberg can do to a table, signed by SigV4; and what others then read."""
+    """Change a new table's rows, branches, schema and partitioning with pyiceberg, signing with SigV4.
+
+    Returns:
+        The values read from the final table, from its first snapshot and from a branch, and the ids that Polars reads
+        from `db.orders`.
+    """
     import polars
 
     sigv4 = {"rest.sigv4-enabled": "true", "rest.signing-region": "us-east-1"}
@@ -93,7 +103,7 @@ def evolve(url: str) -> dict[str, Any]:
 
 
 def duck(url: str, statements: list[str]) -> list[Any]:
-    """The result of the last statement."""
+    """Run SQL statements in DuckDB with the catalog attached as `lake`, and return the last statement's rows."""
     import duckdb
 
     database = duckdb.connect()
@@ -107,7 +117,12 @@ def duck(url: str, statements: list[str]) -> list[Any]:
 
 
 def read(url: str, name: str, who: str, others: list[str]) -> dict[str, Any]:
-    """For each way of access: the rows, which of these other locations it can read, and whether it can write."""
+    """Read a table as the user `who` in each access mode of `WAYS`, and probe what else that access permits.
+
+    Returns:
+        A [columns, reached] pair for each mode. `reached` lists the locations in `others` that could be read, followed
+        by "write" if a file could be written at the table's location.
+    """
     seen = {}
     for way, properties in WAYS.items():
         table, reached = catalog(url, who, **properties).load_table(name), []
@@ -123,7 +138,10 @@ def read(url: str, name: str, who: str, others: list[str]) -> dict[str, Any]:
 
 
 def race(urls: list[str], turns: int) -> None:
-    """A process for each URL appends rows. A commit without an answer is sent again, unchanged, to the first node."""
+    """Append `turns` rows to the table `db.race` from each of several concurrent processes, one for each URL.
+
+    A commit whose outcome is unknown is sent again, unchanged, to the first node.
+    """
     import pyarrow.dataset  # noqa: F401 - once for all processes
     import pyiceberg.catalog.rest
     import pyiceberg.io.pyarrow  # noqa: F401
@@ -156,7 +174,11 @@ def _append(urls: list[str], writer: int, turns: int) -> None:
 
 
 def time_commits(url: str, database: str, commits: int) -> dict[str, list[float]]:
-    """The seconds that commits take, here and in pyiceberg's SQL catalog, in turns."""
+    """Time commits alternately in Amberio's catalog and in pyiceberg's SQL catalog at the URI `database`.
+
+    Returns:
+        The duration of each commit in seconds, under the keys "Amberio" and "PostgreSQL".
+    """
     s3 = {"s3.endpoint": url, "s3.access-key-id": "AKIAALICE", "s3.secret-access-key": "AKIAALICE-secret"}
     sql = load_catalog("sql", type="sql", uri=database, warehouse="s3://lake/sql", **s3, **{"s3.region": "us-east-1"})
     sql.create_namespace("db")
@@ -173,7 +195,7 @@ def time_commits(url: str, database: str, commits: int) -> dict[str, list[float]
 
 
 def receive(profile: dict[str, Any], names: list[str]) -> dict[str, Any]:
-    """What the official client reads of shared tables, in both response formats."""
+    """Read shared tables with the official Delta Sharing client in both response formats, and return the results."""
     import delta_sharing
 
     Path("profile").write_text(json.dumps(profile))

@@ -1,4 +1,7 @@
-"""Jobs for Lance: versioned, indexed columns. Each version is a manifest, created only if its number is free."""
+"""Test jobs for Lance, a columnar format with versions and indexes.
+
+Each version is a numbered manifest, which is created only if no manifest has that number.
+"""
 
 from typing import Any
 
@@ -25,7 +28,7 @@ def opened(url: str, uri: str, version: int | None = None) -> lance.LanceDataset
 
 
 def vector(number: int) -> Any:
-    """A vector that is not near that of any other number."""
+    """Return a pseudo-random vector that is fixed for a number, and not near the vector of any other number."""
     return np.random.default_rng(number).random(DIMENSIONS, dtype="f4")
 
 
@@ -46,7 +49,7 @@ def make(url: str, uri: str) -> None:
 
 
 def append(url: str, uri: str, first: int, turns: int, count: int) -> list[int]:
-    """Commit `count` rows in each turn, numbered from `first`; return the versions of this writer's commits."""
+    """Make `turns` commits of `count` rows each, numbering the rows from `first`, and return their versions."""
     table, seen = opened(url, uri), []
     for turn in range(turns):
         table = lance.write_dataset(
@@ -57,13 +60,13 @@ def append(url: str, uri: str, first: int, turns: int, count: int) -> list[int]:
 
 
 def _sums(table: lance.LanceDataset) -> dict[str, list[int]]:
-    """The number of rows in each state, and the sum of their numbers."""
+    """Return [row count, sum of the column `number`] for each value of the column `state`."""
     grouped = table.to_table(["state", "number"]).group_by("state").aggregate([("number", "count"), ("number", "sum")])
     return {each["state"]: [each["number_count"], each["number_sum"]] for each in grouped.to_pylist()}
 
 
 def read(url: str, uri: str) -> dict[str, Any]:
-    """The numbers of all versions, the rows in each, and the sums of the newest."""
+    """Return a table's version numbers, the row count of each version, and the newest version's totals."""
     newest = opened(url, uri)
     versions = [entry["version"] for entry in newest.versions()]
     return {
@@ -74,8 +77,11 @@ def read(url: str, uri: str) -> dict[str, Any]:
 
 
 def alter(url: str, uri: str, sought: list[int]) -> dict[str, Any]:
-    """Index, update, delete, upsert, compact, and remove older versions. Returns the contents before and after, and the
-    numbers whose vectors are nearest to those of `sought`.
+    """Index a table, update, delete and upsert rows, compact the table, and remove its older versions.
+
+    Returns:
+        The results of `read` before and after, the number of removed versions, the names of the indexes, and the
+        results of searching for the rows numbered `sought`, by number (`found`) and by vector (`nearest`).
     """
     before = read(url, uri)
     table = opened(url, uri)

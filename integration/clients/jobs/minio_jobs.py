@@ -17,7 +17,7 @@ def client(url: str) -> Minio:
 
 
 def tree_up(url: str, bucket: str, root: str) -> int:
-    """Upload every file below `root`, four at a time; return their number."""
+    """Upload every file below `root`, four at a time, and return the number of files."""
     there = client(url)
     with ThreadPoolExecutor(4) as threads:
         sent = list(threads.map(lambda file: there.fput_object(bucket, file[0], str(file[1])), files(root)))
@@ -25,7 +25,7 @@ def tree_up(url: str, bucket: str, root: str) -> int:
 
 
 def tree_down(url: str, bucket: str, root: str) -> int:
-    """Download every object of the bucket, four at a time; return their number."""
+    """Download every object of the bucket into `root`, four at a time, and return the number of objects."""
     there = client(url)
     keys = [item.object_name for item in there.list_objects(bucket, recursive=True)]
     with ThreadPoolExecutor(4) as threads:
@@ -42,7 +42,7 @@ def large_down(url: str, bucket: str, key: str, path: str) -> None:
 
 
 def reads(url: str, bucket: str, key: str, spans: list[tuple[int, int]]) -> list[str]:
-    """The MD5s of pieces (start, length) of an object."""
+    """Read each (start, length) byte range of an object, and return the MD5 of each range."""
     there, found = client(url), []
     for start, length in spans:
         got = there.get_object(bucket, key, start, length)
@@ -53,7 +53,7 @@ def reads(url: str, bucket: str, key: str, spans: list[tuple[int, int]]) -> list
 
 
 def digests(url: str, bucket: str) -> dict[str, str]:
-    """Every key of a bucket, and the MD5 of its bytes."""
+    """Download every object of a bucket, and return a mapping from its key to the MD5 of its body."""
     there, found = client(url), {}
     for item in there.list_objects(bucket, recursive=True):
         got, digest = there.get_object(bucket, item.object_name), hashlib.md5()
@@ -65,7 +65,10 @@ def digests(url: str, bucket: str) -> dict[str, str]:
 
 
 def objects(url: str, bucket: str, path: str, keys: list[str]) -> dict[str, Any]:
-    """Use the client's other operations on objects; return what it observed."""
+    """Upload a file under each key, exercise the other object operations, and return what the client observed.
+
+    The operations are stat, copy, compose, list, presign and bulk delete.
+    """
     there = client(url)
     for key in keys:
         there.fput_object(bucket, key, path, content_type="text/x-ours", metadata={"made-by": "us"})

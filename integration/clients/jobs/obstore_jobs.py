@@ -27,7 +27,7 @@ def client(url: str, bucket: str, **config: str) -> S3Store:
 
 
 def tree_up(url: str, bucket: str, root: str) -> int:
-    """Upload every file below `root`, eight at a time; return their number."""
+    """Upload every file below `root`, eight at a time, and return the number of files."""
     there = client(url, bucket)
     with ThreadPoolExecutor(8) as threads:
         sent = list(threads.map(lambda file: obstore.put(there, file[0], file[1]), files(root)))
@@ -35,7 +35,7 @@ def tree_up(url: str, bucket: str, root: str) -> int:
 
 
 def tree_down(url: str, bucket: str, root: str) -> int:
-    """Download every object of the bucket, eight at a time; return their number."""
+    """Download every object of the bucket into `root`, eight at a time, and return the number of objects."""
     there = client(url, bucket)
     keys = [item["path"] for page in obstore.list(there, chunk_size=100) for item in page]
 
@@ -50,7 +50,7 @@ def tree_down(url: str, bucket: str, root: str) -> int:
 
 
 def large_up(url: str, bucket: str, key: str, path: str) -> None:
-    """Upload a file as a stream in parts, with a SHA-256 of each."""
+    """Stream a file into a multipart upload, with a SHA-256 checksum for each part."""
     there = client(url, bucket, checksum_algorithm="SHA256")
     obstore.put(there, key, pieces(path), chunk_size=8 * MIB, max_concurrency=4)
 
@@ -63,7 +63,10 @@ def large_down(url: str, bucket: str, key: str, path: str) -> None:
 
 
 def reads(url: str, bucket: str, key: str, spans: list[tuple[int, int]]) -> list[str]:
-    """The MD5s of pieces (start, length) of an object: half requested one by one, half together."""
+    """Read each (start, length) byte range of an object, and return the MD5 of each range.
+
+    The first half of the ranges is requested one by one, and the second half in a single call.
+    """
     there, half = client(url, bucket), len(spans) // 2
     alone = [obstore.get_range(there, key, start=start, length=length) for start, length in spans[:half]]
     starts, lengths = zip(*spans[half:], strict=True)
@@ -72,7 +75,7 @@ def reads(url: str, bucket: str, key: str, spans: list[tuple[int, int]]) -> list
 
 
 def objects(url: str, bucket: str, keys: list[str]) -> dict[str, Any]:
-    """Use the client's other operations on objects; return what it observed."""
+    """Put, copy, rename, list, presign and delete objects, and return what the client observed."""
     there = client(url, bucket)
     attributes = {"Content-Type": "text/x-ours", "Content-Disposition": "inline", "made-by": "us"}
     for key in keys:
@@ -97,7 +100,11 @@ def objects(url: str, bucket: str, keys: list[str]) -> dict[str, Any]:
 
 
 def race(urls: list[str], bucket: str, keys: list[str], racers: int) -> dict[str, list[int]]:
-    """Let writers race through all nodes to create each key if it is absent; return the winners for each key."""
+    """Race writers, spread over the nodes at `urls`, to create each key only if it is absent.
+
+    Returns:
+        A mapping from each key to the indexes of the writers that succeeded.
+    """
     clients = [client(url, bucket) for url in urls]
 
     def make(key: str, number: int, barrier: threading.Barrier) -> bool:
@@ -118,10 +125,12 @@ def race(urls: list[str], bucket: str, keys: list[str], racers: int) -> dict[str
 
 
 def append(urls: list[str], bucket: str, key: str, writers: int, each: int) -> dict[str, list[str]]:
-    """Let writers append tokens to a list, each by reading it and putting it back if it has not changed since.
+    """Let concurrent writers append tokens to a JSON list in one object, by compare-and-set on its ETag.
 
-    Returns the tokens that were acknowledged, refused (the list had changed), or have an unknown outcome. Each writer
-    continues until `each` of its own are acknowledged.
+    `each` is the number of acknowledged appends after which a writer stops.
+
+    Returns:
+        The tokens by outcome: `acknowledged`, `refused` (the list had changed) and `unknown`.
     """
     clients = [client(url, bucket) for url in urls]
     obstore.put(clients[0], key, b"[]")

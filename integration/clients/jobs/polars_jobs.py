@@ -1,4 +1,4 @@
-"""Jobs for Polars, which reads and writes S3 by itself."""
+"""Test jobs for Polars, which has a built-in S3 client."""
 
 from typing import Any
 
@@ -19,13 +19,13 @@ def options(url: str) -> dict[str, str]:
 
 
 def frame(rows: int) -> pl.DataFrame:
-    """16 bytes per row: a number, and an incompressible hash."""
+    """Return a reproducible data frame with 16 bytes in each row: a number and its incompressible hash."""
     numbers = pl.int_range(rows, eager=True).alias("number")
     return pl.DataFrame([numbers, numbers.hash(seed=1).alias("hash")])
 
 
 def write(url: str, bucket: str, rows: int) -> None:
-    """Write a frame as one object, in 64 row groups with statistics that let a reader skip groups."""
+    """Write `frame(rows)` as one Parquet object, in 64 row groups whose statistics let a reader skip groups."""
     frame(rows).write_parquet(
         f"s3://{bucket}/one.parquet",
         row_group_size=-(-rows // 64),
@@ -35,12 +35,12 @@ def write(url: str, bucket: str, rows: int) -> None:
 
 
 def read(url: str, bucket: str, rows: int) -> bool:
-    """Read the whole object; is it the same frame?"""
+    """Return whether the Parquet object that `write` stored reads back as `frame(rows)`."""
     return pl.read_parquet(f"s3://{bucket}/one.parquet", storage_options=options(url)).equals(frame(rows))
 
 
 def some(urls: list[str], bucket: str, rows: int, low: int, high: int) -> list[bool]:
-    """Read the rows that a filter leaves, lazily, at each URL; are they the same?"""
+    """Return, for each URL, whether a lazy scan for the rows numbered `low` to `high` gives the expected values."""
     expected = frame(rows).filter(pl.col("number").is_between(low, high)).select("hash")
     lazy = [pl.scan_parquet(f"s3://{bucket}/one.parquet", storage_options=options(url)) for url in urls]
     return [
@@ -49,7 +49,10 @@ def some(urls: list[str], bucket: str, rows: int, low: int, high: int) -> list[b
 
 
 def partitions(url: str, bucket: str, rows: int) -> dict[str, Any]:
-    """Write a frame partitioned by day; read it back by a pattern, by a filter on days, and in other formats."""
+    """Write a frame as partitioned Parquet, NDJSON and CSV, and return whether each reads back correctly.
+
+    The Parquet files are read both whole, through a glob pattern, and with a filter on the partition column `day`.
+    """
     there = options(url)
     written = frame(rows).with_columns((pl.col("number") % DAYS).cast(pl.String).add("/+ ö").alias("day"))
     written.write_parquet(f"s3://{bucket}/set/", partition_by="day", storage_options=there)

@@ -28,7 +28,7 @@ def client(url: str) -> fs.S3FileSystem:
 
 
 def tree_up(url: str, bucket: str, root: str) -> int:
-    """Write every file below `root`, eight at a time, each as a stream, so in parts; return their number."""
+    """Stream every file below `root` into a multipart upload, eight at a time, and return the number of files."""
     there = client(url)
 
     def write(file: tuple[str, Path]) -> None:
@@ -60,7 +60,7 @@ def large_down(url: str, bucket: str, key: str, path: str) -> None:
 
 
 def reads(url: str, bucket: str, key: str, spans: list[tuple[int, int]]) -> list[str]:
-    """The MD5s of pieces (start, length) of an open file."""
+    """Read each (start, length) byte range of an object through one open file, and return the MD5 of each range."""
     with client(url).open_input_file(f"{bucket}/{key}") as there:
         return [md5(there.read_at(length, start)) for start, length in spans]
 
@@ -72,7 +72,10 @@ def table(rows: int) -> pa.Table:
 
 
 def write_dataset(url: str, bucket: str, rows: int) -> int:
-    """Write a table below `set/`, partitioned by day, in files of a tenth of the rows; return its size in memory."""
+    """Write a Parquet dataset under `set/`, partitioned by day, and return the table's size in memory in bytes.
+
+    Each file holds at most a tenth of the rows.
+    """
     written = table(rows)
     ds.write_dataset(
         written,
@@ -87,7 +90,7 @@ def write_dataset(url: str, bucket: str, rows: int) -> int:
 
 
 def read_dataset(url: str, bucket: str, rows: int) -> dict[str, Any]:
-    """Read the dataset back, whole and filtered."""
+    """Read the dataset that `write_dataset` stored, both whole and filtered, and return a summary of the results."""
     found = ds.dataset(f"{bucket}/set", filesystem=client(url), format="parquet", partitioning="hive")
     few = found.to_table(filter=(ds.field("day") == DAYS[2]) & (ds.field("number") < 30), columns=["square"])
     whole = found.to_table(columns=["number", "square", "day"]).sort_by("number")
@@ -100,7 +103,10 @@ def read_dataset(url: str, bucket: str, rows: int) -> dict[str, Any]:
 
 
 def file_system(url: str, bucket: str, other: str) -> dict[str, Any]:
-    """Use it like any file system; return what it observed."""
+    """Create, copy, move, list and delete files and directories, and return what the client observed.
+
+    `other` names a second bucket, which this job creates and deletes.
+    """
     there = client(url)
     there.create_dir(other)
     there.create_dir(f"{bucket}/deep/er/est", recursive=True)
@@ -127,9 +133,12 @@ def file_system(url: str, bucket: str, other: str) -> dict[str, Any]:
 
 
 def commit_by_renames(urls: list[str], bucket: str) -> list[list[str]]:
-    """Hadoop's FileOutputCommitter: write in a task's directory, rename, clean up, and mark the success.
+    """Commit a task's output as Hadoop's FileOutputCommitter does, writing through the first node of `urls`.
 
-    Returns the files that another node lists while the file is open, and at once after each later step.
+    The job writes a file in a temporary directory, renames the file, deletes the directory and creates `_SUCCESS`.
+
+    Returns:
+        Four listings by the last node: while the file is open, after it is closed, after the rename, and at the end.
     """
     writer, reader, task = client(urls[0]), client(urls[-1]), f"{bucket}/out/_temporary/0/attempt_1"
 

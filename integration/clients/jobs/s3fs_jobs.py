@@ -29,21 +29,24 @@ def tree_down(url: str, bucket: str, root: str) -> None:
 
 
 def large_up(url: str, bucket: str, key: str, path: str) -> None:
-    """Write an object like a file; it is uploaded in parts meanwhile."""
+    """Copy a local file to an object through s3fs's file interface, which uploads parts during the writes."""
     with client(url).open(f"{bucket}/{key}", "wb", block_size=8 * MIB) as there:
         for piece in pieces(path):
             there.write(piece)
 
 
 def large_down(url: str, bucket: str, key: str, path: str) -> None:
-    """Read an object like a file, from its beginning."""
+    """Copy an object to a local file by reading it sequentially through s3fs's file interface."""
     with client(url).open(f"{bucket}/{key}", "rb", block_size=8 * MIB) as there, open(path, "wb") as here:
         while piece := there.read(MIB):
             here.write(piece)
 
 
 def reads(url: str, bucket: str, key: str, spans: list[tuple[int, int]]) -> list[str]:
-    """The MD5s of pieces (start, length) of an open file, one after another; every fourth is read with read-ahead."""
+    """Read each (start, length) byte range of an object in turn, and return the MD5 of each range.
+
+    Every fourth range is read through a file that has read-ahead enabled.
+    """
     there, found = client(url), []
     with (
         there.open(f"{bucket}/{key}", "rb", cache_type="none") as exact,
@@ -57,7 +60,7 @@ def reads(url: str, bucket: str, key: str, spans: list[tuple[int, int]]) -> list
 
 
 def files(url: str, bucket: str, path: str) -> dict[str, Any]:
-    """Use it like any file system; return what it observed."""
+    """Write, copy, move, append to, list and delete files through s3fs, and return what the client observed."""
     there, root = client(url), f"{bucket}/größe/a+b & c"
     there.put_file(path, f"{root}/first", ContentType="text/x-ours", Metadata={"made-by": "us"})
     there.pipe({f"{root}/{name}": name.encode() for name in ("1", "2", "e\u0301", "\u00e9")})
@@ -84,7 +87,11 @@ def files(url: str, bucket: str, path: str) -> dict[str, Any]:
 
 
 def race(urls: list[str], bucket: str, keys: list[str], racers: int) -> dict[str, list[int]]:
-    """Let writers race through all nodes to create each key if it is absent; return the winners for each key."""
+    """Race writers, spread over the nodes at `urls`, to create each key only if it is absent.
+
+    Returns:
+        A mapping from each key to the indexes of the writers that succeeded.
+    """
     clients = [client(url) for url in urls]
 
     def make(key: str, number: int, barrier: threading.Barrier) -> bool:

@@ -1,7 +1,7 @@
-"""Jobs for SlateDB: an LSM tree that keeps its log, its tables and its manifest in a bucket.
+"""Test jobs for SlateDB, an LSM tree that keeps its log, its tables and its manifest in a bucket.
 
-The manifest and the log determine which writer is current; both are written by puts that succeed only if nothing is
-there.
+The manifest and the log determine which writer is current. Both are written with conditional puts, which succeed only
+if the key is absent.
 """
 
 import asyncio
@@ -30,7 +30,7 @@ from slatedb.uniffi import (
 EVERYTHING = KeyRange(start=None, start_inclusive=False, end=None, end_inclusive=False)
 BATCH = 100
 ROUNDS_MAX = 500
-"""The most rounds of further writes before a compaction must have been seen."""
+"""The limit on the rounds of writes that `write` makes while it waits for a compaction."""
 
 SETTINGS = {
     "flush_interval": '"20ms"',
@@ -40,13 +40,13 @@ SETTINGS = {
     "compactor_options.worker.compactions_poll_interval": '"50ms"',
     "compactor_options.max_sst_size": "262144",
 }
-"""Small enough for a few thousand keys to fill many tables."""
+"""The SlateDB settings of all jobs, with tables so small that a few thousand keys fill many of them."""
 
 LARGE = {"l0_sst_size_bytes": "268435456"}
-"""Large enough for everything written to fit in one table."""
+"""A SlateDB setting that makes one table large enough for everything that a job writes."""
 
 UNAWARE = {"manifest_poll_interval": '"3600s"'}
-"""Writers poll the manifest so rarely that they learn that they were fenced only from a put that fails."""
+"""A SlateDB setting that makes manifest polls so rare that only a failed put tells a writer that it is fenced."""
 
 
 def store(url: str, bucket: str) -> ObjectStore:
@@ -74,7 +74,7 @@ def digest(pairs: dict[bytes, bytes]) -> dict[str, Any]:
 
 
 def value(key: bytes, time: int) -> bytes:
-    """The value of a key when it is written for the nth time: incompressible bytes."""
+    """Return the reproducible, incompressible value that a key gets in the round of writes numbered `time`."""
     return hashlib.shake_128(b"%b at %d" % (key, time)).digest(200 + len(key) % 7)
 
 
@@ -196,28 +196,39 @@ def _now(job: Awaitable[Any]) -> Any:
 
 
 def write(url: str, bucket: str, path: str, keys: int) -> dict[str, Any]:
-    """Write keys in batches, each durable before the next; then overwrite and delete some of them until the tables have
-    been compacted. Returns the expected contents.
+    """Write keys in batches, then overwrite and delete some of them until SlateDB has compacted its tables.
+
+    Each batch is durable before the next one is sent.
+
+    Returns:
+        The `digest` of the expected contents (`pairs`), and the number of compacted sorted runs (`runs`).
     """
     return _now(_write(url, bucket, path, keys))
 
 
 def write_large(url: str, bucket: str, path: str, values: int) -> dict[str, Any]:
-    """Write values of 1 MiB to the log, then all of them in one table. Returns the expected contents."""
+    """Write values of 1 MiB to the log and then into one table, and return the `digest` of the expected contents."""
     return _now(_write_large(url, bucket, path, values))
 
 
 def read(url: str, bucket: str, path: str, collect: bool = False) -> dict[str, Any]:
-    """Read the contents by a scan, and some keys by gets as well. With `collect`, first delete every object that is no
-    longer referenced.
+    """Scan the database, assert that a sample of point reads agrees, and return the `digest` of the contents.
+
+    If `collect` is true, first run SlateDB's garbage collector to delete every object that is no longer referenced.
     """
     return _now(_read(url, bucket, path, collect))
 
 
 def fence(urls: list[str], bucket: str, path: str, writers: int, each: int) -> dict[str, Any]:
-    """Let writers open one database at once through all nodes, and write until another fences them; then open it once
-    more. Returns which writes were acknowledged, and which of them were found at the end; why others were refused; how
-    many writers could still write before the last opening, and after it.
+    """Open one database from concurrent writers, so that they fence each other, and report which writes survive.
+
+    The writers are spread over the nodes at `urls`. A writer stops when it is fenced or has made `each` writes.
+    Finally, the job opens the database once more, which should fence all earlier writers.
+
+    Returns:
+        The keys of the acknowledged writes (`acknowledged`), those of them that exist at the end (`found`), the reason
+        for each refusal (`refused`), and the number of writers that could still write before the final opening (`last`)
+        and after it (`stale`).
     """
     return _now(_fence(urls, bucket, path, writers, each))
 

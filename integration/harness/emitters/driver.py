@@ -1,4 +1,4 @@
-"""Drives the Python emitter; see ../test_emitters.py."""
+"""A script that emits trace events from several threads with the Python emitter, for ../test_emitters.py."""
 
 import os
 import sys

@@ -1,4 +1,7 @@
-"""`make search` writes a test module into this folder for each failure. Every test here belongs to the gate."""
+"""A pytest hook that marks every test in this folder as `gate`.
+
+`make search` writes a regression test module into this folder for each failure that it finds.
+"""
 
 import pytest
 

@@ -1,5 +1,5 @@
-"""A real disk that loses unsynced data when its power is cut.
+"""A real file system that loses unsynced data when the harness simulates a power cut.
 
-`backing_store.py` tracks what is there and what would be lost, `passthrough.py` mounts it with FUSE in its own process,
-and `power.py` lets the harness control it.
+`backing_store.py` stores the files and tracks which changes are unsynced. `passthrough.py` mounts the store with FUSE
+in a separate process, and `power.py` lets the harness control that process.
 """

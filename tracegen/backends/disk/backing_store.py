@@ -1,10 +1,11 @@
-"""A directory that behaves like a disk: applies file operations at once, and can undo the unsynced ones at a power cut.
+"""A directory that applies file operations at once, and can undo the unsynced ones to simulate a power cut.
 
-What was there before is kept until a sync makes the new state durable. Syncs promise what POSIX does, and one thing
-more, which all file systems do: the fsync of a new file also makes its name durable.
+The previous state is kept until a sync makes the new state durable. Syncs give the guarantees of POSIX:
 
 - A file's bytes and size become durable by an fsync of the file.
 - The creation, change or removal of a name becomes durable by an fsync of its directory.
+
+In addition, the fsync of a new file also makes its name durable, as it does on real file systems.
 """
 
 import os
@@ -31,14 +32,14 @@ class _Before:
 
 @dataclass
 class _Made:
-    """A new name."""
+    """The unsynced creation of a file, link or directory."""
 
     name: Path
 
 
 @dataclass
 class _Renamed:
-    """A renamed file or directory. `replaced` is where the file is kept that had the new name before."""
+    """An unsynced rename from `old` to `name`. If it replaced a file, that file is preserved at `replaced`."""
 
     old: Path
     name: Path
@@ -47,7 +48,7 @@ class _Renamed:
 
 @dataclass
 class _Removed:
-    """A removed name. `kept` is where its file is kept."""
+    """The unsynced removal of the file `name`, which is preserved at `kept`."""
 
     name: Path
     kept: Path
@@ -57,9 +58,10 @@ _Change = _Made | _Renamed | _Removed
 
 
 class BackingStore:
-    """A directory as a disk. Thread-safe. Paths are absolute, below `root`.
+    """A directory that records unsynced changes to its files, so that a simulated power cut can undo them.
 
-    `removed_dir` is a directory on the same file system, for removed files that may come back.
+    The methods are thread-safe. Their paths are absolute and lie below `root`, and their handles are file descriptors.
+    `removed_dir` must be on the same file system. It holds removed files until their removal is durable.
     """
 
     def __init__(self, root: Path, removed_dir: Path) -> None:
@@ -95,16 +97,20 @@ class BackingStore:
             os.ftruncate(handle, size_bytes)
 
     def sync(self, handle: int, path: Path) -> None:
-        """The file's bytes are durable, and so is its name if it is new."""
+        """Mark a file's contents as durable, together with the creation of the file and of its parent directories."""
         with self._lock:
             self._before.pop(os.fstat(handle).st_ino, None)
             new = {path, *path.parents}
             self._changes = [one for one in self._changes if not (isinstance(one, _Made) and one.name in new)]
 
     def spoil(self, pattern: str) -> Path | None:
-        """Make the newest readable file below `root` that matches `pattern` unreadable, until another replaces it.
+        """Simulate a bad sector: make the newest readable file that matches a glob pattern unreadable.
 
-        The sticky bit marks such files: on files it has no other meaning. Returns the file, None if there is none.
+        The file stays unreadable until it is replaced. It is marked with the sticky bit, which has no other meaning on
+        files.
+
+        Returns:
+            The file's path, or None if no readable file matches.
         """
         with self._lock:
             found = [(file.stat(), file) for file in self.root.rglob(pattern)]
@@ -118,7 +124,7 @@ class BackingStore:
     # -- names
 
     def made(self, path: Path) -> None:
-        """A file or directory was created with this name."""
+        """Record that the caller has created a file or directory, so that a power cut before a sync removes it."""
         with self._lock:
             self._changes.append(_Made(path))
 
@@ -134,20 +140,20 @@ class BackingStore:
             self._changes.append(_Removed(path, self._preserve(path)))
 
     def rmdir(self, path: Path) -> None:
-        """A removed directory does not come back: it was empty, so nothing is lost."""
+        """Remove an empty directory. A power cut does not undo this, because no data is lost with the directory."""
         with self._lock:
             path.rmdir()
             self._changes = [one for one in self._changes if one.name != path]
 
     def sync_directory(self, path: Path) -> None:
-        """The directory's names are durable."""
+        """Mark all creations, renames and removals of names in a directory as durable."""
         with self._lock:
             durable = [one for one in self._changes if one.name.parent == path]
             self._changes = [one for one in self._changes if one.name.parent != path]
             self._let_go(durable)
 
     def write_back(self) -> None:
-        """Everything so far is durable, as after the kernel's periodic write-back."""
+        """Mark all changes as durable, like the kernel's periodic write-back, unless `hold` has suspended this."""
         with self._lock:
             if self._is_held:
                 return
@@ -158,11 +164,15 @@ class BackingStore:
     # -- power cuts
 
     def hold(self) -> None:
-        """The power is about to be cut: suspend write-back until then."""
+        """Suspend `write_back` until the next power cut, so that only explicit syncs make changes durable."""
         self._is_held = True
 
     def cut(self) -> int:
-        """Discard all unsynced changes. The disk must not be in use. Returns how many writes and names were lost."""
+        """Simulate a power cut by undoing all unsynced changes. The disk must not be in use.
+
+        Returns:
+            The number of writes, truncations, creations, renames and removals that were undone.
+        """
         with self._lock:
             lost = sum(before.writes for before in self._before.values()) + len(self._changes)
             for change in reversed(self._changes):
@@ -193,7 +203,7 @@ class BackingStore:
                 kept.rename(name)
 
     def _let_go(self, durable: list[_Change]) -> None:
-        """Delete the files that were replaced or removed: they cannot come back."""
+        """Delete the preserved copies of the files that these changes, now durable, have replaced or removed."""
         for one in durable:
             kept = one.replaced if isinstance(one, _Renamed) else one.kept if isinstance(one, _Removed) else None
             if kept is not None:
@@ -202,7 +212,10 @@ class BackingStore:
                     kept.unlink()
 
     def _remember(self, handle: int) -> _Before | None:
-        """The file's state at its last sync, recorded at the first change after it. None if it needs no durability."""
+        """Return a file's undo record, which is created at the first change after a sync.
+
+        The result is None for SQLite's shared-memory files, which need no durability.
+        """
         about = os.fstat(handle)
         if about.st_ino not in self._before:
             if str(Path(f"/proc/self/fd/{handle}").readlink()).endswith(NOT_FOR_DISKS):

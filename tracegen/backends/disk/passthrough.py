@@ -1,10 +1,15 @@
-"""Mounts a disk: `python -m tracegen.backends.disk.passthrough DIRECTORY MOUNTPOINT SECONDS`, one process per disk.
+"""The process that mounts one node's disk with FUSE.
 
-The command `cut` on its input discards all unsynced data, and is answered with the number of lost changes; no process
-may have files open then. `spoil PATTERN` makes the newest file that matches unreadable, and is answered with 1, or 0 if
-there is none. Every SECONDS seconds all data is written back, as a kernel does after a while, so that a disk
-which is never synced loses only the most recent data. `hold` suspends this until the cut. At the end of its input the
-process unmounts the disk and ends, so that no mount outlives the harness.
+Usage: `python -m tracegen.backends.disk.passthrough DIRECTORY MOUNTPOINT SECONDS`
+
+Every SECONDS seconds all data becomes durable, as with a kernel's write-back, so that a disk which is never synced
+loses only its most recent data. The process reads these commands from its standard input:
+
+- `hold` suspends the write-back until the next cut.
+- `cut` discards all unsynced data, and prints the number of lost changes. No process may have files open.
+- `spoil PATTERN` makes the newest matching file unreadable. It prints 1, or 0 if there is no such file.
+
+At the end of its input, the process unmounts the disk and exits, so that no mount outlives the harness.
 """
 
 import ctypes
@@ -36,7 +41,7 @@ except (ImportError, OSError) as error:  # OSError: no libfuse
 
 
 class Below(Protocol):
-    """The storage below the mount; see `BackingStore`."""
+    """The storage to which a FUSE mount forwards changes and syncs. `BackingStore` documents the methods."""
 
     @property
     def root(self) -> Path: ...
@@ -51,7 +56,7 @@ class Below(Protocol):
 
 
 class Passthrough(mfusepy.Operations):  # type: ignore[misc]  # has no types
-    """Forwards FUSE operations to a backing store."""
+    """A FUSE file system that forwards its operations to a backing store. A throttle can make it slow or full."""
 
     use_ns = True
 
@@ -128,7 +133,7 @@ class Passthrough(mfusepy.Operations):  # type: ignore[misc]  # has no types
         return 0
 
     def link(self, target: str, source: str) -> int:
-        """`target` is the new name."""
+        """Create `target` as a hard link to the existing file `source`."""
         os.link(self._at(source), self._at(target))
         self._backing_store.made(self._at(target))
         return 0
@@ -163,7 +168,7 @@ class Passthrough(mfusepy.Operations):  # type: ignore[misc]  # has no types
 
 
 def main() -> None:
-    """Serve until the input ends."""
+    """Mount the disk that the command line names, and serve it until the standard input is closed."""
     *paths, write_back_s = sys.argv[1:]
     directory, mountpoint = map(Path, paths)
     backing_store = BackingStore(directory, directory.with_name(directory.name + ".removed"))
@@ -173,7 +178,7 @@ def main() -> None:
 
 
 def serve(operations: Passthrough, mountpoint: Path) -> None:
-    """Mount it, and return once it is unmounted."""
+    """Mount a FUSE file system, and block until it is unmounted."""
     # The kernel must not cache names and attributes: a cut changes files without its knowledge.
     options: dict[str, object] = {"attr_timeout": "0", "entry_timeout": "0", "negative_timeout": "0"}
     if os.getuid() == 0:
@@ -200,7 +205,7 @@ def _write_back(backing_store: BackingStore, every_s: float) -> None:
 
 
 def unmount(mountpoint: Path) -> None:
-    """Unmount it at once, even if it is in use."""
+    """Detach the file system at `mountpoint` immediately, even if it is in use."""
     if os.getuid() == 0:
         ctypes.CDLL(None).umount2(str(mountpoint).encode(), _DETACH)
     else:

@@ -1,4 +1,4 @@
-"""Controls disks that lose unsynced data at a power cut, and that may have bad sectors."""
+"""The harness's control over FUSE disks, which lose unsynced data at a power cut and may have bad sectors."""
 
 import asyncio
 import os
@@ -12,19 +12,20 @@ from tracegen.core.run_paths import RunPaths
 
 PASSTHROUGH: Final = "tracegen.backends.disk.passthrough"
 WRITE_BACK_S: Final = 1.0
-"""How often all data is written back. A kernel does this, too, but less often."""
+"""The interval at which a disk makes all data durable without a sync. A kernel does the same, but less often."""
 MOUNTED_S: Final = 20.0
 RESPONSE_S: Final = 60.0
 ENDS_S: Final = 10.0
 POLL_S: Final = 0.01
 PARTS: Final = "parts/" + "[0-9a-f]" * 64
-"""The files that get bad sectors: parts of bodies, named by their SHA-256."""
+"""The glob pattern of the files that can get bad sectors: parts of object bodies, named by their SHA-256."""
 
 
 class MountedDisk:
-    """A FUSE disk, mounted at `mountpoint`; its files are stored in `backing_store`.
+    """A FUSE disk that a separate process serves at `mountpoint`, with its files stored in `backing_store`.
 
-    `module` runs in a process, with both paths and `arguments`. It unmounts the disk and ends when its input ends.
+    The process runs as `python -m MODULE BACKING_STORE MOUNTPOINT ARGUMENTS...`, and writes its errors to `log`. It
+    must unmount the disk and exit when its standard input is closed.
     """
 
     def __init__(self, module: str, backing_store: Path, mountpoint: Path, log: Path, arguments: Sequence[str]) -> None:
@@ -36,7 +37,14 @@ class MountedDisk:
         self._process: asyncio.subprocess.Process | None = None
 
     async def mount(self, owner: tuple[int, int] | None = None) -> None:
-        """Mount the disk. Raises HarnessError with the last line of its log if that fails."""
+        """Start the disk's process, and wait until the disk is mounted.
+
+        Args:
+            owner: The user id and group id for the disk's root directory, or None to leave its owner unchanged.
+
+        Raises:
+            HarnessError: The mount failed or timed out. The message includes the last line of the process's log.
+        """
         for directory in (self._backing_store, self._mountpoint):
             directory.mkdir(parents=True, exist_ok=True)
         if owner is not None:
@@ -59,7 +67,7 @@ class MountedDisk:
             await asyncio.sleep(POLL_S)
 
     async def unmount(self) -> None:
-        """Close the process's input, so that it unmounts the disk and ends."""
+        """Make the disk's process unmount the disk and exit. Kill the process if it takes longer than `ENDS_S`."""
         if self._process is None or self._process.stdin is None:
             return
         self._process.stdin.close()
@@ -72,21 +80,28 @@ class MountedDisk:
 
 
 class PoweredDisk(MountedDisk):
-    """One node's disk, of which only durable data survives a power cut, and which may have bad sectors."""
+    """A node's FUSE disk, on which the harness can simulate power cuts, which lose unsynced data, and bad sectors."""
 
     def __init__(self, backing_store: Path, mountpoint: Path, log: Path, write_back_s: float = WRITE_BACK_S) -> None:
         super().__init__(PASSTHROUGH, backing_store, mountpoint, log, (str(write_back_s),))
 
     def hold(self) -> None:
-        """The power is about to be cut: suspend write-back, so that only synced data is durable."""
+        """Suspend the periodic write-back until the next power cut, so that only syncs make data durable."""
         self._send("hold")
 
     async def cut(self) -> int:
-        """Discard unsynced data. The processes that used the disk must be dead. Returns the number of lost changes."""
+        """Simulate a power cut by discarding all unsynced data, and return the number of lost changes.
+
+        The processes that used the disk must be dead.
+        """
         return await self._ask("cut")
 
     async def make_part_unreadable(self) -> bool:
-        """Make the newest readable part of a body unreadable, until it is written again. False if there is none."""
+        """Make reads of the newest readable part file (a piece of an object's body) fail until the file is replaced.
+
+        Returns:
+            Whether there was such a file.
+        """
         return bool(await self._ask(f"spoil {PARTS}"))
 
     async def _ask(self, command: str) -> int:
@@ -106,5 +121,5 @@ class PoweredDisk(MountedDisk):
 
 
 def powered_disk(run_paths: RunPaths, node: str) -> PoweredDisk:
-    """The disk of a run's node, mounted at its usual path."""
+    """Return a FUSE disk for a node's data directory in a run. The caller must mount the disk."""
     return PoweredDisk(run_paths.backing_stores / node, run_paths.disks / node, run_paths.log(f"{node}-disk"))

@@ -1,4 +1,4 @@
-"""Makes a FUSE disk slow or full. The harness and the disk's process share the settings and counters in memory."""
+"""Limits that make a FUSE disk slow or full. The harness and the disk's process share them in memory."""
 
 import ctypes
 import errno
@@ -10,7 +10,11 @@ from pathlib import Path
 
 
 class Throttle(ctypes.Structure):
-    """A `FillableDisk` and `SlowableDisk` of `faults.disk`. The harness sets limits; the disk counts effects."""
+    """The delay and the space limit of a FUSE disk, with counts of the operations that they have affected.
+
+    The harness sets the limits, and the disk's process updates the counts. The class implements `FillableDisk` and
+    `SlowableDisk` of `faults.disk`.
+    """
 
     _fields_ = (
         ("delay_s", ctypes.c_double),
@@ -30,7 +34,13 @@ class Throttle(ctypes.Structure):
         return int(self.refusals)
 
     def before_write(self, size_bytes: int) -> None:
-        """Raises ENOSPC if it is full. Overwriting needs space, too, as on a copy-on-write file system."""
+        """Charge a write against the free space, and delay it if the disk's writes are slow.
+
+        Overwriting needs space too, as on a copy-on-write file system.
+
+        Raises:
+            OSError: The write does not fit (ENOSPC).
+        """
         if self.is_limited:
             if size_bytes > self.free_bytes:
                 self.refusals += 1
@@ -40,14 +50,14 @@ class Throttle(ctypes.Structure):
             self.wait()
 
     def wait(self) -> None:
-        """Sleep, if the disk is slow."""
+        """Sleep for the configured delay plus random jitter, and count the operation. Do nothing without a delay."""
         if self.delay_s:
             self.slowed += 1
             time.sleep(self.delay_s + random.uniform(0, self.jitter_s))
 
 
 def throttle_of(backing_store: Path) -> Throttle:
-    """The throttle of the disk whose files are in this directory; the same one in every process."""
+    """Return the throttle of the disk whose files are in this directory. All processes share its memory."""
     with backing_store.with_name(backing_store.name + ".throttle").open("a+b") as file:
         file.truncate(ctypes.sizeof(Throttle))
         return Throttle.from_buffer(mmap.mmap(file.fileno(), 0))

@@ -1,6 +1,6 @@
-"""A cluster in containers, where each node has its own machine.
+"""The Docker backend, which runs each node in a container.
 
-`engine.py` connects to Docker and cleans up, `images.py` builds the images, `machine.py` controls a node's machine
-through the agent that runs there (`tracegen/backends/agent.py`), and `cluster.py` is the
-backend.
+`cluster.py` is the backend itself. `engine.py` connects to Docker and cleans up, and `images.py` builds the images.
+`machine.py` controls a node's machine, which is a second container that holds the node's network and runs
+`tracegen/backends/agent.py`.
 """

@@ -27,14 +27,17 @@ if TYPE_CHECKING:
 
 FIRST_PORT: Final = 17_001
 GROWTH_BYTES: Final = 512 * 1024
-"""What a node may allocate between the measurement of its memory and the limit."""
+"""The allowance for memory that a node allocates between measuring its usage and setting its limit."""
 UNLIMITED_BYTES: Final = 1 << 40
 VOLUME_BYTES: Final = 256 * 1024 * 1024
 T = TypeVar("T")
 
 
 class DockerCluster(RealCluster):
-    """Nodes connect to each other through the harness's proxies, which recognise them by their IP addresses."""
+    """A cluster with one Docker container for each node.
+
+    Nodes connect to each other through the harness's proxies, which recognise them by their IP addresses.
+    """
 
     async def _open(self) -> dict[str, dict[str, Address]]:
         if self.system.image is None:
@@ -64,7 +67,15 @@ class DockerCluster(RealCluster):
         return super().versions() | self._versions | {"links": links}
 
     def origin_container(self, image: str, binds: Sequence[str]) -> tuple[NodeContainer, Address]:
-        """A container next to the nodes, which no fault hits, and the address at which it may listen."""
+        """Prepare a container for the origin server in the nodes' network. Faults of nodes do not affect it.
+
+        Args:
+            image: The Docker image to run.
+            binds: The directories to mount, each as "HOST_PATH:CONTAINER_PATH".
+
+        Returns:
+            The container, which is not yet started, and the address on which the server may listen.
+        """
 
         def launch(command: Sequence[str], environment: Mapping[str, str]) -> "Container":
             user = f"{os.getuid()}:{os.getgid()}"
@@ -123,7 +134,11 @@ class DockerCluster(RealCluster):
     def _launch(
         self, name: str, image: str, host: str, binds: Sequence[str], allowed: Sequence[str] | None, **settings: Any
     ) -> "Container":
-        """Start a container at an IP address, or in the network of "container:ID", with only `allowed` capabilities."""
+        """Create and start a container of this run.
+
+        `host` is the container's IP address, or "container:ID" to share another container's network. `allowed` lists
+        the only Linux capabilities that the container gets, or is None for Docker's defaults.
+        """
         api, network = self._client.api, host if host.startswith("container:") else self._subnet.name
         # without an init process, the program would be process 1, which ignores SIGTERM by default
         config: dict[str, Any] = {"binds": list(binds), "network_mode": network, "init": True}
@@ -147,7 +162,7 @@ class DockerCluster(RealCluster):
         return container
 
     def _pull(self) -> dict[str, str]:
-        """Pull the image if it is missing. Returns its digest, and the engine's version."""
+        """Pull the nodes' image if it is missing. Return its digest as "image", and Docker's version as "engine"."""
         from docker.errors import ImageNotFound
 
         try:
@@ -167,9 +182,10 @@ class DockerCluster(RealCluster):
 
 
 class FilteredCluster(DockerCluster):
-    """Each node also has a machine (`machine.py`), so that the kernel itself drops its packets, of any protocol.
+    """A Docker cluster in which the kernel's packet filter injects network faults, for any protocol.
 
-    A packet filter can neither delay nor end a connection: runs that need this use the proxies after all.
+    Each node shares the network of a second container, its machine (`machine.py`), which holds the filter rules. A
+    packet filter can neither delay nor end a connection, so runs that need such faults use the proxies instead.
     """
 
     lacks = (Capability.SIMULATION,)
@@ -238,7 +254,11 @@ class FilteredCluster(DockerCluster):
 
 
 class MachineCluster(FilteredCluster):
-    """With a `container.machine_image`, the machine also holds a disk that can fill up: a volume instead of FUSE."""
+    """A `FilteredCluster` that uses small tmpfs volumes instead of FUSE for disks that a fault must fill up.
+
+    It is used if the system sets `container.machine_image`. Each volume is also mounted in the node's machine, a second
+    container that outlives restarts of the node.
+    """
 
     _FUSE_PROVIDES: ClassVar = {Capability.VOLATILE_DISK, Capability.SLOW_DISK}
 

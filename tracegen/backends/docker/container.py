@@ -1,4 +1,4 @@
-"""A node's container. There is a new one for each start: only the node's directories should survive."""
+"""The container of a node. Each start creates a new container, so that only the node's directories survive."""
 
 import asyncio
 import signal
@@ -15,12 +15,15 @@ if TYPE_CHECKING:
     from docker.models.containers import Container
 
 _KILLED_BY: Final = 128
-"""If a signal ends a process, the engine reports this number plus the signal's as its exit code."""
+"""The number that Docker adds to a signal's number to form the exit code of a process that the signal ended."""
 T = TypeVar("T")
 
 
 async def to_completion(work: Callable[[], T]) -> T:
-    """Run it in a thread, and wait even if cancelled: a container that appeared after the clean-up would stay."""
+    """Run `work` in a thread and return its result. If the caller is cancelled, first wait for `work` to finish.
+
+    Otherwise `work` could create a container after the clean-up, and that container would never be removed.
+    """
     task = asyncio.create_task(asyncio.to_thread(work))
     try:
         return await asyncio.shield(task)
@@ -29,7 +32,11 @@ async def to_completion(work: Callable[[], T]) -> T:
 
 
 class NodeContainer:
-    """A `NodeRunner`. `launch` starts a container with a command and an environment. Methods raise HarnessError."""
+    """A `NodeRunner` that runs a node in a new Docker container at each start.
+
+    `launch` must start a container with the given command and environment. The container's output is appended to `log`
+    after the node has ended. The methods raise `HarnessError` if Docker reports an error.
+    """
 
     def __init__(self, launch: Callable[[Sequence[str], Mapping[str, str]], "Container"], log: Path) -> None:
         self._launch = launch
@@ -72,7 +79,7 @@ class NodeContainer:
         return _KILLED_BY - code if code > _KILLED_BY else code
 
     def memory(self) -> tuple[int, int]:
-        """The size of its working set in bytes, and how often it has hit its memory limit so far."""
+        """Return the size of the container's working set in bytes, and how often it has hit its memory limit."""
         with engine_errors():
             memory = cast(dict[str, Any], self._current.stats(stream=False, one_shot=True))["memory_stats"]
         pages = memory.get("stats", {})
@@ -81,7 +88,7 @@ class NodeContainer:
         return int(own), int(memory.get("failcnt", 0))
 
     def used_bytes(self) -> int:
-        """All that counts against its memory limit now."""
+        """Return the total memory that currently counts against the container's limit."""
         with engine_errors():
             return int(cast(dict[str, Any], self._current.stats(stream=False, one_shot=True))["memory_stats"]["usage"])
 
@@ -90,7 +97,7 @@ class NodeContainer:
             self._current.update(mem_limit=limit_bytes, memswap_limit=-1)
 
     def was_out_of_memory(self) -> bool:
-        """Did the kernel kill it for lack of memory?"""
+        """Return whether the kernel has killed the container for lack of memory."""
         with engine_errors():
             self._current.reload()
         return bool(self._current.attrs["State"]["OOMKilled"])

@@ -20,15 +20,18 @@ if TYPE_CHECKING:
 RUN: Final = "org.amberio.run"
 HARNESS: Final = "org.amberio.harness"
 IMAGE: Final = "org.amberio.image"
-"""The label of our images, which Libraries.Dockerfile sets."""
+"""The Docker label that identifies Amberio's images. `Libraries.Dockerfile` sets it."""
 RESPONSE_S: Final = 120
-"""An engine under load can be slow; one that takes longer than this hangs."""
+"""The timeout of a request to the Docker engine. It is long because an engine under load can be slow."""
 INSTEAD: Final = "or use --backend process"
 
 
 @dataclass(frozen=True)
 class RunLabel:
-    """The labels and name prefix of everything that one run creates. `harness` identifies this process."""
+    """The Docker labels and the name prefix of the containers, networks and volumes that one run creates.
+
+    `run` is a random id. `harness` identifies the harness's process, as "PID:START_TIME".
+    """
 
     run: str = field(default_factory=lambda: secrets.token_hex(4))
     harness: str = field(default_factory=lambda: _process_identity(os.getpid()))
@@ -42,7 +45,11 @@ class RunLabel:
 
 
 def connect() -> "DockerClient":
-    """Connect to the engine that the environment names. Raises HarnessError if it cannot be used."""
+    """Return a client for the Docker engine that environment variables such as `DOCKER_HOST` select.
+
+    Raises:
+        HarnessError: The engine does not answer, or denies access.
+    """
     import docker  # late: slow to import
 
     with engine_errors():
@@ -53,7 +60,7 @@ def connect() -> "DockerClient":
 
 @contextmanager
 def engine_errors() -> Iterator[None]:
-    """Turns errors of the Docker SDK into a HarnessError of one line."""
+    """Convert errors of the Docker SDK within the `with` block into a `HarnessError` with a one-line message."""
     import docker.errors
     import requests
 
@@ -77,7 +84,7 @@ def engine_errors() -> Iterator[None]:
 
 @dataclass(frozen=True)
 class Left:
-    """What runs have left at the engine, by name."""
+    """The names of the Docker containers, networks and volumes that runs have created and not removed."""
 
     containers: tuple[str, ...]
     networks: tuple[str, ...]
@@ -89,7 +96,11 @@ class Left:
 
 
 def left_by(client: "DockerClient", run: str | None = None, harness: str | None = None) -> Left:
-    """What is left of this run, of this harness's runs, or of all runs."""
+    """Return the names of the existing Docker containers, networks and volumes that runs have created.
+
+    `run` restricts the result to one run, and `harness` to the runs of one harness process (see `RunLabel`). If both
+    are given, `run` is ignored.
+    """
     label = RUN if run is None else f"{RUN}={run}"
     wanted = {"label": label if harness is None else f"{HARNESS}={harness}"}
     with engine_errors():
@@ -101,7 +112,12 @@ def left_by(client: "DockerClient", run: str | None = None, harness: str | None 
 
 
 def remove(client: "DockerClient", run: str) -> None:
-    """Remove everything that a run created. Ignores what is already gone, and raises the first refusal at the end."""
+    """Remove the Docker containers, networks and volumes of a run, ignoring any that are already gone.
+
+    Raises:
+        HarnessError: Docker is unreachable, or refused a removal. The first refusal is raised only after all other
+            removals have been tried.
+    """
     from docker.errors import APIError, NotFound
 
     found = left_by(client, run)
@@ -124,7 +140,7 @@ def remove(client: "DockerClient", run: str) -> None:
 
 
 def runs_there(client: "DockerClient") -> dict[str, bool]:
-    """The runs that have something at the engine, and whether the harness of each is alive."""
+    """Return a mapping from the id of each run that has Docker resources to whether its harness is still alive."""
     wanted = {"label": RUN}
     with engine_errors():
         found = [
@@ -137,7 +153,7 @@ def runs_there(client: "DockerClient") -> dict[str, bool]:
 
 
 def _process_identity(pid: int) -> str:
-    """Identifies a process by its pid and start time, so that a reused pid is not mistaken for it."""
+    """Return "PID:START_TIME", which identifies a process even if its pid is reused, or "" if it does not exist."""
     try:
         started = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[19]
     except (OSError, IndexError):

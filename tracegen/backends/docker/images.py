@@ -1,11 +1,12 @@
-"""The image for users, and those of a run.
+"""The building of Docker images: the release image for users, and the images that the harness runs.
 
-A node's image is Amberio's code (`Node.Dockerfile`) on its dependencies (`Libraries.Dockerfile`). The one for users has
-the server's extras and the checker; that of a run is smaller, and the harness's extends it (`Rig.Dockerfile`). The
-machines of other systems' nodes have their own (`Machine.Dockerfile`).
+A server image puts Amberio's code (`Node.Dockerfile`) on top of its dependencies (`Libraries.Dockerfile`). The release
+image includes the server's extras and the checker. The node image for runs is smaller, and the rig image adds the
+harness's tools to it (`Rig.Dockerfile`). The machines of other systems' nodes have their own image
+(`Machine.Dockerfile`).
 
-All are tagged with a digest of their sources, and built if they are missing. The base is a slim Python image. If it
-cannot be pulled, `debian-base.sh` makes one from Debian's packages, and the user is informed.
+Each image is tagged with a digest of its sources, and built if it is missing. The base is a slim Python image. If that
+cannot be pulled, `debian-base.sh` builds a base from Debian's packages, and the user is informed.
 
     python -m tracegen.backends.docker.images [NAME]    # builds the image for users, as NAME and NAME:VERSION
 """
@@ -48,13 +49,16 @@ BUILD_S: Final = 900
 _SCRIPT: Final = "#!/usr/bin/env python3\nfrom {module} import {function}\nraise SystemExit({function}())\n"
 _PLATFORMS: Final = {"amd64": "x86_64", "arm64": "aarch64"}
 _MANYLINUX: Final = "manylinux_2_36"
-"""The newest wheels that Debian 12 can use."""
+"""The newest platform tag of wheels that Debian 12 can use."""
 _FROM_PIP: Final = {"UV_DEFAULT_INDEX": "PIP_INDEX_URL", "UV_FIND_LINKS": "PIP_FIND_LINKS", "SSL_CERT_FILE": "PIP_CERT"}
 
 
 @dataclass(frozen=True)
 class Images:
-    """The images' names. `digest` is the id of the node's image, which the report states."""
+    """The names of a run's Docker images: `node` has the server, and `rig` adds the harness's tools to it.
+
+    `digest` is the id of the node image, which the report states.
+    """
 
     node: str
     rig: str
@@ -63,7 +67,11 @@ class Images:
 
 @dataclass(frozen=True)
 class _Recipe:
-    """What goes into an image: `files` by their names in the build's context, and `packages` that `base` lacks."""
+    """The inputs of an image build.
+
+    `files` maps each name in the build context to a path or to content. `packages` are the Python packages to install,
+    and `base_packages` are those that the image `base` already has.
+    """
 
     name: str
     base: str
@@ -80,7 +88,13 @@ class _Recipe:
 
 
 def images(client: "DockerClient", notify: Notify) -> Images:
-    """The images of this installation, built if they are missing. Raises HarnessError."""
+    """Return the node image and the rig image for the installed Amberio, and build them if they are missing.
+
+    `notify` receives progress messages.
+
+    Raises:
+        HarnessError: Docker is unusable, or a build failed.
+    """
     with _building(notify):
         node = node_image(client, notify)
         files = {"Dockerfile": FILES / "Rig.Dockerfile"}
@@ -91,18 +105,30 @@ def images(client: "DockerClient", notify: Notify) -> Images:
 
 
 def node_image(client: "DockerClient", notify: Notify) -> str:
-    """The name of the image of a run's nodes, built if it is missing. Raises HarnessError."""
+    """Return the name of the image for Amberio's nodes in a run, and build it if it is missing.
+
+    Raises:
+        HarnessError: Docker is unusable, or the build failed.
+    """
     return _server_image(client, notify, "node", requirements.of_node(), ("impl",))
 
 
 def release_image(client: "DockerClient", notify: Notify) -> str:
-    """The name of the image for users, built if it is missing. Raises HarnessError."""
+    """Return the name of the image for users, with the server and the checker, and build it if it is missing.
+
+    Raises:
+        HarnessError: Docker is unusable, or the build failed.
+    """
     with _building(notify):
         return _server_image(client, notify, "release", requirements.of_release(), ("impl", "checker", "amberio_spec"))
 
 
 def machine_image(client: "DockerClient", notify: Notify) -> str:
-    """The name of the image for the machines of a plug-in's nodes, built if it is missing. Raises HarnessError."""
+    """Return the name of the image that filters packets for a plug-in's nodes, and build it if it is missing.
+
+    Raises:
+        HarnessError: Docker is unusable, or the build failed.
+    """
     files = {"Dockerfile": FILES / "Machine.Dockerfile"}
     return _built(client, _Recipe("machine", _base(client, notify), files, uses_apt=True), notify)
 
@@ -119,7 +145,10 @@ def _building(notify: Notify) -> Iterator[None]:
 def _server_image(
     client: "DockerClient", notify: Notify, name: str, libraries: Sequence[Requirement], own: Sequence[str]
 ) -> str:
-    """An image with these libraries, and with our `own` packages and their commands."""
+    """Return the name of an image with the libraries, the Amberio packages in `own`, and their commands.
+
+    The image is built if it is missing.
+    """
     below = _Recipe(
         f"{name}-libraries", _base(client, notify), {"Dockerfile": FILES / "Libraries.Dockerfile"}, libraries
     )
@@ -140,7 +169,7 @@ def _server_image(
 
 
 def _built(client: "DockerClient", recipe: _Recipe, notify: Notify) -> str:
-    """Build the image unless it exists. Returns its name."""
+    """Build the image of a recipe unless it already exists, and return its name."""
     tag = f"amberio-{recipe.name}:{_digest(client, recipe)}"
     if _is_there(client, tag):
         return tag
@@ -173,7 +202,7 @@ def _built(client: "DockerClient", recipe: _Recipe, notify: Notify) -> str:
 
 
 def _install(recipe: _Recipe, target: "_Target", scratch: Path) -> Path:
-    """Install the image's packages into a new directory below `scratch`, and return that."""
+    """Install the recipe's Python packages into a new directory below `scratch`, and return the directory."""
     wanted, resolved, packages = scratch / "wanted.in", scratch / "resolved.txt", scratch / "packages"
     wanted.write_text("".join(f"{each}\n" for each in recipe.packages))
     resolved.write_text(recipe.pins)  # uv keeps the versions in its output file, if the image's Python can have them
@@ -198,7 +227,7 @@ def _install(recipe: _Recipe, target: "_Target", scratch: Path) -> Path:
 
 
 def _digest(client: "DockerClient", recipe: _Recipe) -> str:
-    """A digest of everything that goes into an image; the base counts by its id."""
+    """Return a short hash of an image's inputs: the id of its base, its package versions and its files."""
     with engine_errors():
         digest = hashlib.sha256(f"{client.images.get(recipe.base).id}\0{recipe.pins}".encode())
     for name, file in recipe.files.items():
@@ -207,7 +236,7 @@ def _digest(client: "DockerClient", recipe: _Recipe) -> str:
 
 
 def _files_below(folder: Path, prefix: str) -> dict[str, Path]:
-    """Its files without tests and bytecode, by their names below `prefix`."""
+    """Return a folder's files, except tests and bytecode, keyed by "PREFIX/RELATIVE_PATH"."""
     names = (file.relative_to(folder) for file in sorted(folder.rglob("*")) if file.is_file())
     return {f"{prefix}/{name}": folder / name for name in names if not {"tests", "__pycache__"} & set(name.parts)}
 
@@ -217,7 +246,7 @@ def _content(file: Path | bytes) -> bytes:
 
 
 def _add(archive: tarfile.TarFile, name: str, file: Path | bytes) -> None:
-    """The node's user must be able to read the file, or to run it, whatever the umask was here."""
+    """Add a file to a tar archive so that any user can read it, or run it if it is a program, whatever the umask."""
     content, member = _content(file), tarfile.TarInfo(name)
     member.size = len(content)
     member.mode = 0o755 if content.startswith((b"#!", b"\x7fELF")) else 0o644
@@ -228,7 +257,7 @@ def _add(archive: tarfile.TarFile, name: str, file: Path | bytes) -> None:
 
 
 def _base(client: "DockerClient", notify: Notify) -> str:
-    """The name of a base image that exists; pulls or builds one if necessary."""
+    """Return the name of the base image, after pulling or building it if necessary."""
     wanted = os.environ.get(BASE_VARIABLE)
     for name in (wanted,) if wanted else (SLIM, FROM_DEBIAN):
         if _is_there(client, name):
@@ -264,7 +293,7 @@ class _Target:
 
 
 def _target(client: "DockerClient", image: str) -> _Target:
-    """The image's Python version and platform."""
+    """Return the Python version and the processor architecture of an image."""
     ask = ["python3", "-c", "import sys; print('%d.%d' % sys.version_info[:2])"]
     with engine_errors():
         version = client.containers.run(image, ask[1:], entrypoint=ask[0], remove=True, network_mode="none")
@@ -284,7 +313,7 @@ def _is_there(client: "DockerClient", name: str) -> bool:
 
 
 def main() -> int:
-    """Build the image for users, and tag it."""
+    """Build the release image, tag it with the version and as "latest", and return the exit code (2 on failure)."""
     name, version = sys.argv[1] if len(sys.argv) > 1 else "amberio", metadata.version("amberio")
     try:
         client = connect()

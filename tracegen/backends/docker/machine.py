@@ -1,7 +1,7 @@
-"""A node's machine: a container that holds its address and disk, and through which the harness breaks them.
+"""A node's machine: a second container that holds the node's address and disk, and injects faults into them.
 
-When a node is killed, its machine stays as it was, with its partitions and its full disk. The node's own container has
-no rights over the network. This one has NET_ADMIN, to filter packets in the network namespace that both share.
+The machine keeps running when the node is killed, so network partitions and a full disk persist. Both containers share
+a network namespace, but only the machine has the capability NET_ADMIN, which it needs to filter packets.
 """
 
 import asyncio
@@ -24,11 +24,14 @@ UP_S: Final = 20.0
 POLL_S: Final = 0.02
 _RESET: Final = "-j REJECT --reject-with tcp-reset"
 PROBE_BYTES: Final = 1024 * 1024
-"""A disk with this much free space does not count as full."""
+"""The size of the write that tests whether a disk is full. A disk that accepts this write is not full."""
 
 
 class Machine:
-    """One node's machine. `host` is the address of both."""
+    """A client for the agent (`agent.py`) in a node's machine, the container that holds its network and disk.
+
+    `host` is the IP address that the node and its machine share.
+    """
 
     def __init__(self, node: str, host: str, container: "Container") -> None:
         self.node = node
@@ -42,7 +45,11 @@ class Machine:
         return f"container:{self._container.id}"
 
     async def until_up(self) -> None:
-        """Wait until the agent accepts connections. Raises HarnessError with the container's output if it does not."""
+        """Wait until the machine's agent accepts connections, and connect to it.
+
+        Raises:
+            HarnessError: The agent is still unreachable after `UP_S`. The message includes the container's output.
+        """
         clock = asyncio.get_running_loop().time
         end_s = clock() + UP_S
         while True:
@@ -60,7 +67,13 @@ class Machine:
                 await asyncio.sleep(POLL_S)
 
     def run(self, command: str, *arguments: object) -> Any:
-        """Run a command of the agent that takes only milliseconds. Raises HarnessError if it fails."""
+        """Call the named function of `agent.py` on the machine, and return its result.
+
+        The call blocks the event loop, so use `ask` for commands that take more than a few milliseconds.
+
+        Raises:
+            HarnessError: The machine is unreachable, or the command failed.
+        """
         if self._socket is None:
             raise HarnessError(f"the machine of {self.node} is not up")
         try:
@@ -76,7 +89,11 @@ class Machine:
         return self._result(command, response)
 
     async def ask(self, command: str, *arguments: object) -> Any:
-        """Like `run`, for slow commands: it does not block the event loop."""
+        """Call the named function of `agent.py` on the machine without blocking, and return its result.
+
+        Raises:
+            HarnessError: The machine is unreachable, or the command failed.
+        """
         try:
             reader, writer = await asyncio.open_connection(self.host, AGENT_PORT)
             try:
@@ -105,12 +122,15 @@ def _line(command: str, arguments: tuple[object, ...]) -> bytes:
 
 
 class PacketFilter:
-    """The current faults of all links. Each machine applies its part of them as filter rules.
+    """The current faults of all links between nodes, and their translation into iptables rules on each machine.
 
-    On a cut link, the source's packets get a reset at the source, as from a firewall. On a stalled link, all of its
-    packets are dropped, acknowledgements included; TCP retransmits them when the link opens. Other protocols than
-    TCP are dropped at the target, as a local drop would make `sendto` fail. `ports` are those at which nodes listen:
-    they tell which end has opened a connection.
+    On a cut link, the source's TCP packets are answered locally with a reset, as by a firewall. On a stalled link, they
+    are all dropped, including acknowledgements, and TCP retransmits them when the link is repaired. Packets of other
+    protocols are dropped at the target, because a local drop would make `sendto` fail.
+
+    Args:
+        machines: The container that filters each node's packets, by node name.
+        ports: The ports on which nodes listen. They show which end has opened a connection.
     """
 
     def __init__(self, machines: Mapping[str, Machine], ports: Sequence[int]) -> None:
@@ -126,7 +146,7 @@ class PacketFilter:
             self._machines[node].run("filter_packets", self.rules(node))
 
     def rules(self, node: str) -> list[str]:
-        """The rules of this node's machine."""
+        """Return the iptables rules with which a node's machine injects the current link faults."""
         rules = []
         for peer, machine in sorted(self._machines.items()):
             out, into = (node, peer), (peer, node)
@@ -147,17 +167,18 @@ class PacketFilter:
         return rules
 
     def lose(self, source: str, target: str, share: float) -> None:
+        """Drop each packet from `source` to `target` with the probability `share`, until the link is repaired."""
         self.lossy[source, target] = share
         self.apply(source, target)
 
     def lost_packets(self, source: str, target: str) -> int:
-        """The number of packets that the rules of this link have stopped since they were last applied."""
+        """Return the number of packets that the rules of a link have stopped since they were last applied."""
         sender, receiver = self._machines[source], self._machines[target]
         at_source = sender.run("dropped_packets", "OUTPUT", receiver.host)
         return int(at_source + receiver.run("dropped_packets", "INPUT", sender.host))
 
     def is_used(self, source: str, target: str) -> bool:
-        """Has the first node ever sent a packet to the second?"""
+        """Return whether any packet from `source`, other than an echo probe, has arrived at the machine of `target`."""
         return bool(self._machines[target].run("node_packets", self._machines[source].host))
 
     def passed_bytes(self, source: str, target: str) -> int:
@@ -165,7 +186,10 @@ class PacketFilter:
 
 
 class FilteredWire:
-    """See `Wire`."""
+    """A `Wire`, which is one direction of a link between nodes, whose faults a packet filter injects.
+
+    A filter can only cut or stall the link, so `delay` and `drop_connections` raise `HarnessError`.
+    """
 
     def __init__(self, source: str, target: str, packets: PacketFilter) -> None:
         self._link = (source, target)
@@ -197,7 +221,7 @@ class FilteredWire:
 
 
 class VolumeDisk:
-    """See `FillableDisk`: a volume in memory, which the harness fills with a file."""
+    """A `FillableDisk` on an in-memory Docker volume, which the harness fills by creating a large file."""
 
     def __init__(self, machine: Machine, path: str) -> None:
         self._path = path
@@ -211,6 +235,9 @@ class VolumeDisk:
             self._machine.run("fill", self._path, free_bytes)
 
     def refused(self) -> int:
-        """Tries a write at each call, so that a full disk is noticed even if the node did not write."""
+        """Try a write on the disk, and return how many such test writes have failed so far.
+
+        The test write ensures that a full disk is noticed even if the node has written nothing.
+        """
         self._refused += bool(self._machine.run("refusal", self._path, PROBE_BYTES))
         return self._refused

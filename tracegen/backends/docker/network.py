@@ -19,7 +19,7 @@ FIRST_NODE: Final = 11
 
 @dataclass(frozen=True)
 class Subnet:
-    """`gateway` is the harness's own address in it."""
+    """The name and address range of a run's Docker network. `gateway` is the harness's own address in it."""
 
     name: str
     subnet: ipaddress.IPv4Network
@@ -33,12 +33,16 @@ class Subnet:
         return str(self.subnet[ORIGIN])
 
     def node(self, number: int) -> str:
-        """The address of a node; the first is number 0."""
+        """Return the IP address of the node with this number. Nodes are numbered from 0."""
         return str(self.subnet[FIRST_NODE + number])
 
 
 def make_network(client: "DockerClient", mark: RunLabel) -> Subnet:
-    """Create a network on a free subnet. Raises HarnessError if there is none."""
+    """Create a run's private Docker network on a random free /24 subnet of `POOL`, with the labels of `mark`.
+
+    Raises:
+        HarnessError: No free subnet was found, or Docker refused the request.
+    """
     from docker.errors import APIError
     from docker.types import IPAMConfig, IPAMPool
 

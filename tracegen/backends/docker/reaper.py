@@ -1,7 +1,7 @@
-"""Cleans up after a run whose harness has died, whatever the cause: a separate process that reads from a pipe.
+"""A watchdog process that removes a run's Docker resources if the harness dies, whatever the cause.
 
-The harness holds the other end. `python -m tracegen.backends.docker.reaper RUN` waits for the end of its input, and
-then removes the run, unless the harness has reported that this is done.
+`python -m tracegen.backends.docker.reaper RUN` reads from a pipe whose other end the harness holds. When the pipe
+closes, it removes the run's resources, unless the harness has reported that it has cleaned up itself.
 """
 
 import subprocess
@@ -18,7 +18,7 @@ AGAIN_S: Final = 1.0
 
 
 class Reaper:
-    """Starts and stops the process, from the harness."""
+    """A watchdog process, started on construction, that removes a run's Docker resources if the harness dies."""
 
     def __init__(self, run: str) -> None:
         self._process = subprocess.Popen(
@@ -30,7 +30,7 @@ class Reaper:
         )
 
     def let_go(self) -> None:
-        """Everything is removed: stop the process."""
+        """Stop the watchdog without letting it remove anything. Call this after the harness's own clean-up."""
         try:
             self._process.communicate(DONE, timeout=ENDS_S)
         except subprocess.TimeoutExpired:
@@ -39,7 +39,7 @@ class Reaper:
 
 
 def main() -> None:
-    """Wait until the harness ends, and remove what its run has left."""
+    """Wait until the harness closes the pipe, then remove the run's Docker resources unless it reported `DONE`."""
     (run,) = sys.argv[1:]
     if sys.stdin.buffer.read() == DONE:
         return

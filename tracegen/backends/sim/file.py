@@ -7,11 +7,15 @@ SECTOR_BYTES: Final = 512
 
 
 class SimFile:
-    """A file's bytes as programs read them, and how to undo each write since the last sync.
+    """An in-memory file that records its unsynced writes, so that a simulated power cut can lose or tear them.
 
-    After a failed sync, programs may read data that is not on the disk: `backing_store` then has what is there.
-    Otherwise it is None. A part that `is_unreadable` is on a bad sector. In a database, the page at `corrupt` has a
-    wrong checksum.
+    Attributes:
+        content: The bytes that programs read.
+        undo: The writes since the last sync, with the bytes that they replaced.
+        backing_store: The bytes that are really on the disk after a failed sync, which may differ from `content`.
+            Otherwise None.
+        is_unreadable: Whether the file, a part of an object's body, is on a bad sector.
+        corrupt: The byte range of a database page with a wrong checksum, or an empty range.
     """
 
     __slots__ = ("backing_store", "content", "corrupt", "is_unreadable", "undo")
@@ -50,13 +54,16 @@ class SimFile:
         self.undo.clear()
 
     def fail_to_sync(self, draw: random.Random) -> None:
-        """The unsynced data is lost or torn, but still readable until the power fails, and treated as written."""
+        """Simulate a failed sync, in which unsynced writes may be lost or torn but are treated as written.
+
+        Programs can still read the data until the next power cut, as from a page cache.
+        """
         seen = bytearray(self.content)
         self.lose(draw)
         self.backing_store, self.content = self.content, seen
 
     def lose(self, draw: random.Random) -> None:
-        """A power cut: go back to the last sync, then apply those later writes that happened to reach the disk."""
+        """Simulate a power cut: each write since the last sync is lost, torn or kept at random."""
         written = self.undo
         self.undo = []
         if self.backing_store is not None:

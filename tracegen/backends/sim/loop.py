@@ -24,14 +24,14 @@ OWNER: Final[contextvars.ContextVar["Owner | None"]] = contextvars.ContextVar("o
 CLOSE_TRIES: Final = 8
 TASKS_KEPT: Final = 200
 STEPS_MAX: Final = 20_000_000
-"""The maximum number of callbacks that a run may need; more mean an endless loop."""
+"""The maximum number of callbacks in one run. A run that needs more is assumed to be in an endless loop."""
 
 Latency = Callable[["Owner | None"], float]
-"""How long work on a thread takes, in seconds."""
+"""A function that returns a simulated delay, in seconds, for a node's work on a thread. None means the harness."""
 
 
 class Owner:
-    """One incarnation of a node, as the loop sees it."""
+    """The tasks and callbacks of one simulated node process, which the event loop kills or pauses together."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -41,12 +41,12 @@ class Owner:
         self.tasks: list[asyncio.Task[Any]] = []
         self.working: list[Callable[[], Any]] = []
         self.last_result_s = 0.0
-        """By then, the results of all work that its threads have done so far will have arrived."""
+        """The virtual time by which the results of all work that the node's threads have finished will have arrived."""
         self._prune_at = TASKS_KEPT
         self._tasks_made = 0
 
     def remember(self, task: "asyncio.Task[Any]") -> None:
-        """Number a task, and keep a reference to it, at least until it is done."""
+        """Name a task by its sequence number in this node, and keep a reference to it at least until it is done."""
         self._tasks_made += 1
         task.set_name(self._tasks_made)
         self.tasks.append(task)
@@ -54,12 +54,15 @@ class Owner:
             self._prune_at = 2 * len(self.unfinished()) + TASKS_KEPT
 
     def unfinished(self) -> "list[asyncio.Task[Any]]":
-        """The tasks that are not done. The others are dropped, and with them whatever their exceptions hold."""
+        """Return the node's unfinished tasks.
+
+        Drop the finished ones, which frees whatever their exceptions refer to.
+        """
         self.tasks = [task for task in self.tasks if not task.done()]
         return self.tasks
 
     def forget(self) -> None:
-        """The run is over: close unfinished tasks now, rather than whenever they would be garbage-collected."""
+        """Close the node's unfinished tasks at the end of a run, instead of leaving them to the garbage collector."""
         outer = OWNER.set(self)  # a task may start another while it is closed
         while self.tasks:
             task = self.tasks.pop(0)
@@ -71,7 +74,10 @@ class Owner:
 
 
 def _close(coroutine: Any) -> None:
-    """Not by `close`, which leaves the asynchronous generators that it waits in to the garbage collector."""
+    """End a coroutine by throwing `CancelledError` into it, up to `CLOSE_TRIES` times.
+
+    Calling `close` instead would leave the asynchronous generators in which it waits to the garbage collector.
+    """
     for _ in range(CLOSE_TRIES):
         try:
             coroutine.throw(asyncio.CancelledError())  # returns if it awaits again in a `finally`
@@ -80,7 +86,7 @@ def _close(coroutine: Any) -> None:
 
 
 class Stuck(Exception):
-    """The run cannot finish: nothing is scheduled although a task still waits, or its time or steps are used up."""
+    """A simulation cannot finish: a task waits with nothing scheduled, or the time or step limit is exceeded."""
 
 
 class SimHandle:
@@ -102,7 +108,10 @@ class SimHandle:
 
 
 class _Work:
-    """Work for a thread. Not a closure: one that refers to itself could be freed only by the garbage collector."""
+    """A function call that is queued for a simulated thread.
+
+    This is a class because a closure that refers to itself could be freed only by the garbage collector.
+    """
 
     __slots__ = ("_args", "_deliver", "_func", "_future", "_owner")
 
@@ -114,7 +123,7 @@ class _Work:
         args: tuple[Any, ...],
         deliver: Callable[["asyncio.Future[Any]", Any, Exception | None], None],
     ) -> None:
-        """`deliver` passes the result or the error to the future, now or later."""
+        """Prepare a call of `func`. `deliver` must pass its result or error to the future, at once or later."""
         self._owner = owner
         self._future = future
         self._func = func
@@ -154,7 +163,12 @@ def _wake(sleeper: "asyncio.Future[None]") -> None:
 
 
 class SimLoop(asyncio.BaseEventLoop):
-    """Runs until the given task is done. `time()` is in virtual seconds since the run began."""
+    """A deterministic asyncio event loop in virtual time, which jumps to the next timer instead of waiting.
+
+    `time()` returns the virtual seconds since the run began. Running the loop raises `Stuck` after the virtual time
+    `end_s`, after `steps_max` callbacks, or if a task waits although nothing is scheduled. Exceptions of callbacks are
+    collected in `errors`.
+    """
 
     def __init__(self, end_s: float = float("inf"), steps_max: int = STEPS_MAX) -> None:
         super().__init__()
@@ -162,9 +176,12 @@ class SimLoop(asyncio.BaseEventLoop):
         self._steps_max = steps_max
         self.latency: Latency = lambda _: 0.0
         self.lateness: Latency = lambda _: 0.0
-        """How long after the work its result arrives. Meanwhile the thread may begin the next work."""
+        """A function that returns the seconds between the end of a thread's work and the arrival of its result.
+
+        The thread may begin its next work in the meantime.
+        """
         self.on_wait: list[Callable[[str], None]] = []
-        """Called with a node's name whenever a task of it creates a future: it is about to wait for a call."""
+        """The callbacks that get a node's name whenever one of its tasks creates a future to wait for a call."""
         self._now_s = 0.0
         self._ready: deque[SimHandle] = deque()
         # the number comes before the handle, so that callbacks due at the same time run in the order of their
@@ -184,7 +201,7 @@ class SimLoop(asyncio.BaseEventLoop):
         return self._now_s
 
     def let_go(self) -> None:
-        """The run is over: end all tasks and timers, and close the loop, without warnings about unfinished work."""
+        """End the nodes' tasks, drop all timers and close the loop after a run, without warning of unfinished work."""
         for owner in self._owners:
             owner.forget()
         self._timers.clear()
@@ -198,7 +215,7 @@ class SimLoop(asyncio.BaseEventLoop):
         return owner
 
     def kill(self, owner: Owner) -> None:
-        """From now on, none of the owner's callbacks runs."""
+        """Simulate the death of a node's process, so that none of its callbacks runs any more."""
         owner.is_dead = self._may_be_out = True
         owner.held.clear()
 
@@ -243,7 +260,10 @@ class SimLoop(asyncio.BaseEventLoop):
     def create_task(
         self, coro: Any, *, name: object = None, context: contextvars.Context | None = None
     ) -> "asyncio.Task[Any]":
-        """Create a task, and keep it with its owner: collecting a killed task would run its code, so it must wait."""
+        """Create a task, and let the node that owns it keep a reference to it. `name` is ignored.
+
+        Without the reference, garbage collection of a killed node's task would run that task's clean-up code.
+        """
         task: asyncio.Task[Any] = asyncio.Task(coro, loop=self, context=context)
         owner = OWNER.get() if context is None else context.get(OWNER)
         if owner is not None:
@@ -253,10 +273,11 @@ class SimLoop(asyncio.BaseEventLoop):
     def run_in_executor(  # type: ignore[override]  # typeshed has type variables that only a newer Python can write
         self, executor: Executor | None, func: Callable[..., Any], *args: Any
     ) -> Any:
-        """Run `func` at one instant, after its simulated duration. An executor does one thing at a time.
+        """Simulate a call on a thread, and return a future for its result.
 
-        The results of one executor arrive in order, perhaps late. Only work that a glitch has hit is overtaken, if
-        the executor has another thread.
+        `func` runs at a single instant, after its simulated duration. Each executor runs one call at a time, and its
+        results arrive in order, perhaps late. The exception is a call that a transient fault (`Glitch`) affects: other
+        calls can overtake it if the executor has more than one thread.
         """
         owner = OWNER.get()
         future = self.create_future()
@@ -305,7 +326,7 @@ class SimLoop(asyncio.BaseEventLoop):
             _resolve(future, result, error)
 
     async def sleep(self, seconds: float) -> None:
-        """Like asyncio.sleep, but without a system call for the process id each time."""
+        """Sleep in virtual time, like `asyncio.sleep` but without its system call for the process id."""
         if seconds <= 0:
             await asyncio.sleep(0)
             return
@@ -342,7 +363,7 @@ class SimLoop(asyncio.BaseEventLoop):
                 ready.append(heapq.heappop(timers)[2])
 
     def _is_out(self, handle: SimHandle) -> bool:
-        """Must a callback not run now? If its owner is paused, the callback is kept for later."""
+        """Return whether a callback's node is dead or paused. If the node is paused, keep the callback for later."""
         owner = handle._context.get(OWNER)
         if owner is not None and owner.is_paused and not owner.is_dead:
             owner.held.append(handle)
@@ -350,7 +371,7 @@ class SimLoop(asyncio.BaseEventLoop):
         return owner is not None and owner.is_dead
 
     def _go_on(self, timers: list[tuple[float, int, SimHandle]]) -> None:
-        """Nothing is ready: advance the clock to the next timer."""
+        """Advance the clock to the next timer. Raise `Stuck` if there is none, or if it lies beyond the time limit."""
         while timers and timers[0][2]._is_cancelled:
             heapq.heappop(timers)
         if not timers:
@@ -360,7 +381,7 @@ class SimLoop(asyncio.BaseEventLoop):
             raise Stuck(f"a task is still waiting after {self._now_s:g} s; {self._waiting()}")
 
     def _waiting(self) -> str:
-        """Where the harness waits: the innermost frame of each of its tasks."""
+        """Return a description of where each of the harness's own tasks is waiting, for an error message."""
         places = []
         of_nodes = {task for owner in self._owners for task in owner.tasks}
         for task in asyncio.all_tasks(self) - of_nodes:
@@ -375,7 +396,10 @@ class SimLoop(asyncio.BaseEventLoop):
 
 @contextmanager
 def no_collection() -> Iterator[None]:
-    """Garbage collection runs code (generators end, files close), at times that depend on earlier runs: disable it."""
+    """Disable Python's garbage collector within the `with` block, to keep a simulation deterministic.
+
+    A collection runs code, such as ending generators and closing files, at times that depend on earlier runs.
+    """
     was_enabled = gc.isenabled()
     gc.disable()
     try:

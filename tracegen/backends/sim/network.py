@@ -22,25 +22,26 @@ from tracegen.backends.sim.loop import SimLoop
 SWITCHING: Final = b"HTTP/1.1 101 "
 CONTROL: Final = b'"channel":"control"'
 NEXT_S: Final = 1e-7
-"""Data sent later on a stream arrives later by at least this."""
+"""The minimum time between the arrivals of consecutive writes on a stream, which keeps them in order."""
 DIAL_AGAIN_S: Final = 0.05
 LATE_S: Final = 0.05
-"""By how much a frame may be late when others overtake it."""
+"""The maximum extra delay of a frame that a fault reorders."""
 WINDOW_BYTES: Final = 32 * 1024
-"""With more than this on its way, the sender of a part must wait."""
+"""The number of bytes in flight on a stream above which the sender of a part must wait."""
 SPLIT_EVERY: Final = 7
-"""One in this many deliveries arrives in two pieces, as TCP has no message boundaries."""
+"""The interval, in deliveries, at which a delivery is split in two, because TCP has no message boundaries."""
 BODY_BYTES_MIN: Final = 10_000
-"""A write of this size is treated as a piece of a part or shard."""
+"""The minimum size of a write that is assumed to carry object data: a piece of a part or a shard."""
 RESET_AFTER_S: Final = {"failed_call": 0.0, "lost_response": 0.02}
 
 Accept = Callable[[Upgraded, asyncio.Transport, bytes], None]
 
 
 class Way:
-    """The link from one node to another: its latency and faults. Probabilities are per control frame.
+    """The latency, faults and counters of one direction of a simulated link between two nodes.
 
-    `is_mute`: a node that sends to an end that no longer exists gets no reset.
+    `drop`, `double`, `overtake` and `alter` are the probabilities that a control frame is lost, duplicated, reordered
+    or corrupted. If `is_mute` is true, a node that writes to a half-open connection gets no reset.
     """
 
     def __init__(self, target: str) -> None:
@@ -62,7 +63,7 @@ class Way:
 
 
 class Hello:
-    """The HTTP request that upgrades a connection to frames."""
+    """The parsed HTTP request with which a node upgrades a connection to the framed protocol between nodes."""
 
     def __init__(self, text: bytes) -> None:
         head = text.split(b"\r\n\r\n")[0].decode("latin-1").split("\r\n")
@@ -72,7 +73,10 @@ class Hello:
 
 
 class Stream(asyncio.Transport):
-    """One end of a connection. What is written here arrives at `other`, in the context of that end's node."""
+    """The asyncio transport for one end of a simulated connection.
+
+    Written bytes arrive at the opposite end, `other`, in the context of that end's node.
+    """
 
     def __init__(self, network: "SimNetwork", way: Way, context: contextvars.Context) -> None:
         super().__init__()
@@ -123,7 +127,7 @@ class Stream(asyncio.Transport):
         self.abort()
 
     def abort(self) -> None:
-        """Close at once. The other end learns of it, unless the link is stalled."""
+        """Close this end at once. The other end is notified after all earlier data, but not during a stall."""
         if self._is_closed:
             return
         self._is_closed = True
@@ -136,7 +140,7 @@ class Stream(asyncio.Transport):
         return max(0, self._on_its_way_bytes - WINDOW_BYTES)
 
     def _count(self, more_bytes: int) -> None:
-        """Count bytes that were written, or that the other end has read, and make the writer wait or continue."""
+        """Adjust the number of bytes in flight, and pause or resume the writer if it crosses `WINDOW_BYTES`."""
         was_full = self.get_write_buffer_size() > 0
         self._on_its_way_bytes += more_bytes
         if self._protocol is None or self._is_closed or was_full == (self.get_write_buffer_size() > 0):
@@ -166,7 +170,7 @@ class Stream(asyncio.Transport):
         return self._is_closed
 
     def in_order_s(self, at_s: float) -> float:
-        """The arrival time of the next bytes, `at_s` or later: they never overtake earlier ones."""
+        """Reserve and return the arrival time of the next write: `at_s`, or later if it would overtake another."""
         self._free_at_s = max(at_s, self._free_at_s + NEXT_S)
         return self._free_at_s
 
@@ -190,7 +194,7 @@ class Stream(asyncio.Transport):
                 self._protocol.data_received(piece)
 
     def lose(self, error: Exception | None) -> None:
-        """The connection is lost, and this end is notified."""
+        """Close this end, and call its protocol's `connection_lost` with `error`. Do nothing if it is closed."""
         if self._is_closed:
             return
         self._is_closed = True
@@ -198,11 +202,11 @@ class Stream(asyncio.Transport):
             self._protocol.connection_lost(error)
 
     def forget(self) -> None:
-        """The connection is lost, and this end is not notified: its node is dead."""
+        """Close this end without notifying its protocol, because its node is dead."""
         self._is_closed = True
 
     def leave_half_open(self) -> None:
-        """The other end is gone without notice: whatever this end sends vanishes."""
+        """Mark the other end as gone without notice, so that everything written at this end is lost."""
         self.is_half_open = True
 
     def _upgrade(self, data: bytes) -> None:
@@ -212,7 +216,11 @@ class Stream(asyncio.Transport):
 
 
 class SimNetwork:
-    """All links and connections of a cluster."""
+    """The simulated links and connections between the nodes of a cluster.
+
+    `latency_s` is the minimum and maximum one-way latency without faults. The network needs the cluster's `secret` to
+    seal control frames again after it has dropped, duplicated or reordered some.
+    """
 
     def __init__(
         self,
@@ -246,7 +254,11 @@ class SimNetwork:
         self._listening.pop(name, None)
 
     def bury(self, name: str, *, is_silent: bool) -> None:
-        """A node has died. Its peers are notified, unless the whole machine is down."""
+        """Close the listener and all connections of a node that has died.
+
+        The peers see their connections close. If `is_silent` is true, the whole machine is down instead: their
+        connections stay half-open, and attempts to connect hang.
+        """
         self.unlisten(name)
         if is_silent:
             self._dark.add(name)
@@ -267,13 +279,19 @@ class SimNetwork:
     # -- for nodes
 
     def connections(self, source: str, target: str) -> list[Stream]:
-        """The open connections from `source` to `target`, as their ends at `source`."""
+        """Return the source's ends of the open connections that node `source` has made to node `target`."""
         open_ends = [end for end in self._ends[source, target] if not end.is_closed]
         self._ends[source, target] = open_ends
         return open_ends
 
     async def dial(self, source: str, target: str, factory: Callable[[], asyncio.Protocol]) -> None:
-        """Open a connection. Raises ConnectionRefusedError, or waits while the link or the target is silent."""
+        """Connect node `source` to node `target`, and attach a protocol from `factory` to the source's end.
+
+        The call waits for as long as the link is stalled or the target's machine is down.
+
+        Raises:
+            ConnectionRefusedError: The link is cut, or the target is unknown or not listening.
+        """
         if (source, target) not in self.ways:
             raise ConnectionRefusedError(f"there is no host {target}")
         way, back = self.ways[source, target], self.ways[target, source]
@@ -300,7 +318,7 @@ class SimNetwork:
         return latency_s
 
     def carry(self, end: Stream, way: Way, data: bytes) -> None:
-        """Transmit bytes that were written at one end."""
+        """Schedule the arrival of bytes written at `end`, subject to the latency and faults of the link `way`."""
         if way.is_stalled:
             way.held.append((end, data))
             return
@@ -326,7 +344,7 @@ class SimNetwork:
             self._loop.call_at(at_s, end.other.arrive, data, context=end.other.context)
 
     def ended(self, end: Stream, way: Way) -> None:
-        """One end was closed. The other learns of it after all earlier data."""
+        """Notify the opposite end that `end` has been closed, after all earlier data has arrived."""
         if way.is_stalled:
             way.held.append((end, None))
             return
@@ -338,7 +356,7 @@ class SimNetwork:
     # -- for the harness
 
     def open(self, source: str, target: str) -> None:
-        """Repair the link. What a stall held back arrives now."""
+        """Repair the link from `source` to `target`, and send the data that a stall has held back."""
         way = self.ways[source, target]
         way.is_cut = way.is_stalled = way.is_mute = False
         way.delay_s = way.jitter_s = way.drop = way.double = way.overtake = way.alter = 0.0
@@ -350,7 +368,7 @@ class SimNetwork:
                 self.carry(end, way, data)
 
     def reset(self, source: str, target: str) -> int:
-        """Reset the connections from `source` to `target`, and notify both ends. Returns how many there were."""
+        """Reset both ends of all connections from `source` to `target`, including probes, and return their number."""
         broken = self.connections(source, target)
         error = ConnectionResetError("connection reset")
         for near in broken:
@@ -363,13 +381,16 @@ class SimNetwork:
         return len(broken) + len(probes)
 
     def probe(self, source: str, target: str) -> "asyncio.Future[None]":
-        """Open an idle connection of the harness's own. The future is done once it is reset."""
+        """Simulate an idle test connection on a link, and return a future that completes when it is reset."""
         probe: asyncio.Future[None] = self._loop.create_future()
         self._probes[source, target].append(probe)
         return probe
 
     def halve(self, source: str, target: str) -> int:
-        """Of each connection from `source`, break one end without notice to the other. Returns how many there were."""
+        """Make all connections from `source` to `target` half-open, and return their number.
+
+        A random end of each connection is broken, and the other end is not notified.
+        """
         for way in (self.ways[source, target], self.ways[target, source]):
             way.is_mute = True
         halved = self.connections(source, target)
@@ -398,14 +419,14 @@ class SimNetwork:
         self._loop.call_at(max(at_s, end.confirmed_s), arrive, context=end.context)
 
     def _disturb(self, end: Stream, glitch: Glitch) -> None:
-        """Hold back what is sent at this end or what comes back, and perhaps reset the connection before it arrives."""
+        """Apply a transient fault to a connection: delay its requests or responses, and reset it to lose them."""
         (end if glitch.kind.endswith("call") else end.other).in_order_s(glitch.until_s)
         if (reset_s := RESET_AFTER_S.get(glitch.kind)) is not None:
             for each in (end, end.other):
                 self._loop.call_later(reset_s, each.lose, ConnectionResetError("a glitch"), context=each.context)
 
     def _vanish(self, end: Stream, way: Way, data: bytes) -> None:
-        """Bytes for an end that no longer exists: a machine answers with a reset, unless it is down."""
+        """Discard bytes written to a half-open connection, and reset it unless the target is down or the link mute."""
         way.vanished_bytes += len(data)
         if way.target not in self._dark and not way.is_mute:
             at_s = self._loop.time() + 2 * self.latency_s(way)
@@ -432,7 +453,7 @@ class SimNetwork:
 
 
 def _records(data: bytes) -> Iterator[bytes]:
-    """The content of each record; nodes write only whole ones."""
+    """Yield the content of each record in one write. Nodes always write whole records."""
     at = 0
     while at < len(data):
         end = at + RECORD.size + RECORD.unpack_from(data, at)[0]

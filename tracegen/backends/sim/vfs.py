@@ -20,16 +20,19 @@ from tracegen.backends.sim.file import SECTOR_BYTES, SimFile
 
 TRACE_BUFFER_BYTES: Final = 1 << 20
 ONLY_SYNCS_SHARE: Final = 0.5
-"""How often only the syncs of a failing disk fail, and reads and writes succeed."""
+"""The probability that a failing disk fails only its syncs, while reads and SQLite's writes succeed."""
 SEEN_SHARE: Final = 0.5
-"""How often data that a failed sync has lost can still be read, as on Linux."""
+"""The probability that the data which a failed sync has lost can still be read, as on Linux."""
 LOG_PAGES: Final = (20, 200, 8000)
-"""The log size in pages at which SQLite runs a checkpoint. Most runs would not reach its default."""
+"""The possible sizes of SQLite's log, in pages, that trigger a checkpoint. Each disk picks one at random.
+
+Most runs are too short to reach the default size.
+"""
 _OF_BODIES: Final = re.compile("/parts/|/shards/")
 
 
 def is_intact(name: str, content: bytes) -> bool:
-    """Does a part's or a shard's file have the content that its name states?"""
+    """Return whether the file of a part or shard passes its checksum. A part's name is the SHA-256 of its content."""
     if not shard.NAME.fullmatch(name):
         return hashlib.sha256(content).hexdigest() == name
     try:
@@ -40,13 +43,16 @@ def is_intact(name: str, content: bytes) -> bool:
 
 
 class SimDisk:
-    """The disk of one node, which outlives its incarnations. Implements `Disk` of `impl/base/environment.py`."""
+    """A simulated node's in-memory disk, which survives restarts of the node and into which faults are injected.
+
+    The class implements `Disk` of `impl/base/environment.py`. SQLite uses the disk through the VFS named in `vfs`.
+    """
 
     def __init__(self, name: str, draw: random.Random) -> None:
         self.vfs: str | None = f"sim-{name}"
         self.free_bytes: int | None = None
         self.reuses_space = False
-        """Is space free again once its data is removed or overwritten? Not on a file system that keeps snapshots."""
+        """Whether removing or overwriting data frees its space. False models a file system that keeps snapshots."""
         self._is_failing = False
         self._is_readable = True
         self.refusals = self.failed_syncs = 0
@@ -73,14 +79,14 @@ class SimDisk:
         self._vfs.unregister()
 
     def at(self, directory: Path) -> "SimDisk":
-        """The disk of a data directory: always this one."""
+        """Return the disk that holds a data directory. A node with a single disk always gets this disk."""
         return self
 
     # -- for the harness
 
     @property
     def is_failing(self) -> bool:
-        """Does the disk fail: either all calls, or only syncs?"""
+        """Whether the disk is failing. A failing disk fails its syncs, and perhaps also its reads (`is_readable`)."""
         return self._is_failing
 
     @is_failing.setter
@@ -90,25 +96,25 @@ class SimDisk:
 
     @property
     def is_readable(self) -> bool:
-        """Do reads and writes still succeed?"""
+        """Whether reads and SQLite's writes still succeed. This can be true while the disk's syncs fail."""
         return self._is_readable
 
     def unplug(self) -> None:
-        """All calls fail, until `is_failing` is reset."""
+        """Make all reads, writes and syncs fail, until `is_failing` is set to false."""
         self._is_failing, self._is_readable = True, False
 
     def leave_free_space(self, free_bytes: int | None) -> None:
-        """Leave this much free space; None means unlimited."""
+        """Set the disk's remaining free space. None means unlimited."""
         self.free_bytes = free_bytes
 
     def refused(self) -> int:
-        """The number of calls that have failed so far."""
+        """Return the number of operations that have failed so far because of injected errors or a lack of space."""
         return self.refusals
 
     def cut_power(self) -> int:
-        """Unsynced data is lost or torn, and open files become useless.
+        """Simulate a power cut, and return the number of writes that were unsynced.
 
-        Returns the number of unsynced writes.
+        Each of these writes is lost, torn or kept at random. Files that were open can no longer be written.
         """
         self.let_go()
         unsynced = sum(len(file.undo) for file in self._files.values())
@@ -117,7 +123,7 @@ class SimDisk:
         return unsynced
 
     def empty(self) -> int:
-        """Replace the disk by an empty one. Returns the number of files lost."""
+        """Delete all files, as if the disk had been replaced by a new one, and return their number."""
         self.let_go()
         lost = len(self._files)
         self._files.clear()
@@ -125,11 +131,11 @@ class SimDisk:
         return lost
 
     def copy(self) -> None:
-        """Copy the files as programs read them now."""
+        """Take a snapshot of all files, including unsynced data, which `put_back` can restore."""
         self._copied = dict(self.files())
 
     def put_back(self) -> int:
-        """Restore the disk from the copy. Returns how many files differed."""
+        """Roll the disk back to the snapshot that `copy` took, and return the number of files that differed."""
         self.let_go()
         before = dict(self.files())
         self._files.clear()
@@ -139,19 +145,24 @@ class SimDisk:
         return sum(before.get(name) != self._copied.get(name) for name in before.keys() | self._copied.keys())
 
     def let_go(self) -> None:
-        """The process that had files open is gone; its writes remain."""
+        """Invalidate the open files of a node process that has ended. Its earlier writes remain, even if unsynced."""
         self.session += 1
         self._writes_left, self._is_over = None, False
 
     def break_off_after(self, writes: int, others: "Sequence[SimDisk]" = ()) -> None:
-        """The process that has files open is being killed: only this many of its writes still take effect.
+        """Simulate a kill in the middle of disk work: let `writes` more writes take effect, and discard the rest.
 
-        The first write that is lost is the end of the process, so it writes nothing more to the `others` either.
+        The first discarded write marks the death of the process, so from then on its writes to the node's other disks,
+        `others`, are discarded too.
         """
         self._writes_left, self._others = writes, others
 
     def flip_bit(self) -> str | None:
-        """Flip a bit in the newest intact part. Returns its digest, or None if there is none."""
+        """Flip a random bit in the newest part or shard file that has not had a bit flipped before.
+
+        Returns:
+            The file's name, which for a part is its digest, or None if there is no such file.
+        """
         name = next((name for name in self._newest_parts() if name.rpartition("/")[2] not in self.flipped), None)
         if name is None:
             return None
@@ -162,11 +173,11 @@ class SimDisk:
         return digest
 
     def corrupt_page(self, file: Path, page: range) -> None:
-        """Give a page of a database, by its place in the file, a wrong checksum until it is written again."""
+        """Make reads of a database page fail with a checksum error until it is rewritten. `page` is its byte range."""
         self._files[str(file)].corrupt = page
 
     def make_unreadable(self) -> bool:
-        """Make the newest readable part unreadable, until it is written again. False if there is none."""
+        """Make the newest readable part or shard unreadable until it is rewritten. Return whether there was one."""
         name = next((name for name in self._newest_parts() if not self._files[name].is_unreadable), None)
         if name is not None:
             self._files[name].is_unreadable = True
@@ -181,33 +192,33 @@ class SimDisk:
         return (name for name in reversed(self._files) if _OF_BODIES.search(name) and len(self._files[name].content))
 
     def files(self, within: str = "") -> Iterator[tuple[str, bytes]]:
-        """The files with `within` in their names, and their content as a program would read it now."""
+        """Yield the path and the content, including unsynced data, of each file whose path contains `within`."""
         return ((name, bytes(file.content)) for name, file in self._files.items() if within in name)
 
     def is_corrupt(self, digest: str) -> bool:
-        """Does the content of this part no longer match its name?"""
+        """Return whether the disk has a file of this part whose content no longer matches the digest."""
         kept = (file.content for name, file in self._files.items() if name.endswith(f"/{digest}"))
         return any(not is_intact(digest, bytes(content)) for content in kept)
 
     def is_durable(self, digest: str) -> bool:
-        """Would a file of this name survive a power cut as it was written? Also true if the node has removed it."""
+        """Return whether the file named `digest` is fully synced, or has been removed by the node itself."""
         return any(name.endswith(f"/{digest}") for name in self.durable_files(digest))
 
     def durable_files(self, within: str) -> list[str]:
-        """Return the paths that contain `within`, of the files that are synced or that the node has removed."""
+        """Return the sorted paths of files that are fully synced or that the node removed, if they contain `within`."""
         synced = (name for name, file in self._files.items() if within in name and not file.undo)
         return sorted({*synced, *(name for name in self.removed if within in name)})
 
     def has_part(self, digest: str) -> bool:
-        """Is there a file of this name, or was there one until a bit of it was flipped?"""
+        """Return whether the disk has a file named `digest`, or had one in which the harness flipped a bit."""
         return digest in self.flipped or any(name.endswith(f"/{digest}") for name in self._files)
 
     def next_delay_s(self) -> float:
-        """The extra time that the next operation takes on a slow disk, apart from its syncs."""
+        """Return a random extra delay for the next operation, or 0 if the disk is not slow or delays only syncs."""
         return 0.0 if self.delays_only_syncs else self._delay_s()
 
     def syncs_took_s(self) -> float:
-        """The extra time of the syncs since the last call, on a disk that is slow only in these."""
+        """Return the total delay of the syncs since the previous call. It is 0 unless the disk delays only syncs."""
         took_s, self._syncs_took_s = self._syncs_took_s, 0.0
         return took_s
 
@@ -218,7 +229,7 @@ class SimDisk:
         return self.delay_s + self._draw.uniform(0, self.jitter_s)
 
     def synced(self) -> None:
-        """A sync has succeeded."""
+        """Record a successful sync. If the disk delays only syncs, add its delay to the total of `syncs_took_s`."""
         if self.delays_only_syncs:
             self._syncs_took_s += self._delay_s()
 
@@ -313,7 +324,10 @@ class SimDisk:
             raise OSError(errno.ENOSPC, "the simulated disk is full")
 
     def allocate_space(self, size_bytes: int) -> bool:
-        """Use up this much free space. Returns False if there is not enough."""
+        """Use up `size_bytes` of free space, and return True.
+
+        If too little is free, count a refusal and return False.
+        """
         if self.free_bytes is None or size_bytes <= 0:
             return True
         if size_bytes > self.free_bytes:
@@ -323,17 +337,20 @@ class SimDisk:
         return True
 
     def release_space(self, size_bytes: int) -> None:
-        """Release this much space."""
+        """Add `size_bytes` to the free space, provided that space is limited and `reuses_space` is true."""
         if self.reuses_space and self.free_bytes is not None:
             self.free_bytes += max(size_bytes, 0)
 
     @property
     def is_troubled(self) -> bool:
-        """Could a write fail or be lost?"""
+        """Whether a write could fail because the disk is failing, or be lost because the process is being killed."""
         return self.is_failing or self._writes_left is not None or self._is_over
 
     def is_broken_off(self) -> bool:
-        """Called before each write: is the writing process being killed, so that this write is lost?"""
+        """Return whether the next write must be discarded because the writing process has been killed.
+
+        Call this once before each write, because each call uses up one of the writes that `break_off_after` allowed.
+        """
         if self._is_over or self._writes_left is None:
             return self._is_over
         if self._writes_left == 0:
@@ -346,7 +363,10 @@ class SimDisk:
         return False
 
     def open_to_append(self, file: Path) -> BinaryIO:
-        """Opens a real file, for the checker. A kill loses nothing that was written, so buffering does no harm."""
+        """Open a real file for appending, so that the checker can later read the node's trace from it.
+
+        The file is buffered, which is safe because a simulated kill does not discard the buffer.
+        """
         self._appended = file.open("ab", buffering=TRACE_BUFFER_BYTES)
         return self._appended
 
@@ -358,7 +378,10 @@ class SimDisk:
     # -- for SQLite
 
     def fail_to_sync(self, file: SimFile) -> None:
-        """The unsynced data of a file is lost or torn: at once, or readable until the power fails."""
+        """Simulate a failed sync, which may lose or tear each unsynced write of a file.
+
+        The loss is either visible at once or hidden until the next power cut, at random.
+        """
         self.failed_syncs += 1
         if self._draw.random() < SEEN_SHARE:
             file.fail_to_sync(self._draw)
@@ -367,7 +390,10 @@ class SimDisk:
 
     @property
     def next_session(self) -> int:
-        """The session for a file that is opened now; -1 if the process is being killed."""
+        """The number that ties a newly opened file to the current process, or -1 if that process has been killed.
+
+        Writes to a file take effect only while its number equals `session`.
+        """
         return -1 if self._is_over else self.session
 
     def open(self, name: str) -> SimFile:
@@ -381,12 +407,12 @@ class SimDisk:
             self.drop(name)
 
     def drop(self, name: str) -> None:
-        """A file is gone, if there was one."""
+        """Delete a file if it exists, and release its space, regardless of any injected fault."""
         self.release_space(len(self._files.pop(name, SimFile()).content))
 
 
 class _Vfs(apsw.VFS):
-    """Gives SQLite access to a SimDisk."""
+    """The SQLite virtual file system that stores its files on a `SimDisk`."""
 
     def __init__(self, disk: SimDisk, name: str) -> None:
         self._disk = disk
@@ -410,7 +436,7 @@ class _Vfs(apsw.VFS):
 
 
 class _VfsFile:
-    """An open file. Once its session is over, its writes are ignored: the process that had it open is dead."""
+    """A file that SQLite has opened on a `SimDisk`. Writes are ignored once the process that opened it is dead."""
 
     def __init__(self, disk: SimDisk, name: str) -> None:
         self._disk = disk
@@ -426,7 +452,7 @@ class _VfsFile:
         raise apsw.IOError("the simulated disk fails")
 
     def _may_write(self) -> bool:
-        """Does a write in this session take effect? Raises IOError if the disk fails."""
+        """Return whether a write takes effect because the process is alive. Raise `apsw.IOError` if the disk fails."""
         disk = self._disk
         if self._session != disk.session:
             return False
@@ -458,7 +484,10 @@ class _VfsFile:
             self._file.truncate(newsize)
 
     def xSync(self, flags: int) -> None:
-        """A failed sync may lose any of the data that it should have made durable; a retry does not restore it."""
+        """Make the file's writes durable, or raise `apsw.IOError` if the disk is failing.
+
+        A failed sync may lose any of the unsynced data, and a retry does not restore it.
+        """
         if self._session == self._disk.session and self._disk.is_failing:
             self._disk.fail_to_sync(self._file)
             self._refuse()
@@ -485,7 +514,10 @@ class _VfsFile:
         return SECTOR_BYTES
 
     def xDeviceCharacteristics(self) -> int:
-        """What SQLite assumes of real disks: a write never changes bytes outside its range, even if power fails."""
+        """Declare that a write never changes bytes outside its range, even at a power cut.
+
+        SQLite assumes the same of real disks.
+        """
         return apsw.SQLITE_IOCAP_POWERSAFE_OVERWRITE
 
     def xFileControl(self, op: int, ptr: int) -> bool:

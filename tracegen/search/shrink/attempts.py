@@ -22,7 +22,7 @@ from tracegen.systems.amberio.operations import WITH_BODY, Listed
 from tracegen.systems.amberio.scenario import AmberioScenario
 
 Signature = tuple[str, str]
-"""How a run fails: which check reports it, and which rule is broken."""
+"""A kind of failure: the name of the check that reports it, and the rule that is broken."""
 
 CHEAP_OPERATIONS: Final = 60
 SEEDS_MAX: Final = 8
@@ -31,7 +31,10 @@ _DETAILS: Final = re.compile(r"\bn\d+\b|\d+|'[^']*'|\"[^\"]*\"")
 
 
 def signatures(verdict: Verdict) -> frozenset[Signature]:
-    """Its anomalies without their details: no numbers, and no names of nodes and paths."""
+    """Return a (check, rule) pair for each kind of anomaly in a verdict, to compare the failures of two runs.
+
+    Numbers, node names and quoted text such as paths are removed from the rules.
+    """
 
     def rule(check: str, anomaly: Anomaly) -> str:
         if check == RUN:
@@ -42,9 +45,10 @@ def signatures(verdict: Verdict) -> frozenset[Signature]:
 
 
 class Attempts:
-    """Simulates ever smaller scenarios in a temporary directory, until the time is up.
+    """A tester that simulates candidate scenarios during shrinking, to see whether they still fail in the same way.
 
-    The time is the CPU time of this process and its TLC, so that the result does not depend on the machine's load.
+    Use it as a context manager, which removes its temporary directory, and call `aim_at` first. `budget_s` limits the
+    CPU time of this process and its TLC, so that the result does not depend on the machine's load.
     """
 
     def __init__(self, mutants: Sequence[str], budget_s: float) -> None:
@@ -69,14 +73,21 @@ class Attempts:
         return own_cpu_s() >= self._end_s
 
     def aim_at(self, verdict: Verdict, seed: int) -> None:
-        """From now on, a scenario fails if it fails in one of these ways, with this seed or one of the next few."""
+        """Set the failure that candidate scenarios must reproduce, which is any kind of anomaly in `verdict`.
+
+        Candidates are tried with up to `SEEDS_MAX` consecutive seeds, starting with `seed`.
+        """
         self._same = signatures(verdict)
         # the writes that test liveness are useful only if the run itself had the problem
         self._must_live = verdict.refused_by == (RUN,)
         self._seeds = list(range(seed, seed + SEEDS_MAX))
 
     def try_as_often_as_needed(self, scenario: AmberioScenario) -> None:
-        """From now on, use as few seeds as this scenario allows: if it fails with all of them, one is enough."""
+        """Measure how many seeds make a scenario fail, and adapt the number of seeds for later candidates.
+
+        The more reliably the scenario fails, the fewer seeds are used. If it fails with all of them, one is enough. A
+        scenario with more than `CHEAP_OPERATIONS` operations is not measured.
+        """
         if len(scenario.operations) > CHEAP_OPERATIONS:
             return
         seeds = range(scenario.seed, scenario.seed + SEEDS_MAX)
@@ -87,9 +98,10 @@ class Attempts:
     def verdict(
         self, scenario: AmberioScenario, run_paths: RunPaths | None = None, *, unmutated: bool = False
     ) -> Verdict:
-        """The verdict on a run of this scenario, with its seed. The run is kept if `run_paths` is given.
+        """Simulate a scenario with its own seed, check the run and return the verdict.
 
-        `unmutated`: simulate it without the mutants.
+        The run is written to `run_paths` if given, and otherwise to a temporary directory. If `unmutated` is true, the
+        mutants are left out. A `HarnessError` is returned as a failure in the verdict.
         """
         used = run_paths or RunPaths(self.root / "run")
         shutil.rmtree(used.root, ignore_errors=True)
@@ -106,9 +118,10 @@ class Attempts:
             return Verdict(checks=[run_check([str(error)])])
 
     def failing(self, scenario: AmberioScenario) -> AmberioScenario | None:
-        """The scenario, with a seed with which it still fails in the same way; None if there is none, or no time.
+        """Return the scenario with a seed that reproduces the failure, or None if no seed does or the time is up.
 
-        With a mutant, the unmutated server must pass: a shrunk cluster may be one that no server could keep correct.
+        If there are mutants, the run must also pass without them, because shrinking may produce a cluster that no
+        server could keep correct.
         """
         if not scenario.operations or not _can_be_written(scenario.operations):
             return None
@@ -123,7 +136,7 @@ class Attempts:
         return None
 
     def fails_unmutated(self, scenario: AmberioScenario) -> bool:
-        """Does the scenario fail without the mutants, too?"""
+        """Return whether a scenario fails when the mutants are left out. The result is false if there are none."""
         return bool(self._mutants and self.verdict(scenario, unmutated=True).anomalies)
 
     def _fails(self, scenario: AmberioScenario) -> bool:
@@ -131,7 +144,7 @@ class Attempts:
 
 
 def _can_be_written(operations: Sequence[Listed]) -> bool:
-    """Every put that is sent again must come earlier in the list, otherwise a scenario file cannot express it."""
+    """Return whether a scenario file can express the operations: each replayed put must follow its original."""
     sent: set[tuple[str, int]] = set()
     for each in operations:
         if each.kind == "put_replay" and (each.client, each.again) not in sent:

@@ -28,7 +28,11 @@ Fails = Callable[[AmberioScenario], AmberioScenario | None]
 
 
 def smaller(scenario: AmberioScenario, keys: Sequence[str], attempts: Attempts) -> AmberioScenario:
-    """Apply all passes until none helps. `keys` are the keys with findings, with their prefix."""
+    """Return the smallest version of a failing scenario that the shrinking passes find.
+
+    The passes are repeated until none helps, or the time of `attempts` is up. `keys` are the object keys with
+    anomalies, including the scenario's prefix. The first step tries to keep only one of them.
+    """
     found = _only_one_key(scenario, keys, attempts.failing)
     while not attempts.is_over:
         before = found
@@ -45,7 +49,10 @@ def _first(candidates: Iterable[AmberioScenario], fails: Fails, otherwise: Amber
 
 
 def _only_one_key(scenario: AmberioScenario, keys: Sequence[str], fails: Fails) -> AmberioScenario:
-    """Registers are independent, so most failures need only one key; lists read all keys."""
+    """Try to keep only the operations on one of the failing keys, first without listings and then with them.
+
+    Registers are independent, so most failures need only one key.
+    """
     names = [key.removeprefix(scenario.key_prefix) for key in dict.fromkeys(keys) if key]
     candidates = (
         replace(scenario, operations=tuple(each for each in scenario.operations if each.key in (name, lists)))
@@ -106,7 +113,7 @@ def _with_fewer_replicas(scenario: AmberioScenario) -> Iterator[AmberioScenario]
 
 
 def _with_nodes(scenario: AmberioScenario, nodes: int) -> Iterator[AmberioScenario]:
-    """The scenario on this many nodes: the remaining ones take over the roles of the others."""
+    """Yield versions of a scenario with fewer nodes, which take over the operations and faults of the removed ones."""
     shape = scenario.cluster
     if nodes < shape.factor and any(fault.nemesis in LOSES_COPIES for fault in scenario.faults):
         return
@@ -131,9 +138,9 @@ def _with_nodes(scenario: AmberioScenario, nodes: int) -> Iterator[AmberioScenar
 
 
 def _is_sound(scenario: AmberioScenario) -> bool:
-    """No node may have two faults at a time, as their repairs could conflict.
+    """Return whether no node has two faults at the same time, whose repairs could conflict.
 
-    A fault of the route to an origin conflicts only with faults of the same kind.
+    Faults of links are ignored. A fault of the route to an origin conflicts only with faults of the same kind.
     """
     faults = [fault for fault in scenario.faults if fault.nemesis not in OF_LINKS]
     return not any(
@@ -181,14 +188,14 @@ def _renamed_client(scenario: AmberioScenario, client: str, other: str) -> Amber
 
 
 def renamed(scenario: AmberioScenario) -> AmberioScenario:
-    """Name the clients a, b, c in order of appearance, and number the operations of each from 1."""
+    """Return the scenario with clients named a, b, c in order of appearance, and their operations numbered from 1."""
     names = {name: _letter(at) for at, name in enumerate(dict.fromkeys(each.client for each in scenario.operations))}
     operations = _numbered(scenario.operations, lambda each: each.client)
     return replace(scenario, operations=tuple(_of_clients(each, names) for each in operations))
 
 
 def _of_clients(operation: Listed, names: Mapping[str, str]) -> Listed:
-    """The operation with new names for clients, including the one that made its version."""
+    """Return the operation with clients renamed from the keys of `names` to its values, also in `made_by`."""
     maker, slash, number = operation.made_by.partition("/")
     made_by = names.get(maker, maker) + slash + number
     return replace(operation, client=names.get(operation.client, operation.client), made_by=made_by)
@@ -199,7 +206,7 @@ def _letter(place: int) -> str:
 
 
 def _numbered(operations: Sequence[Listed], counted_with: Callable[[Listed], str]) -> tuple[Listed, ...]:
-    """Number the operations again, and adjust references to a put that is sent again, or to a version's maker."""
+    """Renumber operations from 1 within each group that `counted_with` names, and update references to them."""
     counts: Counter[str] = Counter()
     numbers: dict[tuple[str, int], int] = {}
     renumbered = []
@@ -264,7 +271,10 @@ def _plainer_faults(fault: FaultSpec) -> Iterator[FaultSpec]:
 
 
 def plainer_origin(scenario: AmberioScenario, fails: Fails) -> AmberioScenario:
-    """Remove the origin if the scenario still fails without it; otherwise simplify its settings."""
+    """Return a failing scenario without its origin, or with as many default origin settings as still let it fail.
+
+    `fails` returns a candidate, perhaps with another seed, if the candidate still fails, and otherwise None.
+    """
     origin, usual = scenario.origin, OriginShape()
     best = scenario
     if origin.is_there and not any(fault.nemesis in ORIGIN_NEMESES for fault in scenario.faults):
@@ -280,7 +290,7 @@ def plainer_origin(scenario: AmberioScenario, fails: Fails) -> AmberioScenario:
 
 
 def _earlier(scenario: AmberioScenario, fails: Fails) -> AmberioScenario:
-    """Choose readable times: events evenly spaced if possible, otherwise earlier and rounded."""
+    """Try to give a failing scenario readable times: evenly spaced if possible, and otherwise earlier and rounded."""
     candidates = [_evenly(scenario, gap_s) for gap_s in GAPS_S]
     candidates += [_rounded(_shifted(scenario), digits) for digits in (2, 3)]
     if any(_shape(scenario) == _shape(candidate) for candidate in candidates[:3]):

@@ -34,7 +34,13 @@ class _Mutants(msgspec.Struct):
 
 
 def require_trusted(run_paths: RunPaths, files: Sequence[str]) -> None:
-    """Raise HarnessError unless each mutant of the run is built in, or one of these: the run may be untrusted."""
+    """Check that each mutant of a saved run is built in, or is one of the `files` that the user has named.
+
+    A mutant's file is code, and the run may come from an untrusted source.
+
+    Raises:
+        HarnessError: The run names another mutant, or its `run.json` cannot be read.
+    """
     for name in _read(run_paths, _Mutants).mutants:
         if name not in files and name not in catalogue.names():
             raise HarnessError(
@@ -51,7 +57,11 @@ def _read(run_paths: RunPaths, kind: type[T]) -> T:
 
 
 def recorded(run_paths: RunPaths) -> AmberioScenario:
-    """The run as a list of operations and faults. Raises HarnessError if the run directory is incomplete."""
+    """Return a scenario that repeats a saved run, by listing each of its operations and faults with its time.
+
+    Raises:
+        HarnessError: The run directory is incomplete, or the run uses shared buckets, whose clients follow no script.
+    """
     report = read_report(run_paths)
     scenario = scenarios.load(run_paths.scenario)
     if scenario.shared_origin:
@@ -81,7 +91,11 @@ def recorded(run_paths: RunPaths) -> AmberioScenario:
 def list_operations(
     history: Sequence[ObjectOperation], scenario: AmberioScenario, load_from_us: int
 ) -> tuple[Listed, ...]:
-    """The clients' operations by time. Each client's numbers increase, as it has one operation at a time."""
+    """Convert a run's history into the listed operations of a scenario, in the order of their start times.
+
+    Times become relative to `load_from_us`, the start of the load. The initial writes and final reads that every run
+    makes are omitted. Each client's numbers increase, because a client has one operation at a time.
+    """
     ordered = sorted(history, key=lambda operation: (operation.invoke_us, operation.client, operation.op))
     prefix = scenario.key_prefix
     return tuple(
@@ -109,7 +123,7 @@ def list_operations(
 
 
 def _client(operation: ObjectOperation) -> str:
-    """The client's name in the list; "" for operations that are omitted."""
+    """Return the client name under which an operation is listed, or "" if the operation must be omitted."""
     if operation.client in (FIRST, BEFORE):
         return ""  # every run has these writes before its load
     if operation.client.startswith(FINAL_WRITERS):
@@ -118,7 +132,7 @@ def _client(operation: ObjectOperation) -> str:
 
 
 def _replays(operation: ObjectOperation) -> int:
-    """The number of the put that this operation sends again; 0 if it is a write of its own."""
+    """Return the number of the earlier put that this operation sends again, or 0 if it is not a replay."""
     if operation.write_id is None:
         return 0
     if _is_late(operation):
@@ -128,7 +142,7 @@ def _replays(operation: ObjectOperation) -> int:
 
 
 def _is_late(operation: ObjectOperation) -> bool:
-    """Is it a finished put that was sent again when nodes may have forgotten it?"""
+    """Return whether an operation resends a finished put so late that nodes may have forgotten its write id."""
     return bool(operation.used_id and operation.like)
 
 
@@ -147,7 +161,7 @@ def _kind(operation: ObjectOperation) -> str:
 
 
 def _fault(planned: PlannedFault, injection: Fault | None, load_from_us: int) -> FaultSpec:
-    """The fault with the actual target and time."""
+    """Return a planned fault as a single injection, with the nodes and times that it actually had in the run."""
     hit = (injection.nodes if injection else ()) or planned.nodes
     target = "+".join(hit) if hit and planned.spec.target != "all" else planned.spec.target
     at_s, for_s = planned.start_s, planned.spec.for_s

@@ -28,7 +28,15 @@ TRIES: Final = 5
 
 @dataclass(frozen=True)
 class Rerun:
-    """`anomalies` are the names of those in the original run. `example` is a failing run of the result."""
+    """The result of shrinking a failing run by repeating it on real nodes.
+
+    Attributes:
+        before: The original scenario, with the faults that took effect.
+        anomalies: The names of the anomalies in the original run.
+        backend: The backend on which the runs were made.
+        reduction: The shrunk scenario and its failure rate.
+        example: A failing run of the shrunk scenario, or None if there is none.
+    """
 
     before: Scenario
     anomalies: tuple[str, ...]
@@ -37,7 +45,7 @@ class Rerun:
     example: RunPaths | None
 
     def summary(self) -> str:
-        """The result in one line."""
+        """Return one line with the number of faults, the duration and the failure rate before and after shrinking."""
         after, count = self.reduction, len(self.before.faults)
         return (
             f"{count} {'fault' if count == 1 else 'faults'} shrank to {len(after.scenario.faults)}, and "
@@ -46,14 +54,17 @@ class Rerun:
         )
 
     def command(self, file: Path) -> str:
-        """The command that runs the result from this file, which has no secrets: they must be given again."""
+        """Return the shell command that runs the shrunk scenario from `file`.
+
+        Secrets are not stored in the file, so the command has a placeholder `--set=NAME=...` for each.
+        """
         options = self.before.options
         secrets = [f"--set={name}=..." for name, value in options.items() if redacted(value, options) != value]
         backend = [] if self.backend == "process" else ["--backend", self.backend]
         return shlex.join(["tracegen", "run", str(file), *backend, *secrets])
 
     def write(self, file: Path) -> None:
-        """Write the result as a scenario. Raises HarnessError."""
+        """Write the shrunk scenario to a TOML file. Raise `HarnessError` if the file cannot be written."""
         description = f"{self.summary()}: {', '.join(self.anomalies)}."
         scenario = replace(self.reduction.scenario, name=f"{self.before.name}-shrunk", description=description)
         try:
@@ -65,9 +76,19 @@ class Rerun:
 def shrink_by_rerunning(
     run_paths: RunPaths, new_system: Callable[[], System], tries: int, budget_s: float, notify: Notify = lambda _: None
 ) -> Rerun:
-    """A run counts as failing if it has an anomaly of the same name as one in the original. Raises HarnessError.
+    """Reduce the faults and the duration of a failing run, by running smaller schedules on real nodes.
 
-    It is also raised if the original's schedule never fails again.
+    A new run counts as failing if it has an anomaly with the same name as one in the original run.
+
+    Args:
+        run_paths: The original run. New runs are made below its directory.
+        new_system: Returns a fresh instance of the system's plug-in.
+        tries: The maximum number of runs for testing one schedule.
+        budget_s: The approximate limit on the elapsed time.
+        notify: Receives progress messages.
+
+    Raises:
+        HarnessError: The original run has no anomaly, cannot be repeated, or does not fail when it is repeated.
     """
     scenario, backend = injected_schedule(new_system(), run_paths), read_report(run_paths).backend
     wanted = _anomalies(_verdict(run_paths, new_system()))
@@ -88,7 +109,11 @@ def shrink_by_rerunning(
 
 
 def injected_schedule(system: System, run_paths: RunPaths) -> Scenario:
-    """The run's scenario, with the faults that took effect planned for their times and targets. Raises HarnessError."""
+    """Return a saved run's scenario with only the faults that took effect, at their actual times and targets.
+
+    Raises:
+        HarnessError: The run cannot be read, or its workload cannot be shrunk.
+    """
     report, scenario = read_report(run_paths), scenario_of(system, run_paths)
     if scenario.clients.workload == "s3" or scenario.workload_needs() is not None:
         raise HarnessError(f"{run_paths.root}: its workload cannot be shrunk; repeat its command with fewer --faults")
@@ -116,13 +141,13 @@ def _anomalies(verdict: Verdict) -> tuple[str, ...]:
 
 
 class _Runs:
-    """Makes runs in the directory of the original one, and deletes all but the last failing run of each schedule."""
+    """The trial runs of shrinking, below the original's directory. Only each schedule's last failing run is kept."""
 
     def __init__(
         self, original: RunPaths, new_system: Callable[[], System], backend: str, wanted: tuple[str, ...]
     ) -> None:
         self.last = ""
-        """What became of the last run."""
+        """The outcome of the most recent run for a message, such as "was accepted", or "" before the first run."""
         self._original = original
         self._new_system = new_system
         self._backend = backend

@@ -1,8 +1,8 @@
-"""Reduces the fault schedule of a failure that may or may not recur. Pure: running and the clock are parameters.
+"""The reduction of a fault schedule whose failure does not recur in every run.
 
-A smaller schedule is taken if it fails at least half as often as the original did. Taking any that fails once would
-drift towards schedules that hardly ever fail. The runs that select a schedule overestimate its rate, so the result is
-measured with new ones.
+A smaller schedule is accepted if it fails at least half as often as the original did. Accepting any schedule that fails
+once would drift towards schedules that hardly ever fail. The runs that select a schedule overestimate its failure rate,
+so the result is measured with new runs. This module does no I/O: the caller supplies the runs and the clock.
 """
 
 import math
@@ -19,15 +19,15 @@ from tracegen.faults.schedule import FOR_S_MIN
 
 DURATION_S_MIN: Final = 1.0
 IDLE_S: Final = 1.0
-"""The time without any fault that is tried first before, between and after the faults."""
+"""The length to which shrinking first tries to cut each fault-free interval before, between and after the faults."""
 SHORTER: Final = 0.9
-"""A shorter schedule is worth its runs if it takes at most this share of the time."""
+"""The maximum duration of a shortened schedule that is worth trying, as a fraction of the current duration."""
 ORIGINAL_SHARE: Final = 1 / 3
-"""Once the original has failed, it gets no more runs after this share of the time."""
+"""The fraction of the time budget after which the original schedule is not run again, provided that it has failed."""
 
 
 class Rate(NamedTuple):
-    """How many runs failed."""
+    """A failure rate, as the number of failed runs and the number of all runs."""
 
     failures: int
     runs: int
@@ -38,7 +38,15 @@ class Rate(NamedTuple):
 
 @dataclass(frozen=True)
 class Reduction:
-    """If the `original` never failed, `scenario` is unchanged. `is_complete` is false if the time ran out."""
+    """The result of reducing a fault schedule.
+
+    Attributes:
+        scenario: The smallest failing schedule found. It is the original if that never failed.
+        rate: The failure rate of `scenario`.
+        original: The failure rate of the original schedule.
+        is_complete: Whether the search finished before its time ran out.
+        runs: The total number of runs that were made.
+    """
 
     scenario: Scenario
     rate: Rate
@@ -55,9 +63,16 @@ def reduce_schedule(
     notify: Notify = lambda _: None,
     clock: Callable[[], float] = time.monotonic,
 ) -> Reduction:
-    """Remove planned faults, and then shorten what is left. Each schedule gets up to `tries` runs.
+    """Remove faults from a scenario and then shorten it, as long as it fails at least half as often as before.
 
-    No run begins that is expected to end after `budget_s`, except for the first of the original and of the result.
+    Args:
+        scenario: The original scenario, with its faults at fixed times.
+        fails: Runs a scenario once, and returns whether the run failed.
+        tries: The maximum number of runs for testing one schedule.
+        budget_s: The time limit. No run begins if it is expected to end later, except the first run of the original and
+            the first run of the result.
+        notify: Receives progress messages.
+        clock: Returns the current time in seconds.
     """
     search = _Search(scenario, fails, tries, budget_s, notify, clock)
     original = search.measure("the original", ORIGINAL_SHARE * budget_s)
@@ -75,7 +90,10 @@ def reduce_schedule(
 
 
 def shortened(scenario: Scenario) -> Iterator[Scenario]:
-    """Shorter schedules with the same faults in the same order: with less idle time, and with all times halved."""
+    """Yield shorter versions of a scenario with the same faults: with less idle time, then with all times halved.
+
+    A version is skipped unless it takes at most the fraction `SHORTER` of the original duration.
+    """
     longest_s = max(end_s - start_s for start_s, end_s in _idle_intervals(scenario))
     less_idle = (_compact(scenario, most_s) for most_s in (IDLE_S, max(IDLE_S, longest_s / 2)))
     for shorter in (*less_idle, _moved(scenario, lambda at_s: at_s / 2)):
@@ -84,21 +102,24 @@ def shortened(scenario: Scenario) -> Iterator[Scenario]:
 
 
 def timed(fault: FaultSpec, start_s: float, end_s: float) -> FaultSpec:
-    """One injection of the fault between these times, which are rounded."""
+    """Return a copy of a fault that is injected exactly once, from `start_s` to `end_s`, without jitter.
+
+    The times are rounded to hundredths of a second, and the fault lasts at least `FOR_S_MIN`.
+    """
     at_s = round(start_s, 2)
     for_s = max(FOR_S_MIN, round(round(end_s, 2) - at_s, 2))
     return replace(fault, at_s=at_s, for_s=for_s, jitter_s=0.0, times=1, every_s=0.0)
 
 
 def planned(scenario: Scenario, faults: Sequence[FaultSpec], duration_s: float) -> Scenario:
-    """The scenario with just these faults, and with this duration unless they need more."""
+    """Return a copy of a scenario with exactly these faults and this duration, extended if the faults need longer."""
     needed_s = max((each.ends_s + FOR_S_MIN for each in faults), default=0.0)
     duration_s = round(max(duration_s, needed_s, DURATION_S_MIN), 2)
     return replace(scenario, faults=tuple(faults), rotation=None, duration_s=duration_s)
 
 
 def _compact(scenario: Scenario, idle_s: float) -> Scenario:
-    """No interval without a fault is longer than `idle_s`."""
+    """Return the scenario with each fault-free interval cut to at most `idle_s`."""
     idle = list(_idle_intervals(scenario))
     return _moved(
         scenario, lambda at_s: at_s - sum(max(0.0, min(at_s, end_s) - start_s - idle_s) for start_s, end_s in idle)
@@ -120,7 +141,7 @@ def _idle_intervals(scenario: Scenario) -> Iterator[tuple[float, float]]:
 
 
 class _Search:
-    """The smallest schedule so far, and the time that is left."""
+    """The state of a reduction: the smallest failing schedule so far (`best`), and the remaining time."""
 
     def __init__(
         self,
@@ -140,11 +161,14 @@ class _Search:
         self._clock = clock
         self._end_s = clock() + budget_s
         self._overhead_s = 0.0
-        """What all runs have taken beyond their planned load: starting, recovering and checking."""
+        """The total time that runs have taken beyond their planned duration, for starting, recovering and checking."""
         self._rejected: list[Scenario] = []
 
     def measure(self, title: str, enough_s: float) -> Rate:
-        """The rate of the best schedule. After `enough_s`, one failure is enough."""
+        """Run the best schedule repeatedly and return its failure rate.
+
+        After `enough_s`, stop if any run has failed.
+        """
         failures, enough_at_s = 0, self._clock() + enough_s
         for runs in range(1, self._tries + 1):
             failures += self._run(self.best, f"{title}, run {runs}")
@@ -153,7 +177,10 @@ class _Search:
         return Rate(failures, runs)
 
     def takes(self, candidate: Scenario, needed: int) -> bool:
-        """Make it the best schedule if `needed` of its runs fail. They end as soon as that is decided."""
+        """Return whether a candidate fails in at least `needed` of its tries. If so, make it the best schedule.
+
+        The tries stop as soon as the answer is known. The result is false if too little time is left.
+        """
         if candidate in self._rejected:
             return False
         failures = passes = 0

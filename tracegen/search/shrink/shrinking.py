@@ -40,7 +40,13 @@ class Shrunk:
 
 
 def shrink(run_paths: RunPaths, budget_s: float = BUDGET_S, notify: Notify = lambda _: None) -> Shrunk:
-    """Shrink the run, in about this time. Raises HarnessError if it does not fail when repeated."""
+    """Reduce a failing run of Amberio to a small scenario that fails in the same way in the simulator.
+
+    `budget_s` is the approximate limit on CPU time. When it is used up, the smallest scenario so far is returned.
+
+    Raises:
+        HarnessError: The run has no anomaly, does not fail when it is replayed, or also fails without its mutants.
+    """
     began_s = time.monotonic()
     report = read_report(run_paths)
     whole = recorded(run_paths)
@@ -80,7 +86,7 @@ def shrink(run_paths: RunPaths, budget_s: float = BUDGET_S, notify: Notify = lam
 
 
 def shrunk_to_file(run_paths: RunPaths, budget_s: float = BUDGET_S, notify: Notify = lambda _: None) -> Shrunk:
-    """Shrink the run, and write the result into its directory."""
+    """Reduce a failing run with `shrink`, write the small scenario into the run's directory, and return the result."""
     shrunk = shrink(run_paths, budget_s, notify)
     write(shrunk, run_paths.shrunk)
     return shrunk
@@ -126,7 +132,11 @@ _ASKED: Final = {
 def timeline(
     history: Sequence[ObjectOperation], injections: Sequence[Fault], load_from_us: int, prefix: str
 ) -> list[str]:
-    """Operations and faults in order. The final reads are one line, as every node is asked for everything."""
+    """Return a readable line for each operation and fault of a run, in the order of their start times.
+
+    Times are relative to `load_from_us`, the start of the load, and keys are shown without `prefix`. A single last line
+    stands for the final reads, in which every node is asked for every key.
+    """
     entries = [
         (each.invoke_us, _operation(each, prefix)) for each in history if not each.client.startswith(FINAL_CLIENT)
     ]
@@ -136,7 +146,7 @@ def timeline(
 
 
 def first_findings(verdict: Verdict) -> list[str]:
-    """The findings, each with the check that reports it."""
+    """Return lines with a verdict's first `FINDINGS_SHOWN` anomalies and their checks, and a count of any others."""
     lines = list(findings(verdict)[:FINDINGS_SHOWN])
     more = len(verdict.anomalies) - FINDINGS_SHOWN
     return [*lines, f"(and {more} findings more)"] if more > 0 else lines

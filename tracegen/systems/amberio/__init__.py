@@ -7,8 +7,11 @@ generated `sequences` and incidents (in `targets`) drive a cluster through `depl
 from typing import Final
 
 MANIFEST_NAME: Final = "spec/register/manifest.toml"
-"""The manifest of its traces as run.json names it: relative, so that a run can be checked on another machine."""
+"""The path of the manifest that maps Amberio's trace events to spec actions, as `run.json` records it.
+
+The path is relative, so that a run can be checked on another machine.
+"""
 MEMBERSHIP_MANIFEST_NAME: Final = "spec/membership/manifest.toml"
-"""The same for a run in which the membership changes."""
+"""The relative path of the trace manifest for runs in which the cluster's membership changes."""
 CACHE_MANIFEST_NAME: Final = "spec/cache/manifest.toml"
-"""The same for a run of shared buckets."""
+"""The relative path of the trace manifest for runs with shared buckets, in which the cluster caches an origin."""

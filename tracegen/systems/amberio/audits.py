@@ -1,9 +1,9 @@
-"""Checks of a run that the spec cannot make: convergence, discarded disks, tombstones, and waits of clients.
+"""Checks of a run that the spec cannot make: convergence, discarded disks, tombstones, and clients' waiting times.
 
-Convergence: once all faults are healed, replicas of a path soon hold the same head, each with its body.
-
-The replicas' heads are read from their traces during the run: an acceptor commits its event and its state together.
-Bodies are looked for on the nodes' disks, where those are directories of the run.
+Convergence means that soon after all faults are healed, all replicas of a path hold the same head (the path's metadata
+record) together with its body. The heads are read from the nodes' traces during the run, which is reliable because a
+replica commits an event together with its state. Bodies are looked for on the nodes' disks, if those are directories of
+the run.
 """
 
 import asyncio
@@ -22,15 +22,21 @@ from checker.trace.slots import in_slots
 SLOT_HASH: Final = "xxh3_64"
 HASH_TAG: Final = "^/n/(.*)/@version/"
 CONVERGES_S: Final = 30.0
-"""On the run's clock: several times the interval at which a node looks for what it has missed."""
+"""The time, on the run's clock, within which replicas must agree after all faults are healed.
+
+This is several times the interval at which a node looks for writes that it has missed.
+"""
 POLL_S: Final = 0.1
 SHOWN_MAX: Final = 5
 IN_HEAD_BYTES_MAX: Final = 64 * 1024
-"""A larger body is a file of its own, named by its SHA-256, if it was sent in one piece of up to PIECE_BYTES_MAX."""
+"""The size of the largest body that is stored inside its metadata record.
+
+A larger body is a single file named by its SHA-256, if it was sent in one piece of up to `PIECE_BYTES_MAX`.
+"""
 PIECE_BYTES_MAX: Final = 8 * 1024 * 1024
 
 HOLDS: Final = frozenset(("Accept", "Claim", "Adopt", "Copy", "Rejoin", "Restart"))
-"""Events after which a replica holds the head that they contain."""
+"""The kinds of trace event after which a replica stores the head that the event describes."""
 LETS_GO: Final = frozenset(("Collect", "Drop"))
 NAMES_REPLICAS: Final = frozenset(("Claim", "Prepare", "Read"))
 LOSES: Final = "Lose"
@@ -41,15 +47,15 @@ _OF_INTEREST: Final = re.compile(
     re.MULTILINE,
 )
 Content = tuple[int, str | None, tuple[int, ...]]
-"""A head's generation, etag and versions. A path that is deleted for good counts as never written: NOTHING."""
+"""A replica's state of a path: generation, ETag and versions. An unwritten or fully deleted path has `NOTHING`."""
 NOTHING: Final[Content] = (0, None, ())
 TAKES_DISKS: Final = frozenset(("disk_lost", "disk_restored", "disk_error", "corrupt_rows"))
-"""Faults after which a node may have lost the data on its disk."""
+"""The kinds of fault after which a node may have lost the data on its disk."""
 ENDS_PROCESSES: Final = frozenset(("kill", "restart", "power_cut"))
-"""Faults that destroy all data of a node whose engine is `memory`."""
+"""The kinds of fault that end a node's process, and so destroy all its data if its engine is `memory`."""
 _LOSES: Final = re.compile(rb'"event": ?"Lose"')
 ROUNDING_S: Final = 0.002
-"""Traces have whole milliseconds."""
+"""The tolerance for comparing times from traces, which are rounded to whole milliseconds."""
 _TOMBSTONE_EVENTS: Final = re.compile(rb'^.*"event":"(?:Propose|Collect)".*\n', re.MULTILINE)
 _DURABLE: Final = re.compile(rb'^.*"commit":.*"path":.*\n', re.MULTILINE)
 LINES_MAX: Final = 5
@@ -69,7 +75,10 @@ class _Line(msgspec.Struct, gc=False):
 
 
 class ReplicaHeads:
-    """What each replica holds of each path, according to the traces read so far. `read_on` reads further."""
+    """The head (metadata record) that each replica stores for each path, reconstructed from the nodes' traces.
+
+    `traces` is the directory of the trace files. Call `read_on` to bring the state up to date.
+    """
 
     def __init__(self, traces: Path) -> None:
         self._traces = traces
@@ -80,6 +89,7 @@ class ReplicaHeads:
         self._epochs: defaultdict[int, dict[tuple[int, ...] | None, _Line]] = defaultdict(dict)
 
     def read_on(self) -> None:
+        """Read and apply the complete trace lines that nodes have written since the previous call."""
         files = []
         for file in self._traces.glob("*.ndjson"):
             node, _, incarnation = file.stem.rpartition(".")
@@ -109,7 +119,7 @@ class ReplicaHeads:
             self._replicas[line.path] = line.replicas
 
     def differences(self) -> list[str]:
-        """One line for each path whose replicas hold different heads."""
+        """Return a message for each path whose replicas disagree, according to the traces read so far."""
         found = []
         for entered in self._epochs[max(self._epochs, default=0)].values():
             self._replicas |= dict.fromkeys(
@@ -123,9 +133,10 @@ class ReplicaHeads:
         return found
 
     def lacking(self, operations: Iterable[ObjectOperation], disks: Path) -> list[str]:
-        """One line for each replica that holds a head without its body. `disks` has a directory for each node.
+        """Return a message for each replica that stores an object's metadata but lacks the file of its body.
 
-        Only bodies of successful writes are looked for. Disks that are elsewhere, or simulated, are skipped.
+        Only bodies that a successful put in `operations` stored as a single file are looked for. `disks` contains a
+        directory for each node. Nodes without files there, such as simulated nodes, are skipped.
         """
         bodies = {
             (each.path, each.generation): each.sha256
@@ -146,7 +157,13 @@ class ReplicaHeads:
 
 
 async def await_convergence(held: ReplicaHeads, flush: Callable[[], None]) -> list[str]:
-    """Wait until all replicas agree. Returns the differences that remain after CONVERGES_S. See `execute`."""
+    """Wait for up to `CONVERGES_S` until the replicas of every path agree, according to the nodes' traces.
+
+    `flush` must write the nodes' buffered trace events to their files.
+
+    Returns:
+        An empty list if the replicas agree, and otherwise one message that describes the first differences.
+    """
     clock = asyncio.get_running_loop().time
     end_s = clock() + CONVERGES_S
     flush()
@@ -166,9 +183,10 @@ async def await_convergence(held: ReplicaHeads, flush: Callable[[], None]) -> li
 
 
 def discarded(traces: Path, injections: Sequence[Fault], engine: str = "sqlite") -> list[str]:
-    """One line for each node that began a new disk generation, although no fault had damaged its disk.
+    """Return a message for each node that discarded its disk's data although no injected fault had damaged it.
 
-    Beginning a new disk generation is always allowed by the protocol, so the replay of traces cannot show this.
+    The protocol always allows a node to discard its data (`Lose`), so checking the traces against the spec cannot show
+    this. If the storage `engine` is "memory", faults that end the process count as damage too.
     """
     taking = TAKES_DISKS | ENDS_PROCESSES if engine == "memory" else TAKES_DISKS
     hit = {node for injection in injections if injection.kind in taking for node in injection.nodes}
@@ -186,7 +204,7 @@ class _TombstoneEvent(msgspec.Struct, gc=False):
 
 
 def forgotten(traces: Path, node: str) -> set[str]:
-    """The paths whose last durable step at this node was to forget them."""
+    """Return the paths whose records a node has garbage-collected: their last durable event there is `Collect`."""
     decode = msgspec.json.Decoder(_TombstoneEvent).decode
     files = sorted(traces.glob(f"{node}.*.ndjson"), key=lambda file: int(file.suffixes[-2][1:]))
     last = {line.path: line.event for file in files for line in map(decode, _DURABLE.findall(file.read_bytes()))}
@@ -194,7 +212,10 @@ def forgotten(traces: Path, node: str) -> set[str]:
 
 
 def recorded_in_vain(traces: Path) -> Iterator[str]:
-    """One line for each record of the origin that a node made for a path it had forgotten: nothing would remove it."""
+    """Yield a message for each time that a node marked a path as shipped to the origin after garbage-collecting it.
+
+    In the traces, this is a `Confirm` directly after the path's `Collect`. Nothing would ever remove such a record.
+    """
     decode = msgspec.json.Decoder(_TombstoneEvent).decode
     for file in sorted(traces.glob("*.ndjson")):
         last: dict[str, str] = {}
@@ -205,10 +226,10 @@ def recorded_in_vain(traces: Path) -> Iterator[str]:
 
 
 def forgotten_early(traces: Path, grace_s: float) -> list[str]:
-    """One line for each tombstone that a node forgot less than `grace_s` after it was proposed.
+    """Return a message for each tombstone that a node collected less than `grace_s` after it was proposed.
 
-    Its write ids are what makes a retry harmless. The spec has no clocks, so that check compares the times in the
-    traces, and needs a run in which no clock was wrong.
+    A tombstone must be kept that long, because its write ids make a retry harmless. The spec has no clocks, so this
+    check compares the times in the traces, and is valid only if no clock was skewed.
     """
     if not grace_s:
         return []
@@ -228,11 +249,13 @@ def forgotten_early(traces: Path, grace_s: float) -> list[str]:
 
 
 def noticed(operations: Sequence[ObjectOperation], injections: Sequence[Fault], wait_max_s: float) -> list[str]:
-    """One line per such operation, up to LINES_MAX. A refusal because of the operation's condition is a response.
+    """Return messages for up to `LINES_MAX` operations that failed or were slow at nodes that no fault had hit.
 
-    A node whose disk hangs may refuse requests, but must answer them.
+    An operation is slow if it took longer than `wait_max_s`. A status below 500, such as that of a failed precondition,
+    is not a failure. A node whose only fault is a slow disk may refuse a request, but is reported if it does not
+    respond at all.
 
-    The protocol is safe either way, so traces cannot show this; only the clients' waiting times can.
+    The protocol is safe either way, so only the clients' history can show these problems, and the traces cannot.
     """
     found = []
     for operation in operations:
@@ -250,7 +273,7 @@ def noticed(operations: Sequence[ObjectOperation], injections: Sequence[Fault], 
 
 
 def _faults_during(operation: ObjectOperation, injections: Sequence[Fault], wait_max_s: float) -> set[str]:
-    """The kinds of faults that hit a node that the operation used, unless it has had `wait_max_s` to catch up."""
+    """Return the kinds of fault on an operation's nodes, except those that ended over `wait_max_s` before it began."""
     since_us = operation.invoke_us - wait_max_s * 1e6
     asked = set(operation.tried or (operation.node,))
     begun = (each for each in injections if operation.return_us is None or each.start_us <= operation.return_us)

@@ -27,16 +27,19 @@ from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.reached import Reached, reached_by_run
 
 HARNESS: Final = "harness"
-"""In place of a check's name, for a run that the harness itself could not complete."""
+"""The check name under which a failure is reported if the harness itself could not complete or check the run."""
 TLC_TIMEOUT_S: Final = 240.0
 MALFORMED: Final = "malformed-trace"
 
 
 def check_run(run_paths: RunPaths) -> tuple[Verdict, frozenset[Reached]]:
-    """Return the verdict on a completed run, whether it is adequate or not, and what its traces reached.
+    """Check a finished run, and return its verdict and the spec actions and states that its traces reached.
 
-    Both include the run's earlier parts. A run without run.json and a history needs only its folder of traces.
-    Raises HarnessError if this machine has no TLC.
+    The run is checked even if it exercised too little to count as evidence. Both results include the parts of the run
+    in `earlier/`. A directory that has only traces, without `run.json` and a history, can be checked too.
+
+    Raises:
+        HarnessError: This machine cannot run TLC.
     """
     root = run_paths.root
     traced = [part for part in (*earlier_parts(root), root) if any(RunPaths(part).traces.glob("*.ndjson"))]
@@ -49,32 +52,40 @@ def check_run(run_paths: RunPaths) -> tuple[Verdict, frozenset[Reached]]:
 
 
 def check_site_claims(run: Path) -> list[Check]:
-    """Compare the fences and manifests of each part of a run with the one log of the origin, which outlasts the sites.
+    """Return a check for each part of a run, of what its traces claim about the origin's fences and manifests.
 
-    Return no checks for a run whose history `checker verify` checks, because that includes this comparison.
+    A fence is the object that names the one site (cluster) that may write to the origin. The claims are compared with
+    the run's single log of the origin's responses, which outlasts the sites. The result is empty if `checker verify`
+    checks the run's history, because that includes this comparison.
     """
     parts = (*earlier_parts(run), run) if RunFile.read(run).history_checked_by else ()
     return [claims.check_site(RunPaths(part).traces, run / claims.RESPONSES) for part in parts]
 
 
 def check_traces(run: Path) -> Verdict:
-    """Return the verdict on only the nodes' traces in a run's directory."""
+    """Check the nodes' traces in a run's directory against the spec, without the history, and return the verdict."""
     return _verdict(RunPaths(run).traces)
 
 
 def check_log(file: Path, manifest: str) -> Verdict:
-    """Return the verdict on a log that run.json does not cover. `manifest` is a name such as spec/x/manifest.toml."""
+    """Check an event log that the run's `run.json` does not cover against a spec, and return the verdict.
+
+    `manifest` names the file that maps the log's events to the spec, such as "spec/cache/manifest.toml".
+    """
     return _verdict(file, spec_file(manifest))
 
 
 def share_tlc_with_forks() -> None:
-    """Make later forks of this process use its TLC, instead of each starting one."""
+    """Start this process's long-lived TLC now, so that later forks share it instead of each starting their own."""
     if resident := _session().tool.resident:
         resident.start()
 
 
 def tlc_cpu_s() -> float:
-    """Return the processor time of this process's resident TLC so far. `os.times` lacks it until that has ended."""
+    """Return the CPU time that this process's long-lived TLC has used so far, or 0 if there is none.
+
+    `os.times` does not include this time until TLC has exited.
+    """
     resident = _session().tool.resident
     return resident.cpu_s if resident else 0.0
 
@@ -93,7 +104,7 @@ def _session() -> Session:
 
 
 def _verdict(source: Path, manifest: Path | None = None) -> Verdict:
-    """Verify a directory or a log. The result is the same each time: it has no timings or temporary paths."""
+    """Check a directory or a log, and return a reproducible verdict, without timings or temporary paths."""
     options = Options(manifest, jvms=1, timeout_s=TLC_TIMEOUT_S, is_brief=True, session=_session())
     verdict = verify(source, options)
     checks = [replace(check, anomalies=[*map(_in_one_line, check.anomalies)]) for check in verdict.checks]
@@ -114,7 +125,7 @@ def _in_one_line(anomaly: Anomaly) -> Anomaly:
 
 
 def _failures_to_check(verdict: Verdict, source: Path) -> Iterator[Check]:
-    """Yield a failure for each check that was prevented. A run with too few events to check is only inadequate."""
+    """Yield a failed check for each reason why traces or history could not be checked, except too few events."""
     for check in verdict.checks:
         if check.anomalies or not (check.name == TRACE or (check.name == HISTORY and not check.model)):
             continue

@@ -1,4 +1,7 @@
-"""Erasure codes as scenarios name them, and the rules of spec/striping/Codes.tla in Python. No code of the server."""
+"""The erasure codes that scenarios can name, and the rules of spec/striping/Codes.tla in Python.
+
+This module uses none of the server's code.
+"""
 
 import re
 from collections.abc import Collection, Iterable
@@ -11,11 +14,14 @@ from tracegen.core.reading import TableReader
 _SPELLED: Final = re.compile(r"replication (\d+)|rs (\d+)\+(\d+)|lrc (\d+)\+(\d+)\+(\d+)")
 
 Copy = tuple[str, int]
-"""A node, and the index of a shard that it has."""
+"""A stored shard, as the name of its node and the shard's index."""
 
 
 class Shape(msgspec.Struct, frozen=True):
-    """`k` data shards, `local` parities of equal groups of them, and `m` global parities."""
+    """An erasure code with `k` data shards, `local` local parity shards and `m` global parity shards.
+
+    Each local parity covers an equal group of the data shards. Shards are indexed from 0 in the order above.
+    """
 
     k: int
     local: int
@@ -27,10 +33,14 @@ class Shape(msgspec.Struct, frozen=True):
 
     @property
     def tolerance(self) -> int:
+        """The number of shards that a complete stripe may lose, whichever they are (`Tolerance` in Codes.tla)."""
         return self.m + min(self.local, 1)
 
     def locally_recoverable(self, indexes: Iterable[int]) -> set[int]:
-        """These shards, and each one that is the only one missing in its group."""
+        """Return the given shard indexes, plus those of the shards that local parity alone can rebuild from them.
+
+        A shard can be rebuilt if it is the only one missing from its group.
+        """
         known = set(indexes)
         for group in range(self.local):
             members = {index for index in range(self.k) if index // (self.k // self.local) == group} | {self.k + group}
@@ -43,20 +53,27 @@ class Shape(msgspec.Struct, frozen=True):
         return len(known - local) + (bool(local) and local <= known) >= self.k
 
     def survives(self, copies: Collection[Copy], losses: int) -> bool:
-        """Do these copies stay decodable, whichever `losses` nodes are lost?"""
+        """Return whether shards, given as (node, index) pairs, stay decodable if any `losses` nodes are lost."""
         return self.is_decodable(index for _, index in copies) and all(
             self.survives([copy for copy in copies if copy[0] != node], losses - 1)
             for node in {node for node, _ in copies if losses > 0}
         )
 
     def is_whole(self, copies: Collection[Copy], nodes: int) -> bool:
-        """Is each shard there once, on as many of this many nodes as can be used?"""
+        """Return whether each shard is stored exactly once, and the shards are spread over as many nodes as possible.
+
+        `copies` are (node, shard index) pairs, and `nodes` is the number of available nodes.
+        """
         is_spread = len({node for node, _ in copies}) >= min(self.width, nodes)
         return is_spread and sorted(index for _, index in copies) == list(range(self.width))
 
 
 def shape_of(spelled: str) -> Shape | None:
-    """The code that a scenario names; None for "none". Raises ValueError."""
+    """Parse the name of an erasure code, such as "rs 4+2", "lrc 6+2+2" or "replication 3". Return None for "none".
+
+    Raises:
+        ValueError: The name has none of these forms.
+    """
     if spelled == "none":
         return None
     if (found := _SPELLED.fullmatch(spelled)) is None:
@@ -66,7 +83,7 @@ def shape_of(spelled: str) -> Shape | None:
 
 
 def read_code(reader: TableReader, key: str, default: str) -> str:
-    """A scenario's name of a code."""
+    """Return the name of an erasure code from a scenario's table, and record an error in `reader` if it is invalid."""
     spelled = reader.text(key, default)
     if spelled not in (default, "none") and not _SPELLED.fullmatch(spelled):
         reader.error(key, f"is {spelled!r}", 'use "none", or a code like "rs 4+2", "lrc 6+2+2" or "replication 1"')
@@ -74,7 +91,7 @@ def read_code(reader: TableReader, key: str, default: str) -> str:
 
 
 def node_config(spelled: str) -> dict[str, object]:
-    """The section `bodies` of a node's configuration."""
+    """Return the section `bodies` of a node's configuration for a code such as "rs 4+2". It is empty for "none"."""
     shape = shape_of(spelled)
     if shape is None:
         return {}

@@ -26,20 +26,30 @@ FORGED: Final = {
 
 
 def draw_headers(rng: random.Random, *, has_versions: bool) -> dict[str, str]:
-    """Draw the headers of one object. None is PROTECTED if clients write versions, as those would be refused."""
+    """Return random headers for an object that is in the origin before the run: none, `FORGED` or `PROTECTED`.
+
+    `FORGED` imitates Amberio's own metadata, and `PROTECTED` has properties that a rewrite would lose. `PROTECTED` is
+    never chosen if `has_versions` is true, because the clients' writes of versions would be refused.
+    """
     return rng.choice(({}, FORGED, {} if has_versions else PROTECTED))
 
 
 def is_protected(metadata: Mapping[str, str]) -> bool:
-    """Return whether an object with this user metadata is a PROTECTED one, or a copy of one."""
+    """Return whether user metadata marks an origin's object that the cluster must not rewrite, or a copy of one."""
     return metadata.get(MARK) == "protected"
 
 
 def is_rewrite(old: Mapping[str, str], new: Mapping[str, str]) -> bool:
-    """Return whether a write with the user metadata `new` replaces a PROTECTED object with a copy of itself."""
+    """Return whether a write replaces an object that the cluster must not rewrite with a copy of that object.
+
+    `old` and `new` are the object's user metadata before and after the write.
+    """
     return is_protected(old) and is_protected(new)
 
 
 def believed(attributes: Mapping[str, str]) -> list[str]:
-    """Return the names of the attributes that a version has taken from a FORGED label."""
+    """Return the names of the attributes that the cluster has wrongly taken from an object's forged metadata.
+
+    The result is empty unless the attributes belong to an object that was created with the `FORGED` headers.
+    """
     return sorted(attributes.keys() & {"x-amz-acl", "expires"}) if attributes.get(META + MARK) == "forged" else []

@@ -43,7 +43,7 @@ class NodeSite:
 
 
 def disks_below(directory: str, count: int) -> list[str]:
-    """The paths of a node's disks: the directory itself if there is one disk, otherwise numbered directories in it."""
+    """Return the paths of a node's disks: the directory itself for one disk, or else its subdirectories 1, 2, ..."""
     return [directory] if count == 1 else [f"{directory}/{number}" for number in range(1, count + 1)]
 
 
@@ -56,9 +56,15 @@ def node_config(
     routes: Mapping[str, str],
     origin: Mapping[str, object] = NO_SECTIONS,
 ) -> dict[str, object]:
-    """One node's configuration. `routes` are the addresses at which it reaches other nodes, if not their own.
+    """Return the content of one node's configuration file.
 
-    `origin`: the sections about the origin, or about the cache.
+    Args:
+        own: The address and directories of this node.
+        sites: The addresses and directories of all nodes, including this one.
+        shape: The cluster's size and its replication and storage settings.
+        secret: The cluster secret.
+        routes: The addresses through which this node reaches peers in place of their own, by node name.
+        origin: Additional top-level sections, about the origin or the cache.
     """
     nodes = [
         {
@@ -105,7 +111,7 @@ def node_config(
 
 
 def merged(*trees: Sections) -> dict[str, Any]:
-    """All these settings. Where two have the same key, the later one counts."""
+    """Return the recursive merge of nested settings. Where two have a value for the same key, the later one wins."""
     result: dict[str, Any] = {}
     for name, value in (item for tree in trees for item in tree.items()):
         result[name] = merged(result.get(name, {}), value) if isinstance(value, Mapping) else value

@@ -75,9 +75,9 @@ CONDITION_OF: Final = {
     "none_match": "etag_is_not",
     "generation": "generation_is",
 }
-"""The suffix after `_if_` in a kind, and its precondition (see `exchange.Condition`)."""
+"""A mapping from the suffix after `_if_` in an operation's kind to its precondition (`exchange.Condition`)."""
 REPLAYS: Final = ("put_replay", "put_replay_late")
-"""A finished put that is sent again, while nodes certainly remember its write id, or when they may not."""
+"""The kinds that resend a finished put: while nodes certainly remember its write id, or when they may not."""
 UPLOADS: Final = tuple(kind for kind in KINDS if kind.startswith("multipart"))
 WITH_BODY: Final = tuple(
     kind for kind in KINDS if kind.startswith(("put", "multipart")) and kind not in (*REPLAYS, "multipart_copy")
@@ -85,7 +85,7 @@ WITH_BODY: Final = tuple(
 WRITES: Final = tuple(kind for kind in KINDS if not kind.startswith(("get", "list")))
 LISTS: Final = ("list", "list_versions")
 COPIES: Final = tuple(kind for kind in KINDS if kind.startswith("copy") or kind == "multipart_copy")
-"""The kinds with a source: `multipart_copy` is an upload whose parts are copied from there."""
+"""The kinds of operation that have a source key. `multipart_copy` is an upload whose parts are copied from it."""
 OF_VERSIONS: Final = tuple(kind for kind in KINDS if kind.endswith("_version"))
 PARTS_MAX: Final = 8
 SIZE_BYTES_MAX: Final = 64 * 1024 * 1024
@@ -100,23 +100,27 @@ _KEY_MEANS: Final = "letters, digits and any of _ . / -"
 
 @dataclass(frozen=True)
 class Listed:
-    """One listed operation: `client` sends it to `node` at `at_s`, or later if the client is still busy then.
+    """A client operation that a scenario lists explicitly.
 
-    - `op`: its number among the client's operations, which determines its write id and its bytes.
-    - `key`: for lists, the prefix of the wanted paths; empty for all.
-    - `then`: the nodes to which a write is sent again, in order, while its outcome is unknown.
-    - `again`: for REPLAYS, the number of the put that is sent again.
-    - `parts`: the number of parts of a multipart upload. It is completed `hold_s` after the last of them.
-    - `like`: client and number (`c/1`) of the operation whose bytes are sent, up to `size_bytes`; empty for its own.
-    - `span`: for get_range, the first and last byte requested; [-5, -1] are the last five.
-    - `page`: for lists, the number of paths per page.
-    - `made_by`: for operations on a version, client and number (`c/1`) of the operation that made it. Empty means the
-      null version, which is also used while no client knows which version that operation made. A copy uses that version
-      as its source.
-    - `source`: for copies, the source key.
-
+    `client` sends the operation to `node` at `at_s` after the start of the load, or later if the client is still busy.
     An if_match condition uses the last ETag that any client has seen for the key. A `multipart_copy` copies only an
-    object that still has the last ETag seen, so that its bytes are known; if none was seen, the client reads the key.
+    object that still has the last ETag seen, so that its bytes are known. If no ETag was seen, the client reads the
+    key.
+
+    Attributes:
+        kind: One of `KINDS`.
+        key: The object's key. In a listing, this is the prefix of the wanted paths, or "" for all.
+        op: The operation's number among those of its client, which determines its write id and its bytes.
+        then: The nodes to which a write is resent, in order, while its outcome is unknown.
+        again: The number of the earlier put that a kind in `REPLAYS` resends.
+        span: The first and last byte that get_range requests. (-5, -1) means the last five bytes.
+        page: The number of paths in each page of a listing.
+        made_by: The version to act on or to copy, as the client and number of the operation that created it, such as
+            "c/1". "" means the null version, which is also used while no client knows the created version.
+        source: The key that a copy reads.
+        parts: The number of parts of a multipart upload.
+        hold_s: The delay between the last part of a multipart upload and its completion.
+        like: The client and number of another operation whose bytes are sent, up to `size_bytes`, or "".
     """
 
     at_s: float
@@ -155,7 +159,11 @@ _ONLY_FOR: Final = {
 def read_all(
     readers: Sequence[TableReader], nodes: Sequence[str], duration_s: float, kinds: Sequence[str]
 ) -> tuple[Listed, ...]:
-    """Read the listed operations, in the order of the file. The readers collect their errors."""
+    """Parse the `[[operations]]` tables of a scenario, in the order of the file.
+
+    Each operation must use one of `nodes` and one of `kinds`, and start within `duration_s`. Errors are recorded in the
+    readers instead of being raised.
+    """
     last: Counter[str] = Counter()
     puts: set[tuple[str, int]] = set()
     listed = []
@@ -211,6 +219,6 @@ def _read(
 
 
 def keys(operations: Sequence[Listed]) -> tuple[str, ...]:
-    """Every key of a list, the most used first. If all operations list paths without a key, one unused key."""
+    """Return the distinct keys of the operations, the most used first, or only `UNUSED_KEY` if none has a key."""
     used = Counter(operation.key for operation in operations if operation.key)
     return tuple(key for key, _ in used.most_common()) or (UNUSED_KEY,)

@@ -14,23 +14,27 @@ from tracegen.systems.amberio.client.sender import Sender, Unavailable, send_onc
 HEALTH: Final = "/_/api/v1/healthz"
 CONNECTED_S: Final = 30.0
 RESPONSE_S: Final = 1.0
-"""How long a node may take to respond on an idle machine."""
+"""The time within which a node should answer a probe on an idle machine."""
 POLL_S: Final = 0.02
 NO_QUORUM: Final = b'"NoQuorum"'
 IS_OUT: Final = (b"is not a member", b"leaving: ")
-"""The status of a node that has yet to be added, or is being removed."""
+"""The texts in a health response which show that a node has yet to be added, or is being removed."""
 
 
 def reports_ready(response: Response) -> bool:
-    """Does this response to a health check report that the node is healthy, or only lacks a quorum, or a place?
+    """Return whether the response to a health check shows that a node has finished starting.
 
-    One that is catching up counts, too: it serves, and faults must be able to hit it then.
+    This is so if the node is healthy, or reports that it lacks a quorum, is not a member or is leaving. A node that is
+    catching up counts too, because it serves requests and faults must be able to hit it then.
     """
     return response.status == 200 or any(reason in response.body for reason in (NO_QUORUM, b"catching up: ", *IS_OUT))
 
 
 async def until_connected(cluster: Cluster) -> None:
-    """Wait until each node responds and reaches a quorum. Gives up after CONNECTED_S, or if a node is not running."""
+    """Wait until every node responds and can reach a quorum.
+
+    The wait also ends, without an error, after `CONNECTED_S` or as soon as a node is not running.
+    """
     with suppress(TimeoutError):
         async with asyncio.timeout(CONNECTED_S):
             while all(cluster.state(node) == "running" for node in cluster.nodes):
@@ -40,13 +44,17 @@ async def until_connected(cluster: Cluster) -> None:
 
 
 async def is_connected(cluster: Cluster, node: str) -> bool:
-    """Does the node respond, and reach a quorum?"""
+    """Return whether a node answers its health check without reporting that it lacks a quorum."""
     response = await send_once(cluster, node, "GET", HEALTH, None, {}, CONNECTED_S)
     return response is not None and NO_QUORUM not in response.body
 
 
 async def coordinator_of(path: str, cluster: Cluster, timeout_s: float = RESPONSE_S) -> str:
-    """The preferred replica of a path, according to the cluster. Raises HarnessError if no node answers."""
+    """Ask the cluster for the preferred (first) replica of an object's path, and return that node's name.
+
+    Raises:
+        HarnessError: No node answered.
+    """
     reasons = []
     # short timeout first, so that a paused node does not use up the time
     for limit_s, node in product(sorted({RESPONSE_S, timeout_s}), cluster.nodes):

@@ -1,8 +1,8 @@
-"""What a run's traces have reached, as a set of tuples: action, branch, and class of the state before.
+"""The coverage of a run's traces, as a set of tuples of an action, its branch and a class of the prior state.
 
 Two runs with the same tuples did the same kinds of things. The classes are coarse on purpose: of a register's state,
-they distinguish only whether something is promised or accepted, by whom, and whether anything was ever written.
-Actions and branches come from the manifest, so a new kind of event needs no change here.
+they distinguish only whether something is promised or accepted, by whom, and whether anything was ever written. Actions
+and branches come from the manifest, so a new kind of event needs no change here.
 """
 
 from array import array
@@ -19,13 +19,20 @@ from checker.trace.pack import Packer, Record, kind_of
 from tracegen.systems.amberio import MEMBERSHIP_MANIFEST_NAME
 
 Reached = tuple[str, ...]
-"""An action, the values of its branch fields in the order of the manifest, and the class of the state before."""
+"""A unit of coverage: a spec action, the values of its branch fields, and a coarse class of the prior state.
+
+The branch fields are in the order of the manifest.
+"""
 
 NONE, OWN, OTHER = "none", "own", "other"
 
 
 def reached_by_run(run: Path) -> frozenset[Reached]:
-    """Return the tuples of the traces in a run's directory. Raises CannotCheck if they cannot be read or ordered."""
+    """Return the coverage of a run's traces: each distinct combination of action, branch and class of state.
+
+    Raises:
+        CannotCheck: The traces cannot be read or ordered.
+    """
     manifest = _manifest()
     traces = load(run, manifest)
     replayed = array("l", (index for index in linear_extension(traces) if traces.kind_of(index) in manifest.kinds))
@@ -33,7 +40,7 @@ def reached_by_run(run: Path) -> frozenset[Reached]:
 
 
 def reached_in(events: Iterable[Record]) -> frozenset[Reached]:
-    """Return the tuples of these events."""
+    """Return the coverage of trace events: each distinct combination of action, branch and class of state."""
     return frozenset(map(_tuple_of, events))
 
 
@@ -61,7 +68,10 @@ def _age(generation: int) -> str:
 
 
 def _found(event: Record, own: str) -> Reached:
-    """The class of the state that an acceptor found, as seen by `own`, the node that made the request."""
+    """Classify a replica's state before an event by who owned its promise and accepted ballot, and its generation.
+
+    Ownership is relative to `own`, the node that made the request.
+    """
     return _whose(event.was_promised, own), _whose(event.was_accepted, own), _age(event.was_generation)
 
 
@@ -122,4 +132,4 @@ _CLASSES: Final[dict[str, Callable[[Record], Reached]]] = {
     "Evict": lambda event: (_compared(event.was_archived, event.generation),),
     "Respond": lambda event: (_age(event.generation),),
 }
-"""For the kinds of events where it matters, the class of the state before the event."""
+"""The functions that classify the state before an event, by kind of event. Other kinds have no classes."""

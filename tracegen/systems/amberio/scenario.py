@@ -30,14 +30,14 @@ BYTES_MAX: Final = 2**50
 RULES_MAX: Final = 64
 HOLDS_MAX: Final = 1000
 REQUEST_LIFETIME_S_MAX: Final = 900.0
-"""S3 accepts a request for this long after it was signed."""
+"""The time for which S3 accepts a request after it was signed."""
 REFUSED_AGAIN_S: Final = 2.0
-"""How soon nodes retry what the origin refused. The audit at the end of a run waits for it."""
+"""The delay before nodes retry an upload that the origin refused. The audit at the end of a run waits for this."""
 OF_THE_HARNESS: Final = ("archive_type", "s3", "directory", "key_prefix")
-"""Keys of the nodes' configuration that the harness sets itself."""
+"""The keys of the nodes' section `archive` that the harness sets itself, and that a scenario must not set."""
 
 IMPORT_PAGE: Final = 4
-"""How many objects nodes list at a time in their search for buckets: few, so that it takes several pages."""
+"""The page size with which nodes list the origin to find buckets. It is small so that they need several pages."""
 KEY_PREFIX: Final = "cluster/"
 """The prefix of all keys in the origin. Nodes must not assume that the whole bucket is theirs."""
 
@@ -46,7 +46,7 @@ Knob = str | int | float | bool
 
 @dataclass(frozen=True)
 class ModeRule:
-    """Paths that begin with `prefix` have `mode`. If several rules match, the longest prefix wins."""
+    """A rule that sets the origin mode, such as "write_back", of paths with a prefix. The longest match wins."""
 
     prefix: str
     mode: str
@@ -54,16 +54,20 @@ class ModeRule:
 
 @dataclass(frozen=True)
 class OriginShape:
-    """`mode` applies to all paths that match no rule.
+    """The table `[origin]` of a scenario, which describes the external store to which the cluster uploads objects.
 
-    - `scope`: with "cluster", the section `archive` of the nodes' configuration names the origin. With "bucket", the
-      harness attaches the scenario's bucket to the same location, as `amberio origin attach` does.
-    - `lag_bytes_max`: how many bytes may wait on a node to be shipped. 0: the server's default.
-    - `evict_above_bytes`: the nodes' `cache.size_bytes`, with `archive.evict`. 0: they evict nothing.
-    - `request_lifetime_s`: how long after it was sent a request can still take effect. Nodes are configured with it,
-      and the origin refuses older requests, as S3 does by their signature.
-    - `holds`: how many keys have an object in the origin from before the cluster, which then imports them.
-    - `settings`: further options for the section `archive` of the nodes' configuration, passed on unchanged.
+    Attributes:
+        kind: "s3", "directory", or "none" for a cluster without an origin.
+        mode: "write_through", "write_back" or "none", for all paths that match no rule.
+        rules: The modes of paths with certain prefixes.
+        lag_bytes_max: The number of bytes that may await upload on a node, or 0 for the server's default.
+        evict_above_bytes: The nodes' `cache.size_bytes`, with `archive.evict` enabled, or 0 to evict nothing.
+        request_lifetime_s: The time for which a sent request can still take effect. Nodes are configured with it, and
+            the origin refuses older requests, as S3 does by their signature.
+        holds: The number of keys that already have an object in the origin, which the cluster imports.
+        settings: Further options for the section `archive` of the nodes' configuration, passed on unchanged.
+        scope: "cluster" to name the origin in the nodes' section `archive`, or "bucket" to attach the scenario's bucket
+            to the same location, as `amberio origin attach` does.
     """
 
     kind: str = "none"
@@ -82,21 +86,24 @@ class OriginShape:
 
     @property
     def is_attached(self) -> bool:
-        """Whether the origin is the bucket's own."""
+        """Whether the origin is attached to the scenario's bucket, instead of configured for the whole cluster."""
         return self.scope == "bucket"
 
     @property
     def looks_up(self) -> bool:
-        """Whether nodes ask the origin for keys that have no register."""
+        """Whether nodes ask the origin for keys of which the cluster has no record."""
         return self.is_attached or self.holds > 0
 
     def mode_of(self, path: str) -> str:
-        """The origin mode of this path."""
+        """Return the origin mode of a path: that of the rule with the longest matching prefix, or else `mode`."""
         matching = [rule for rule in self.rules if path.startswith(rule.prefix)]
         return max(matching, key=lambda rule: len(rule.prefix)).mode if matching else self.mode
 
     def node_config(self, place: Mapping[str, object]) -> dict[str, object]:
-        """The section `archive` of a node's configuration; `place` has the origin's address as the node reaches it."""
+        """Return the section `archive` of a node's configuration.
+
+        `place` has the section's entry "s3" or "directory", which says where the node reaches the origin.
+        """
         config: dict[str, object] = {"archive_type": self.kind, "mode": self.mode, "key_prefix": KEY_PREFIX, **place}
         if self.rules:
             config["rules"] = [{"prefix": rule.prefix, "mode": rule.mode} for rule in self.rules]
@@ -108,7 +115,11 @@ class OriginShape:
         return {**({} if self.is_attached else config), **limits, **self.settings}
 
     def sections(self, place: Mapping[str, object]) -> dict[str, object]:
-        """All sections of a node's configuration that are about the origin."""
+        """Return all top-level sections of a node's configuration that concern the origin, by name.
+
+        `place` has the entry "s3" or "directory" of the section `archive`, which says where the node reaches the
+        origin.
+        """
         scan = {"enabled": self.holds > 0 and not self.is_attached, "page_size": IMPORT_PAGE}
         cache = {"cache": {"size_bytes": self.evict_above_bytes}} if self.evict_above_bytes else {}
         return {"archive": self.node_config(place), "init_scan": scan, "recovery": {"enabled": False}, **cache}
@@ -118,7 +129,10 @@ NO_ORIGIN: Final = OriginShape()
 
 
 def read_origin(reader: TableReader, key_prefix: str) -> OriginShape:
-    """Read the section `[origin]`. The reader collects errors. All keys of the scenario begin with `key_prefix`."""
+    """Parse the table `[origin]` of a scenario. Errors are recorded in `reader` instead of being raised.
+
+    `key_prefix` is the common prefix of the scenario's keys. A rule that can match no such key is an error.
+    """
     usual = OriginShape()
     kind = reader.choice("kind", usual.kind, KINDS)
     if kind == "none":
@@ -164,7 +178,7 @@ _FIELDS: Final = ("mode", "rules", "lag_bytes_max", "evict_above_bytes", "reques
 
 
 def _settings(reader: TableReader) -> dict[str, Knob]:
-    """Server options that the harness does not know. The server checks them when it starts."""
+    """Parse the table `[origin.settings]`, whose server options only the server validates, when it starts."""
     found: dict[str, Knob] = {}
     for key in reader.keys:
         if key in _FIELDS:
@@ -180,9 +194,15 @@ def _settings(reader: TableReader) -> dict[str, Knob]:
 
 @dataclass(frozen=True)
 class SharedOriginShape:
-    """The run's S3 is the origin of shared buckets (`origin/shared_buckets.py`), and the origin's faults hit it.
+    """The table `[shared_origin]` of a scenario, in which the cluster caches an S3 bucket that others also write to.
 
-    `cache_bytes` is the nodes' `cache.size_bytes`. `flaw` names the store's deviation from S3 in `FLAWS`.
+    The workload is in `shared_origin/buckets.py`. Faults of the origin affect the nodes' requests to that bucket.
+
+    Attributes:
+        ttl_s: The time for which a cached entry is trusted.
+        serves_stale: Whether nodes may serve expired entries while the origin is unavailable.
+        cache_bytes: The nodes' `cache.size_bytes`.
+        flaw: The store's deviation from S3, as a name in `FLAWS`.
     """
 
     ttl_s: float
@@ -221,7 +241,7 @@ NODES_MAX: Final = 16
 DISKS_MAX: Final = 8
 KEYS_MAX: Final = 1000  # one page of a listing can hold them all
 FOLDER_EVERY: Final = 4
-"""One in this many keys continues the one before it."""
+"""The interval at which a key is nested below the previous key, such as "k002/3" below "k002"."""
 SIZE_BYTES_MAX: Final = operations.SIZE_BYTES_MAX
 KEPT_S: Final = 24 * 3600.0
 PARTS_EVERY_S_MIN: Final = 0.05
@@ -231,29 +251,40 @@ _NOT_USED_ON: Final = {
     "process": {Capability.FILLABLE_DISK, Capability.SLOW_DISK, Capability.CLOCK},
     "docker": {Capability.SLOW_DISK},
 }
-"""These scenarios expect a disk to report that it is full, waits in virtual time, and the image's libfaketime."""
+"""The capabilities that Amberio's scenarios cannot use on each backend, even if the backend has them.
+
+Their scenarios expect a disk that reports being full, waits in virtual time, or the image's libfaketime.
+"""
 
 
 @dataclass(frozen=True)
 class ClusterShape:
-    """The cluster of a scenario.
+    """The table `[cluster]` of a scenario: the size of the cluster, and its replication and storage settings.
 
-    - `heal_every_s`: the pause between a node's searches for heads that it has missed; 0: it never searches.
-    - `disks_per_node`: if a node has several disks, a disk fault affects only one of them.
-    - `engine`: the nodes' `storage.engine`. With "memory", each kill loses a disk, and parts are not looked for.
-    - `parts_grace_s`: how long no head must have named a part before it is collected; 0: the server's default.
-    - `slots`: the number of slots; 0: the backend's default. Paths of one slot share identical parts.
-    - `tombstone_grace_s`: the minimum age at which tombstones are collected, which also sets how often a node looks for
-      them; 0: they are kept.
-    - `limits`: with "small", the seed scales pages, queues, parts and memory down (`sim/small_limits.py`), and
-      clients send and receive bodies slowly, or hang up midway. Only in the simulator.
-    - `racks`: the nodes are assigned to this many racks in turn; 0: each has its own.
-    - `feature`: "failure_detector" ends a simulated run of three or more nodes with `sim/audits/failure_detector.py`.
-    - `changes`: how the membership changes (`operators/script.py`); the last `spares` of the nodes
-      are not members at first.
-    - `code`: how bodies above 64 KiB are stored, such as "rs 4+2" (`codes.py`). A node that restarts takes
-      `later_code`, so that bodies are converted; that only in the simulator.
-    - `version`: the cluster version at the start, for the faults of `tracegen/faults/upgrade.py`; 0: the newest.
+    Attributes:
+        nodes: The number of nodes, including spares. They are named n1, n2 and so on.
+        factor: The number of replicas of each object.
+        min_write_replicas: The write quorum.
+        heal_every_s: The interval at which a node looks for writes that it has missed, or 0 for never.
+        disks_per_node: The number of disks. If there are several, a disk fault affects only one of them.
+        parts_grace_s: The time for which a part must be unreferenced before it is collected, or 0 for the server's
+            default.
+        tombstone_grace_s: The minimum age at which tombstones are collected, or 0 to keep them. It also determines how
+            often a node looks for them.
+        slots: The number of slots, or 0 for the backend's default. Paths in one slot share identical parts.
+        limits: "usual", or "small" to scale down pages, queues, parts and memory by the seed (`sim/small_limits.py`).
+            Clients then also transfer bodies slowly or hang up midway. "small" needs the simulator.
+        racks: The number of racks, to which nodes are assigned in turn, or 0 for one rack for each node.
+        feature: "none", or "failure_detector" to end a simulated run of three or more nodes with
+            `sim/audits/failure_detector.py`.
+        spares: The number of nodes, counted from the last, that are not members at first.
+        changes: A script of membership changes (`operators/script.py`), or "none".
+        engine: The nodes' `storage.engine`. If it is "memory", each kill loses a disk, and audits do not look for
+            parts.
+        code: The erasure code for bodies above 64 KiB, such as "rs 4+2" (`codes.py`), or "none".
+        later_code: The code that a node uses after a restart, so that bodies are converted, or "same". A change needs
+            the simulator.
+        version: The initial cluster version, for the faults of `tracegen/faults/upgrade.py`, or 0 for the newest.
     """
 
     nodes: int = 3
@@ -275,12 +306,12 @@ class ClusterShape:
     version: int = 0
 
     def rack_of(self, node: str) -> str:
-        """A rack has the name of its first node."""
+        """Return the name of a node's rack. Each rack is named after its first node."""
         return self.node_ids[self.node_ids.index(node) % (self.racks or self.nodes)]
 
     @property
     def parts_every_s(self) -> float:
-        """How often a node looks for parts to collect."""
+        """The interval at which a node looks for unreferenced parts of bodies to delete."""
         return max(self.parts_grace_s / 2, PARTS_EVERY_S_MIN)
 
     @property
@@ -300,7 +331,7 @@ class ClusterShape:
 
 @dataclass(frozen=True)
 class SizeRange:
-    """Body sizes, uniform from `min_bytes` to `max_bytes`, with the weight of this range among all ranges."""
+    """A range from which body sizes are drawn uniformly. `weight` is its relative frequency among all ranges."""
 
     weight: float
     min_bytes: int
@@ -309,21 +340,26 @@ class SizeRange:
 
 @dataclass(frozen=True)
 class LoadShape:
-    """The clients' load. `mix` has the weight of each kind of operation; `hot_share` of them go to the `hot_keys`.
+    """The table `[workload]` of a scenario, which describes the random operations of the clients.
 
-    In a closed loop, a client waits for each response and then thinks, for `think_ms` on average. In an open loop,
-    operations arrive at `rate_per_s` over all clients, however slow the responses are. `roam` is the share of
-    operations that a client sends to a node other than its own. Each attempt has the time-out `deadline_s`; an unknown
-    outcome is retried at most `retries` times.
-
-    Clients use the `api` native, or s3 with one bucket, whose `versioning` is off, enabled or suspended. `parts_max` is
-    the largest number of parts in a multipart upload. `repeat_share` of the puts send bytes that were written before,
-    to any key.
-
-    `wait_max_s`: how long an operation may take at a node that no fault has hit; it must not fail there either
-    (`tracegen/systems/amberio/audits.py`). 0: no such check.
-
-    `settings_every_s`: with S3, how often one client changes the bucket, which others read at every node; 0: never.
+    Attributes:
+        api: "native", or "s3" with one bucket.
+        versioning: The S3 bucket's versioning: "off", "enabled" or "suspended".
+        loop: "closed" if a client waits for each response and then pauses for `think_ms` on average. "open" if
+            operations arrive at `rate_per_s` over all clients, however slow the responses are.
+        keys: The number of keys.
+        hot_keys: The number of keys that together receive the fraction `hot_share` of the operations.
+        roam: The fraction of operations that a client sends to a node other than its own.
+        deadline_s: The timeout of each attempt.
+        retries: The maximum number of retries after an unknown outcome.
+        wait_max_s: The time within which an operation must succeed at a node that no fault has hit (`audits.py`), or 0
+            for no such check.
+        settings_every_s: The interval at which one S3 client changes the bucket's settings while others read them at
+            every node, or 0 for never.
+        mix: The weight of each kind of operation.
+        parts_max: The maximum number of parts in a multipart upload.
+        repeat_share: The fraction of puts that send bytes which were written before, to any key.
+        sizes: The distribution of body sizes.
     """
 
     api: str = "native"
@@ -347,7 +383,7 @@ class LoadShape:
 
     @property
     def key_names(self) -> tuple[str, ...]:
-        """All keys, the hot ones first. Some continue the key before them, like the objects in a folder."""
+        """The names of all keys, hot keys first. Some are nested as in a folder: "k000", "k001", "k002", "k002/3"."""
         return tuple(
             f"k{number - 1:03}/{number}" if number % FOLDER_EVERY == FOLDER_EVERY - 1 else f"k{number:03}"
             for number in range(self.keys)
@@ -356,7 +392,11 @@ class LoadShape:
 
 @dataclass(frozen=True)
 class AmberioScenario(Scenario):
-    """A scenario. If `operations` lists the clients' load, the workload only has their API and time-outs."""
+    """A test scenario for Amberio, which adds the cluster, the origin and the clients' load to the common faults.
+
+    If `operations` lists the load explicitly, only the fields of `workload` in `OF_LISTED` apply, such as the API and
+    the timeouts.
+    """
 
     cluster: ClusterShape = field(default_factory=ClusterShape)
     workload: LoadShape = field(default_factory=LoadShape)
@@ -431,35 +471,42 @@ def _events_of_manifests() -> tuple[str, ...]:
 
 
 def scenario_files() -> list[Path]:
-    """The files of the scenarios that come with the harness, except those that name another plug-in."""
+    """Return the files of the built-in scenarios for Amberio, omitting those that name another plug-in."""
     return [path for path in SCENARIOS.glob("*/*.toml") if "system" not in read_toml(path)]
 
 
 def names() -> list[str]:
-    """The scenarios that come with the harness, by group and name."""
+    """Return the names of the built-in scenarios for Amberio, sorted by group and then by name."""
     found = [load(path) for path in scenario_files()]
     return [scenario.name for scenario in sorted(found, key=lambda found: (found.group, found.name))]
 
 
 def find(name_or_path: str) -> AmberioScenario:
-    """The scenario with this name, or in this file. Raises ScenarioError."""
+    """Load a built-in scenario by name, or a scenario file. Raise `ScenarioError` if it is missing or invalid."""
     return load(scenario_path(name_or_path))
 
 
 def load(path: Path) -> AmberioScenario:
-    """Read and validate a file. Raises ScenarioError with one line per error."""
+    """Read and validate a scenario's TOML file. If it is invalid, raise `ScenarioError` with a line for each error."""
     return parse(read_toml(path), path)
 
 
 def parse(table: Mapping[str, object], path: Path) -> AmberioScenario:
-    """Validate a whole scenario. Raises ScenarioError with one line per error."""
+    """Validate the decoded TOML of the scenario file `path`, and return the scenario.
+
+    Raises:
+        ScenarioError: The scenario is invalid, or is meant for a plug-in's own clients. Each error has its own line.
+    """
     if table.get("system", "amberio") != "amberio" or "rotation" in table or "clients" in table:
         raise ScenarioError(f"{path}: is for a plug-in's own clients; use `tracegen run` or `tracegen replay`")
     return parse_scenario(table, path, read_tables)
 
 
 def read_tables(reader: TableReader, common: Scenario) -> AmberioScenario:
-    """Add Amberio's tables to a scenario. The reader collects errors."""
+    """Return the scenario `common`, extended by Amberio's own tables, such as `[cluster]` and `[workload]`.
+
+    Errors are recorded in `reader` instead of being raised.
+    """
     cluster = _cluster(reader.table("cluster"))
     workload = _workload(reader.table("workload"), is_listed=reader.has("operations"))
     kinds = operations.KINDS_OF[workload.api]
@@ -489,7 +536,7 @@ def read_tables(reader: TableReader, common: Scenario) -> AmberioScenario:
 
 
 def _no_import(scenario: AmberioScenario) -> str:
-    """Why clients of this scenario cannot be checked while the cluster imports objects; "" if they can."""
+    """Return why a scenario cannot begin with existing objects in its origin, or "" if it can."""
     if scenario.origin.kind != "s3":
         return 'the harness only puts objects into an S3: use kind = "s3"'
     return ""
@@ -578,7 +625,7 @@ def _size(reader: TableReader) -> SizeRange:
 
 
 def _operation_tables(listed: Sequence[Listed]) -> Iterator[dict[str, object]]:
-    """A client's operation numbers are omitted where they are consecutive."""
+    """Yield the TOML table of each operation, without default values and without consecutive operation numbers."""
     last: Counter[str] = Counter()
     for operation in listed:
         yield _without_defaults(operation, Listed(0, "", "", "", op=last[operation.client] + 1), "at_s")

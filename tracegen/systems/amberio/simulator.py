@@ -39,11 +39,21 @@ def simulate(
     notify: Callable[[str], None] = lambda _: None,
     must_live: bool = True,
 ) -> RunReport:
-    """Execute the run and write its directory. Raises HarnessError if that fails.
+    """Run a scenario on a simulated cluster, write the run's directory, and return its report without checking it.
 
-    Uncaught exceptions in a node's code are among the report's problems. `must_live`: once all faults are healed, check
-    that pending requests are answered and new writes succeed in time. Runs with mutants use a separate process that
-    applies them.
+    Uncaught exceptions in a node's code are listed among the report's problems.
+
+    Args:
+        scenario: The scenario to run.
+        seed: The seed, which replaces the scenario's own.
+        run_paths: The directory to write.
+        mutants: The deliberate bugs to apply. If they differ from this process's, the run uses a worker process.
+        notify: Receives progress messages.
+        must_live: Whether to require that, after all faults are healed, pending requests are answered and new writes
+            succeed in time.
+
+    Raises:
+        HarnessError: The run could not be executed.
     """
     if tuple(mutants) != mutants_here():
         report: RunReport = call_with(
@@ -74,7 +84,13 @@ def simulate(
 
 
 def simulate_system(system: Amberio, scenario: Scenario, run_paths: RunPaths, notify: Notify) -> RunReport:
-    """The plug-in's `System.simulator`."""
+    """Simulate a scenario with its own seed and the plug-in's mutants, and return the run's report.
+
+    This function is the plug-in's `System.simulator`.
+
+    Raises:
+        HarnessError: The scenario uses the generic black-box clients, which need real nodes, or cannot be executed.
+    """
     if not isinstance(scenario, AmberioScenario):
         raise HarnessError("the black-box clients need real nodes; name a scenario, or use another --backend")
     return simulate(scenario, scenario.seed, run_paths, mutants=system.mutants, notify=notify)

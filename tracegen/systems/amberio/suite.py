@@ -53,10 +53,10 @@ class Inspected(Protocol):
     """A simulated cluster, whose nodes the harness can look into."""
 
     def under_way(self) -> list[str]:
-        """The requests that nodes are working on."""
+        """Return a description of each request that the nodes are still working on."""
 
     async def unrepaired(self) -> list[str]:
-        """Wait until the nodes have repaired all damage. Returns one line for each piece that stays."""
+        """Give the nodes time to repair all injected damage, and return a message for each piece that remains."""
 
 
 def workloads_of(
@@ -68,9 +68,16 @@ def workloads_of(
     script: MembershipScript | None = None,
     inspected: Inspected | None = None,
 ) -> list[Workload]:
-    """Return the workloads of a run. `script` takes the place of the usual one for the scenario's `changes`.
+    """Return the clients and audits that a scenario needs, in the order in which they must run.
 
-    A cluster that is `inspected` must also finish its requests, repair itself and accept new writes in time.
+    Args:
+        scenario: The scenario of the run.
+        mutants: The server's deliberate bugs, which are recorded in the report.
+        deployment: The cluster's machines.
+        context: The run's cluster, recorder and paths.
+        script: A replacement for the usual `MembershipScript`, if the scenario changes the membership.
+        inspected: The simulated cluster, if it must also finish its requests, repair itself and accept new writes in
+            time.
     """
     cluster, seed = context.cluster, scenario.seed
     scripts = [script or MembershipScript(deployment, seed)] if scenario.cluster.changes != "none" else []
@@ -117,7 +124,7 @@ class _OfScenario(Workload):
 
 @dataclass
 class ObjectClients(_OfScenario):
-    """The clients of `[workload]` or `operations`. At the end, every key is read at every node."""
+    """The workload that runs a scenario's random or listed client operations, then reads every key at every node."""
 
     operator: Operator
     mutants: Sequence[str]
@@ -211,7 +218,7 @@ class ObjectClients(_OfScenario):
         )
 
     def _expected_messages(self) -> list[str]:
-        """Errors outside the API that the injected faults explain."""
+        """Return fragments of the error messages that the API does not define, but the scenario's faults excuse."""
         nemeses = {fault.nemesis for fault in self.scenario.faults}
         origin = self.scenario.origin
         is_read_refused = "origin_refuse" in nemeses and (origin.looks_up or origin.evict_above_bytes)
@@ -223,7 +230,7 @@ class ObjectClients(_OfScenario):
 
 @dataclass
 class Convergence(_OfScenario):
-    """In the end all replicas of a path hold the same head, each with its body."""
+    """A final check that all replicas of each path store the same metadata, and that each has the object's body."""
 
     flush_traces: Callable[[], None]
 
@@ -232,7 +239,10 @@ class Convergence(_OfScenario):
         return ReplicaHeads(self.context.paths.traces)
 
     async def differences(self) -> list[str]:
-        """Wait until the replicas agree. Returns the differences that remain."""
+        """Wait a limited time for the replicas to agree, and return messages about any remaining differences.
+
+        The result is empty if the scenario disables healing.
+        """
         return await await_convergence(self._held, self.flush_traces) if self.scenario.cluster.heal_every_s else []
 
     async def final(self) -> list[str]:
@@ -252,7 +262,10 @@ class Convergence(_OfScenario):
 
 @dataclass
 class SelfRepair(Workload):
-    """Leaves the cluster idle before the final reads, which would hide broken maintenance."""
+    """A final check that an idle cluster finishes its requests, repairs its damage and converges by itself.
+
+    It runs before the final reads, because reads repair what they find and so would hide broken maintenance.
+    """
 
     cluster: Inspected
     convergence: Convergence
@@ -264,14 +277,14 @@ class SelfRepair(Workload):
 
 
 class FinalWrites(_OfScenario):
-    """Every node accepts a new write in time."""
+    """A final check that every node accepts a new write in time."""
 
     async def final(self) -> list[str]:
         return await write_everywhere(self.shared, self.scenario)
 
 
 class OriginAudit(_OfScenario):
-    """The origin holds what clients can read, and each write that reached it is explained by the traces."""
+    """A final check that the origin holds what clients can read, and that the traces explain each write to it."""
 
     async def final(self) -> list[str]:
         self.context.notify("comparing the origin with what clients may read")
@@ -298,7 +311,7 @@ class OriginAudit(_OfScenario):
 
 
 class TombstoneAudit(_OfScenario):
-    """A tombstone is kept for its grace period, and then nothing is left of it."""
+    """A check of the traces that tombstones are kept for their grace period, and leave no record once collected."""
 
     def post_mortem(self) -> list[str]:
         traces, grace_s = self.context.paths.traces, self.scenario.cluster.tombstone_grace_s

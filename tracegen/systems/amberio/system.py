@@ -70,11 +70,15 @@ IMAGE_FAKETIME: Final = "/opt/rig/libfaketime.so"
 
 
 class Amberio(System):
-    """`--set mutant=NAME` plants a bug, and `--set workers=2` gives real nodes HTTP workers.
+    """The plug-in that runs Amberio's own server as the system under test.
 
-    `--set previous=REVISION`, or a directory or a wheel, is the release with which a scenario of upgrades begins.
+    It has these options:
 
-    As a black box, `--set nodes=5` changes the number of nodes and replicas.
+    - `--set mutant=NAME` gives the server a deliberate bug.
+    - `--set workers=2` gives each real node HTTP worker processes.
+    - `--set previous=REVISION` selects the release with which an upgrade scenario begins. A source directory or a wheel
+      may be given instead of a git revision.
+    - `--set nodes=5` changes the number of nodes and replicas in scenarios that treat Amberio as a black box.
     """
 
     workloads = ("cas-register", "register")
@@ -115,7 +119,7 @@ class Amberio(System):
 
     @classmethod
     def with_mutants(cls, mutants: Sequence[str] = ()) -> Self:
-        """The plug-in, with these bugs."""
+        """Return an instance of the plug-in whose nodes have these deliberate bugs, given by name or file."""
         return cls("amberio", package_directory("tracegen.systems.amberio"), {"mutant": "\n".join(mutants)})
 
     def read_scenario(self, reader: TableReader, scenario: Scenario) -> Scenario:
@@ -166,7 +170,7 @@ class Amberio(System):
             await self._s3.stop()
 
     def config_of(self, node: Node) -> dict[str, object]:
-        """The content of a node's configuration file."""
+        """Return the content of a node's configuration file."""
         sites = {name: self._site(each) for name, each in self.cluster.items() if name not in self.helpers}
         routes = {name: str(address) for name, address in node.routes.items() if name in sites}
         place = self._s3.place(node.name) if self._s3 else {"directory": {"path": str(self._paths.origin)}}
@@ -211,7 +215,10 @@ class Amberio(System):
         return RegisterClient(node)
 
     async def coordinator(self, scenario: Scenario, cluster: Cluster, timeout_s: float) -> str:
-        """The preferred replica of the hottest key."""
+        """Return the node that faults should treat as the coordinator: the preferred replica of the most used key.
+
+        For a black-box scenario, the base class chooses the node.
+        """
         if isinstance(scenario, AmberioScenario):
             return await coordinator_of(scenario.keys[0], cluster, timeout_s)
         return await super().coordinator(scenario, cluster, timeout_s)
@@ -257,13 +264,23 @@ async def execute_on(
     mutants: Sequence[str] = (),
     notify: Notify = lambda _: None,
 ) -> RunReport:
-    """Record a run of Amberio with this seed and these mutants. Raises HarnessError."""
+    """Run a scenario of Amberio on the named backend, and return the run's report without checking the run.
+
+    `seed` replaces the scenario's own, and `mutants` are deliberate bugs to apply to the server.
+
+    Raises:
+        HarnessError: The run could not be executed.
+    """
     system = Amberio.with_mutants(mutants)
     return await record(system, replace(scenario, seed=seed), run_paths, backend=backend, notify=notify)
 
 
 class RegisterClient(Client):
-    """Each key is an object of the native API. Values are unique, so an unchanged ETag means an unchanged value."""
+    """A client that reads, writes and compare-and-sets integer registers, stored as objects of the native API.
+
+    A compare-and-set is a read followed by a conditional write. Values are unique, so an unchanged ETag means an
+    unchanged value.
+    """
 
     def __init__(self, node: Node) -> None:
         self._node = node

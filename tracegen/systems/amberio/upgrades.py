@@ -1,6 +1,7 @@
-"""The previous release of Amberio, and what the faults of `tracegen/faults/upgrade.py` ask its nodes.
+"""Support for upgrade tests: unpacking Amberio's previous release, and querying the versions of nodes.
 
-Only the package `impl` of that release is taken. It runs with the dependencies of this one.
+The faults in `tracegen/faults/upgrade.py` use this. Only the package `impl` of the previous release is taken, and it
+runs with the dependencies of the current release.
 """
 
 import compileall
@@ -33,9 +34,13 @@ RESPONSE_S: Final = 10.0
 
 @cache
 def unpacked(release: str = PREVIOUS) -> Path:
-    """A copy of the package `impl` of a source directory, a wheel, or a git revision. Raises HarnessError.
+    """Copy the server package `impl` of a release into a temporary directory, and return that directory.
 
-    It is in a directory that lasts as long as this process, and that any user of a container can read.
+    `release` is a source directory, a wheel or a git revision. The copy lasts as long as this process, and any user in
+    a container can read it.
+
+    Raises:
+        HarnessError: The release cannot be found, or has no package `impl`.
     """
     directory = Path(tempfile.mkdtemp(prefix="release-", dir=process_cache()))
     if Path(release, "impl").is_dir():
@@ -54,12 +59,19 @@ def unpacked(release: str = PREVIOUS) -> Path:
 
 
 def running_from(directory: Path, program: Sequence[str]) -> tuple[str, ...]:
-    """The command `python -m impl…` for the package in this directory. Its worker processes find that one, too."""
+    """Return the command `program`, changed to run in `directory`.
+
+    `python -m impl.server` and its worker processes then import the release that is in that directory.
+    """
     return ("env", f"--chdir={directory}", *program)
 
 
 class AmberioUpgrades:
-    """Implements `Upgrades` with the nodes' APIs. `on_previous` is kept up to date for whatever starts the nodes."""
+    """The implementation of `Upgrades` for Amberio, which switches nodes between releases and queries their versions.
+
+    `on_previous` is the set of nodes that must start with the previous release. `install` changes it in place, for the
+    code that starts the nodes.
+    """
 
     def __init__(self, cluster: Cluster, on_previous: set[str]) -> None:
         self._cluster = cluster
@@ -84,7 +96,7 @@ class AmberioUpgrades:
         return re.search(r"has format \d+, ", output) is not None
 
     async def _gauge(self, node: str, name: str) -> int:
-        """Release 0.1 has neither of the two."""
+        """Return the value of a node's version metric, or 1 if the metric is missing, as it is in release 0.1."""
         found = re.search(rf"^{name} (\d+)", (await self._ask(node, "GET", "/_metrics")).decode(), re.MULTILINE)
         return int(found[1]) if found else 1
 

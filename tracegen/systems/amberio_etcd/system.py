@@ -24,18 +24,21 @@ from tracegen.systems.amberio import etcd
 from tracegen.systems.amberio.system import Amberio
 
 WRITES: Final = 20
-"""So many must be acknowledged during each fault."""
+"""The number of writes that must be acknowledged during each fault."""
 QUIET_S: Final = 1.0
 LOG: Final = {
     **{"backend": "etcd", "buckets": ["*"], "timeout_s": 3, "lease_s": 2},
     **{"ship_every_s": 1, "trim_after_s": 1, "fanout": 3, "hot_bytes": 20_000},
 }
-"""So that a run of some seconds ships, trims, compacts and purges."""
+"""The nodes' `log` settings. They are small, so that a run of a few seconds ships, trims, compacts and purges."""
 _TRANSACTIONS: Final = re.compile(rb'(?m)^grpc_server_started_total{grpc_method="Txn".*} (.+)')
 
 
 class AmberioOnEtcd(Amberio):
-    """Each node begins with another member. Each fault hits a member that a node is using."""
+    """The plug-in that runs Amberio's log tier on a three-member etcd cluster, and injects faults into etcd.
+
+    The nodes begin with different members of etcd. Each fault hits a member that a node is using.
+    """
 
     helpers = ("e1", "e2", "e3")
     ports = ("client", "peer")
@@ -95,7 +98,10 @@ class AmberioOnEtcd(Amberio):
         return f"the leader {leader} was killed; {self._replaced(control, leader)}; {_outlasted(control)}"
 
     def _isolate_leader(self, control: Control) -> str:
-        """Nodes still reach it, and at first it believes that it leads."""
+        """Cut etcd's leader off from the other members, and return a description of the effect.
+
+        Amberio's nodes can still reach the leader, which at first believes that it still leads.
+        """
         leader = self._lead(control, self._in_use(control))
         control.isolate(leader, *self._others(leader), stalls=True)
         election = self._replaced(control, leader)
@@ -103,14 +109,20 @@ class AmberioOnEtcd(Amberio):
         return f"the leader {leader} was cut off from its peers, and stepped down; {election}; {_outlasted(control)}"
 
     def _hide_leader(self, control: Control) -> str:
-        """Responses are lost, and requests arrive long after their nodes have given up."""
+        """Stall the links between etcd's leader and Amberio's nodes, and return a description of the effect.
+
+        Responses are lost, and requests arrive long after their nodes have given up.
+        """
         leader = self._lead(control, self._in_use(control))
         control.isolate(leader, *self.nodes, stalls=True)
         control.until(f"the transactions at {leader} to cease", lambda: not self._is_used(leader, QUIET_S))
         return f"the leader {leader} was cut off from the nodes, and got no more transactions; {_outlasted(control)}"
 
     def _isolate_follower(self, control: Control) -> str:
-        """Its state is stale at once, as the others go on without an election."""
+        """Cut an etcd follower that is in use off from the other members, and return a description of the effect.
+
+        The follower's state is stale at once, because the other members continue without an election.
+        """
         follower = self._in_use(control)
         if self._leader_of(self.helpers) == follower:
             self._lead(control, self._others(follower)[0])
@@ -132,7 +144,7 @@ class AmberioOnEtcd(Amberio):
         return count() != before
 
     def _lead(self, control: Control, member: str) -> str:
-        """Have the leader hand over to this member, unless it leads already."""
+        """Make an etcd member the leader unless it already is, and return the member's name."""
 
         def has_taken_over() -> bool:
             if (leader := self._leader_of(self.helpers)) not in (None, member):
@@ -150,7 +162,7 @@ class AmberioOnEtcd(Amberio):
         return f"{successor} leads in term {self._status(successor)['raftTerm']}"
 
     def _leader_of(self, members: Collection[str]) -> str | None:
-        """The one of these members that all of them follow, if they all answer."""
+        """Return the one of these etcd members that all of them follow, or None if there is none or one is silent."""
         with suppress(OSError, HTTPException):
             statuses = {name: self._status(name) for name in members}
             followed = {each.get("leader") for each in statuses.values()}

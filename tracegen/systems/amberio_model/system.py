@@ -1,4 +1,7 @@
-"""`tracegen run --system amberio_model --backend process --seed 7`: see docs/verify/model.md."""
+"""The plug-in that tests Amberio against its reference model (docs/verify/model.md).
+
+For example: `tracegen run --system amberio_model --backend process --seed 7`.
+"""
 
 from tracegen.core.errors import importing
 
@@ -7,4 +10,4 @@ with importing("grpc,iceberg", "amberio_model"):
 
 
 class AmberioModel(SequenceSystem):
-    """Amberio under generated requests, operator actions and faults, checked against its reference model."""
+    """The plug-in that compares Amberio with its reference model under random requests, operator actions and faults."""

@@ -24,14 +24,17 @@ SERVER: Final = "server"
 CONNECTIONS_MAX: Final = 4
 RETRY_S: Final = 0.05
 PAUSE_S: Final = 0.002
-"""Between a client's requests once the fault has taken as long as a round. Until then they keep the queue full."""
+"""The pause between a client's requests once a round has sent twice its planned number while awaiting its fault.
+
+Until then, the clients keep the device's queue full.
+"""
 
 
 class DeviceConnection(Device, Protocol):
-    """A device that is reached over the network."""
+    """A network connection to a block device, which the harness can drop at any moment."""
 
     async def cut(self) -> None:
-        """Drop the connection; requests in flight fail."""
+        """Drop the connection without notice. Requests that are in flight must fail with `DeviceError`."""
 
 
 Connect = Callable[[], Awaitable[DeviceConnection]]
@@ -39,7 +42,15 @@ Connect = Callable[[], Awaitable[DeviceConnection]]
 
 @dataclass(frozen=True)
 class BlockPlan:
-    """`requests` of each round are sent, `depth` at a time, before its fault. Any one step may take `timeout_s`."""
+    """The parameters of a block device test, which consists of rounds of random requests that each end in a fault.
+
+    Attributes:
+        requests: The number of requests in each round before its fault.
+        depth: The number of concurrent requests.
+        blocks: The number of 4 KiB blocks at the start of the device that the test overwrites.
+        timeout_s: The time limit of each step, such as reconnecting or sending a round's requests.
+        guarantees: The optional guarantees that the device must also keep.
+    """
 
     rounds: int = 20
     requests: int = 200
@@ -51,7 +62,16 @@ class BlockPlan:
 
 
 class BlockServer(System):
-    """The shell command `server` is killed in each round, and `crash` is called while it is down. Both are optional."""
+    """The plug-in that tests a network block device across crashes.
+
+    If there is neither `crash` nor `server`, each round ends only by dropping the connections.
+
+    Args:
+        plan: The parameters of the test.
+        connect: Opens a connection to the device.
+        crash: Called at the end of each round, after the server has been killed if there is one.
+        server: A shell command that runs the device's server, which is killed and restarted in each round.
+    """
 
     nodes = (SERVER,)
     workloads = ()
@@ -96,12 +116,15 @@ class BlockServer(System):
 
 
 def requests_of(run_paths: RunPaths) -> list[BlockRequest]:
-    """The history of a run."""
+    """Return the block device requests that a saved run's history records."""
     return [BlockRequest.of(each) for each in read_history(run_paths.root).operations]
 
 
 class _Rounds(Workload):
-    """A fault is due when a round has sent enough, and is injected while its requests are still in flight."""
+    """The workload that sends rounds of random block requests, and reads all blocks back after each round.
+
+    A fault is due once a round has sent enough requests, and is injected while requests are still in flight.
+    """
 
     def __init__(self, plan: BlockPlan, connect: Connect, context: RunContext, has_faults: bool) -> None:
         self._load = BlockLoad(plan.blocks, secrets.randbits(64), context.recorder.clock.now_us)

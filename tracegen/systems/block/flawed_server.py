@@ -30,12 +30,15 @@ FLAWS: Final = {
     "serves-unflushed-data": "stable-reads",
     "ignores-trim": "trim-zeroes",
 }
-"""Each flaw, and the promise that it breaks. Without one, all are kept except write-through."""
+"""A mapping from each flaw to the guarantee that it breaks. A flawless server keeps all except write-through."""
 _KINDS: Final = {number: kind for kind, number in nbd.COMMANDS.items()}
 
 
 class FlawedServer:
-    """The server, for one connection at a time."""
+    """An in-memory NBD server with a deliberate bug from `FLAWS`, or with none if `flaw` is "".
+
+    The server handles one connection at a time.
+    """
 
     def __init__(self, flaw: str = "") -> None:
         self._lie = flaw
@@ -46,7 +49,7 @@ class FlawedServer:
         self._turn = asyncio.Lock()
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Handle a connection of `tracegen block`."""
+        """Serve one NBD connection, and simulate a loss of power when it ends."""
         async with self._turn:
             with contextlib.suppress(asyncio.IncompleteReadError, ConnectionError), contextlib.closing(writer):
                 await _greet(reader, writer)

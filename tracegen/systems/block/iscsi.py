@@ -36,7 +36,7 @@ def _library() -> ctypes.CDLL:
 
 
 class IscsiDevice:
-    """A session with `iscsi://[USER%SECRET@]HOST[:PORT]/TARGET/LUN`."""
+    """An iSCSI session with a block device, which executes one request at a time. Use `connect` to open one."""
 
     def __init__(self) -> None:
         self.abilities: Collection[str] = {"read", "write", "flush", "fua", "multi-conn"}
@@ -48,7 +48,12 @@ class IscsiDevice:
 
     @classmethod
     async def connect(cls, url: str) -> "IscsiDevice":
-        """Raises DeviceError."""
+        """Log in to the device at `iscsi://[USER%SECRET@]HOST[:PORT]/TARGET/LUN`, and return the session.
+
+        Raises:
+            DeviceError: The connection or the login failed.
+            HarnessError: The URL is malformed, or libiscsi is not installed.
+        """
         device = cls()
         try:
             await asyncio.wrap_future(device._thread.submit(device._log_in, url))
@@ -70,7 +75,11 @@ class IscsiDevice:
         return await self.command(struct.pack(">B9x", SYNCHRONIZE_CACHE))
 
     async def command(self, cdb: bytes, content: bytes = b"", wanted_bytes: int = 0) -> bytes:
-        """Send any SCSI command. Raises DeviceError unless its status is GOOD."""
+        """Send a SCSI command descriptor block, with `content` as its data, and return `wanted_bytes` of read data.
+
+        Raises:
+            DeviceError: The status is not GOOD, or the session has ended.
+        """
         if self._is_broken:
             raise DeviceError("the session has ended")
         return await asyncio.wrap_future(self._thread.submit(self._command, cdb, content, wanted_bytes))

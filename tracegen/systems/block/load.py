@@ -19,25 +19,37 @@ _STAMP: Final = struct.Struct("!QII")
 
 
 class DeviceError(Exception):
-    """A request has failed or got no response, or there is no connection."""
+    """A request to a block device has failed or got no response, or the device cannot be reached."""
 
 
 class Device(Protocol):
-    """A connection. `abilities` has the kinds of requests that it takes, "fua", and "multi-conn"."""
+    """A connection to a block device under test.
+
+    `abilities` lists the kinds of request that the device supports. It also contains "fua" if writes can force unit
+    access, and "multi-conn" if several connections may be used at once.
+    """
 
     abilities: Collection[str]
 
     async def execute(self, request: BlockRequest, content: bytes) -> bytes:
-        """Execute a request, and return what it has read. Raises DeviceError."""
+        """Execute a request, and return the bytes that it has read. `content` is the data of a write, or else empty.
+
+        Raises:
+            DeviceError: The request failed or got no response. It may still have taken effect.
+        """
 
 
 def span_of(request: BlockRequest) -> tuple[int, int]:
-    """The offset and the length of a request, in bytes."""
+    """Return the offset and the length of a block request, both in bytes."""
     return request.block * BLOCK_BYTES, request.count * BLOCK_BYTES
 
 
 class BlockLoad:
-    """The requests of one run to the first `blocks` of a device. `run` tells its stamps from those of other runs."""
+    """A generator of requests to the first `blocks` blocks of a device, which records what it sends in `history`.
+
+    Each written sector is stamped with `run`, the write's number and the sector's position, so that a read shows which
+    write it saw. `run` must differ between runs. `now_us` returns the time for the history.
+    """
 
     def __init__(self, blocks: int, run: int, now_us: Callable[[], int]) -> None:
         self.history: list[BlockRequest] = []
@@ -47,7 +59,7 @@ class BlockLoad:
         self._last_us = 0
 
     def draw(self, rng: random.Random, session: int, abilities: Collection[str]) -> BlockRequest:
-        """A random request."""
+        """Return a random request that a device with these abilities supports, without sending it."""
         kinds = [kind for kind in WEIGHTS if kind in abilities]
         (kind,) = rng.choices(kinds, [WEIGHTS[each] for each in kinds])
         if kind == "flush":
@@ -58,11 +70,14 @@ class BlockLoad:
         return BlockRequest(session=session, kind=kind, block=block, count=count, fua=fua)
 
     def everything(self, session: int, kind: RequestKind = "read") -> BlockRequest:
-        """A request for all blocks, at a time when nobody else writes to them."""
+        """Return a request that reads or writes all tested blocks. Send it only while no other write is in flight."""
         return BlockRequest(session=session, kind=kind, count=self._blocks, is_instant=kind == "read")
 
     async def perform(self, device: Device, request: BlockRequest) -> bool:
-        """Send a request and record it; False if it failed."""
+        """Send a request, append it to `history`, and return whether it succeeded.
+
+        The request is updated with its number, its times and, for a read, the writes that it saw in each block.
+        """
         self.history.append(request)
         request.number = len(self.history)
         sectors = range(request.block * SECTORS, (request.block + request.count) * SECTORS)
@@ -80,11 +95,11 @@ class BlockLoad:
         return True
 
     def save(self, file: Path) -> None:
-        """Write the history, a line for each request."""
+        """Write the history to a file, with one line for each request."""
         write_history(History([request.as_operation() for request in self.history]), file)
 
     def _tick(self) -> int:
-        """The time, but never the same twice: the order of events must not be lost."""
+        """Return the time in microseconds, made strictly increasing so that the order of events is preserved."""
         self._last_us = max(self._now_us(), self._last_us + 1)
         return self._last_us
 

@@ -26,7 +26,7 @@ _BROKEN: Final = (OSError, asyncio.IncompleteReadError, struct.error)
 
 
 class NbdDevice:
-    """A connection to `nbd://HOST[:PORT]/EXPORT` or `nbd+unix:///EXPORT?socket=PATH`."""
+    """An NBD connection to a block device, which can have many requests in flight. Use `connect` to open one."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, flags: int) -> None:
         self.abilities: Collection[str] = {"read", "write", *(name for name, bit in FLAGS.items() if flags & bit)}
@@ -36,7 +36,11 @@ class NbdDevice:
 
     @classmethod
     async def connect(cls, uri: str) -> "NbdDevice":
-        """Raises DeviceError."""
+        """Open and return a connection to `nbd://HOST[:PORT]/EXPORT` or `nbd+unix:///EXPORT?socket=PATH`.
+
+        Raises:
+            DeviceError: The connection or the handshake failed.
+        """
         parts = urlsplit(uri)
         try:
             if parts.scheme == "nbd+unix":
@@ -64,7 +68,7 @@ class NbdDevice:
         return response
 
     async def cut(self) -> None:
-        """Drop the connection, without notice."""
+        """Drop the connection without a disconnect request. Requests in flight fail with `DeviceError`."""
         self._writer.transport.abort()
         await self._receiving
 

@@ -1,6 +1,7 @@
-"""Deletes everything that a run may have written: by its history, as lists may lie, and by lists, as replies get lost.
+"""The deletion of everything that an S3 conformance run may have written.
 
-Only keys below the session's prefix are touched, whatever a list returns.
+Items are found both in the run's history, because listings may be wrong, and by listings, because replies may be lost.
+Only keys below the session's prefix are touched, whatever a listing returns.
 """
 
 import asyncio
@@ -14,21 +15,28 @@ from tracegen.core.calling import together
 from tracegen.systems.s3.session import BACKOFF_S, S3Session
 
 TIMEOUT_S: Final = 20.0
-"""How long the clean-up continues while no request succeeds."""
+"""The time without any definite reply after which the clean-up gives up."""
 
 
 async def clean(session: S3Session) -> list[str]:
-    """Delete all uploads, objects and versions, and the bucket if the run created it. Returns what may be left."""
+    """Delete a session's uploads, objects and versions, and also the bucket if the run created it.
+
+    Returns:
+        The keys or descriptions of whatever may be left, or an empty list if everything is gone.
+    """
     return await _Cleaning(session).run()
 
 
 def written_keys(calls: Iterable[S3Exchange]) -> list[str]:
-    """The keys that any request has tried to write."""
+    """Return the sorted keys to which any call has tried to write an object or a part, successfully or not."""
     return sorted({call.request.key for call in calls if call.request.action in PUTS or call.request.part})
 
 
 def is_transient(call: S3Exchange) -> bool:
-    """Whether the same request may succeed later."""
+    """Return whether a call failed in a way that a retry may fix: no reply, 408, 429, or a server error.
+
+    An error that says that the operation is unsupported is not transient.
+    """
     return call.reply.status in (NO_REPLY, 408, 429) or (call.reply.status >= 500 and not call.is_unsupported)
 
 
@@ -54,7 +62,7 @@ class _Cleaning:
         return sorted(self._left)
 
     async def _delete(self, listing: Action, entries: set[ListedItem]) -> None:
-        """Delete these entries, and then the first page of the list until it has nothing new."""
+        """Delete these entries, and then repeatedly the first page of the listing, until it shows nothing new."""
         prefix, swept = self._session.prefix, set[ListedItem]()
         requests = len(self._session.calls)
         while len(swept) <= requests:  # a store that lists more has invented them
@@ -71,7 +79,10 @@ class _Cleaning:
         self._left.add(f"anything below {prefix}")
 
     def _is_ours(self, entry: ListedItem) -> bool:
-        """A proxy, or a store on a file system, may resolve "..". No key of ours has it."""
+        """Return whether a listed key is safe to delete: it has the session's prefix, and does not contain "..".
+
+        A proxy, or a store on a file system, may resolve ".." to another key. The run's own keys never contain it.
+        """
         return entry.key.startswith(self._session.prefix) and ".." not in unquote(entry.key)
 
     async def _remove_all(self, requests: Iterable[Request]) -> None:
@@ -91,7 +102,7 @@ class _Cleaning:
             self._left.add(request.key)
 
     async def _insist(self, client: int, request: Request) -> S3Exchange | None:
-        """Try one address after the other until there is a definite reply; None if the time runs out."""
+        """Send a request to each address in turn until a reply is definite. Return the call, or None at the timeout."""
         while time.monotonic() < self._end_s:
             call = await self._session.attempt(client, request)
             if not is_transient(call):

@@ -38,22 +38,24 @@ from tracegen.systems.s3.verdict import PROBE_VERSION, conformance_checks
 
 ROUND_REQUESTS: Final = 5000
 PUT_RACES: Final = 0.12
+"""The fraction of a round's requests, and of the time limit, that is spent on races of conditional puts."""
 COMPLETION_RACES: Final = 0.05
-"""Shares of a round's requests, and of its time."""
+"""The fraction of a round's requests, and of the time limit, that is spent on races to complete uploads."""
 VERSIONS_SHARE: Final = 0.1
+"""The time for the probes of versioning, as a fraction of the time limit."""
 CHECK_SHARE: Final = 0.4
-"""The time for the probes of versions, and for each of the two checks, as shares of the time limit."""
+"""The time for checking the history, and again for replaying it in TLC, as a fraction of the time limit."""
 REQUESTS_PER_VERSIONS_PROBE: Final = 1000
 UNANSWERED_MAX: Final = 0.2
-"""If a larger share of the requests gets no definite reply, and no fault was injected, there is no verdict."""
+"""The largest fraction of requests without a definite reply for which a run without faults still gets a verdict."""
 REPLAY_S: Final = 90.0
 FIRST_ATTEMPTS: Final = 3
 TIMEOUT_UNDER_FAULTS_S: Final = 5.0
 SETTING_S: Final = 5.0
-"""How long a setting of the bucket may take to reach the other addresses."""
+"""The time that a change of the bucket's settings may take to become visible at all addresses."""
 SETTING_POLL_S: Final = 0.2
 READ_BACK_S: Final = 30.0
-"""How long a key may stay unreadable after the last fault."""
+"""The time for which a key may stay unreadable after the last fault."""
 _ADVICE: Final = {
     301: "check --region, and use the endpoint of the bucket's region",
     400: "check --region",
@@ -63,14 +65,20 @@ _ADVICE: Final = {
 
 
 class Limit(NamedTuple):
-    """The load ends when either is reached, but not before each probe and race is complete. `seconds` may be inf."""
+    """The number of requests and the time after which a conformance test's load ends, whichever comes first.
+
+    Each probe and race is completed at least once regardless. `seconds` may be infinite.
+    """
 
     requests: int
     seconds: float
 
 
 class S3Endpoint(System):
-    """A store that is already running at these URLs. The workload finds out whether it is ready."""
+    """The plug-in for an S3 store that is already running at the given URLs, and gets no faults.
+
+    The plug-in always reports the store as ready, and leaves it to the workload to find out.
+    """
 
     workloads = faults = ()
 
@@ -84,9 +92,16 @@ class S3Endpoint(System):
 
 @dataclass
 class Conformance:
-    """One test, and its checker. That works in a thread, on each round while the next one is sent.
+    """An S3 conformance test, whose workload and checker `suite` provides.
 
-    Without `tool`, TLC replays nothing. What the checks have not decided in their time is unchecked.
+    A background thread checks each round of requests while the next round is sent. Whatever the checks cannot decide
+    within their time is reported as unchecked.
+
+    Attributes:
+        system: An `S3Endpoint`, or a plug-in to test under faults.
+        clients: The number of concurrent clients.
+        tool: The TLC that replays the history against the spec, or None to skip the replay.
+        application: A name in `PROFILES` whose needs decide the verdict, or None to require all observed guarantees.
     """
 
     system: System
@@ -112,7 +127,10 @@ class Conformance:
         return Suite(self._workloads, [self._verdict])
 
     def submit(self, calls: Sequence[S3Exchange]) -> None:
-        """Begin to check those of the run's calls that are new. No folder of theirs may be used again."""
+        """Start to check, in the background, the calls that have been made since the previous submission.
+
+        `calls` are all calls of the run so far. Later requests must not reuse their folders (key prefixes).
+        """
         self._replay_until_s = time.monotonic() + self._check_s
         self._checking.append(self._thread.submit(self._check, calls[self._submitted :]))
         self._submitted = len(calls)
@@ -164,7 +182,10 @@ class Conformance:
 
 
 class _S3Workload(Workload):
-    """Prepares the bucket, and cleans it up however the run ends. `left` is what could not be deleted."""
+    """The base of the conformance workloads, which prepares the bucket and cleans it up however the run ends.
+
+    `left` lists what could not be deleted.
+    """
 
     def __init__(self, test: Conformance, context: RunContext) -> None:
         self._test = test
@@ -204,7 +225,7 @@ class _S3Workload(Workload):
         return self._test.target
 
     async def _round(self, until_requests: int) -> None:
-        """Every probe and every race at least once, and the random mix for the rest."""
+        """Run every probe and race at least once, then random requests until the session has `until_requests` calls."""
         session = self.session
         size = until_requests - len(session.calls)
         for probe in (*probes.PROBES, races.race_slow_bodies):
@@ -220,7 +241,7 @@ class _S3Workload(Workload):
         return len(self.session.calls) >= requests or time.monotonic() >= end_s
 
     async def _probe_versions(self) -> None:
-        """Versioning cannot be turned off again, so it is enabled only on the run's own bucket."""
+        """Run the probes of versioning. It cannot be turned off again, so enable it only on the run's own bucket."""
         if self.session.target.bucket is not None or await self._enable_versioning():
             requests, seconds = self._test.limit
             end_s = time.monotonic() + VERSIONS_SHARE * seconds
@@ -230,7 +251,10 @@ class _S3Workload(Workload):
                     break
 
     async def _enable_versioning(self) -> bool:
-        """Whether all addresses make versions now. Even at Amazon, a bucket's settings take time to spread."""
+        """Enable the bucket's versioning, and return whether all addresses create versions within `SETTING_S`.
+
+        Even at Amazon, a bucket's settings take time to spread.
+        """
         session = self.session
         if not (await self._repeat(Request("PutBucketVersioning"))).is_ok:
             return False
@@ -258,7 +282,7 @@ class _S3Workload(Workload):
             raise HarnessError(f"{call.request.action} at {call.url} failed with {_error(call)}; {advice}")
 
     async def _clean(self) -> None:
-        """Only the run's second interruption ends the clean-up."""
+        """Delete what the run has written. The clean-up continues after one interruption, but not after a second."""
         was_interrupted = isinstance(sys.exception(), asyncio.CancelledError)
         self.left = [self.session.prefix]
         try:
@@ -270,7 +294,7 @@ class _S3Workload(Workload):
 
 
 class _Rounds(_S3Workload):
-    """Without faults: rounds of requests."""
+    """The conformance workload without faults, which sends rounds of probes, races and random requests."""
 
     _is_done = False
 
@@ -300,7 +324,11 @@ class _Rounds(_S3Workload):
 
 
 class _UnderFaults(_S3Workload):
-    """One round first; then probes, races and the mix during the faults; and at the end everything is read back."""
+    """The conformance workload for a plug-in under faults.
+
+    It sends one round before the faults, and probes, races and random requests during them. At the end, it reads back
+    every key.
+    """
 
     async def set_up(self) -> None:
         await super().set_up()
@@ -350,7 +378,10 @@ class _UnderFaults(_S3Workload):
         )
 
     async def _read_back(self, client: int, keys: Iterator[str]) -> None:
-        """A key that cannot be read is neither lost nor kept, so there is no verdict then."""
+        """Read each key until there is a definite reply, or raise `HarnessError` after `READ_BACK_S` without one.
+
+        An unreadable key is not known to be either lost or kept, so no verdict is possible.
+        """
         clock = asyncio.get_running_loop().time
         for key in keys:
             end_s = clock() + READ_BACK_S

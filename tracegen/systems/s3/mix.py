@@ -31,7 +31,7 @@ WEIGHTS: Final = {
 
 
 async def mix(session: S3Session, draw: random.Random, is_over: Callable[[], bool]) -> None:
-    """Keep all clients busy until `is_over`."""
+    """Have all clients send random S3 requests, in small teams that share two keys, until `is_over` returns true."""
     folders: dict[int, _Folder] = {}
 
     async def work(client: int, own: random.Random) -> None:

@@ -21,9 +21,12 @@ PART_BYTES: Final = 5 * 1024 * 1024
 LARGE_BYTES: Final = 300_000
 RANGES: Final = ("0-49", "1000-70000", "299000-", "-64", "299900-999999")
 NAMES: Final = ("a b", "a+b", "a%2Fb", "a-b", "a/b", "a/c/1", "a/c/2", "a0", "a\u00e9", "a\U0001f600", "b/1", "Z", "z~")
-"""In byte order, a/b is between a-b and a0. No name is also a directory, which stores on file systems rule out."""
+"""The unusual object names with which listings are tested. In byte order, "a/b" lies between "a-b" and "a0".
+
+No name is also the directory of another, because stores on file systems cannot allow that.
+"""
 ESCAPED_NAME: Final = "a b+c%2Fd&\u00e9"
-"""It changes if it is decoded once too often or too seldom, as a URL, a form or XML."""
+"""An object name that changes if a store decodes it once too often or too seldom, as a URL, a form or XML."""
 METADATA: Final = {
     "content-type": "application/x-conformance",
     "cache-control": "max-age=17",
@@ -33,7 +36,7 @@ METADATA: Final = {
 
 
 async def lifetime(session: S3Session) -> None:
-    """Create, replace and delete an object, and look at it in every way after each step."""
+    """Probe visibility: create, replace and delete an object, and GET, HEAD and list it after each step."""
     folder = session.folder("lifetime")
     key = f"{folder}key"
     get, head = Request("GetObject", key), Request("HeadObject", key)
@@ -45,7 +48,7 @@ async def lifetime(session: S3Session) -> None:
 
 
 async def reads(session: S3Session) -> None:
-    """Read metadata, ranges of all three forms, and in every way with If-Match of the current and an older object."""
+    """Probe reads of an object: its metadata, all forms of range, and If-Match with a current and a stale ETag."""
     key = f"{session.folder('reads')}key"
     old = await session.put(WRITER, key)
     new = await session.send(WRITER, Request("PutObject", key, session.body(LARGE_BYTES), metadata=METADATA))
@@ -64,7 +67,7 @@ async def _read_in_every_way(session: S3Session, get: Request) -> None:
 
 
 async def lists(session: S3Session) -> None:
-    """List unusual names by both calls: whole, in pages, grouped, and from the middle."""
+    """Probe both versions of ListObjects with unusual names: whole, paged, delimited, and from the middle."""
     folder = session.folder("lists")
     for name in NAMES:
         await session.put(WRITER, folder + name)
@@ -77,7 +80,7 @@ async def lists(session: S3Session) -> None:
 
 
 async def bulk_delete(session: S3Session) -> None:
-    """Delete two of three objects in one request, with a key that does not exist; then one with an unusual name."""
+    """Probe DeleteObjects with existing keys, a missing key and an unusual name, then read and list what is left."""
     folder = session.folder("bulk")
     keys = tuple(folder + name for name in (ESCAPED_NAME, "kept", "b", "c", "missing"))
     for key in keys[:-1]:
@@ -91,7 +94,10 @@ async def bulk_delete(session: S3Session) -> None:
 
 
 async def conditions(session: S3Session) -> None:
-    """Write on true and on false conditions with no other write in flight, where 409 is not an excuse."""
+    """Probe conditional puts with true and false preconditions, and read the object after each put.
+
+    No other write is in flight, so the store cannot justify a 409 (conflict).
+    """
     key = f"{session.folder('conditions')}key"
 
     async def write_and_read(etag: str = "") -> str:
@@ -108,7 +114,7 @@ async def conditions(session: S3Session) -> None:
 
 
 async def checksums(session: S3Session) -> None:
-    """Write with a right checksum, then with a wrong one."""
+    """Probe MD5 and SHA-256 checksums: put an object with a correct one, then with a wrong one, and read after each."""
     for kind in (Request("PutObject", checksum="md5"), Request("PutObject", checksum="sha256")):
         put = replace(kind, key=f"{session.folder('checksum')}key", body=session.body())
         await session.send(WRITER, put)
@@ -118,7 +124,11 @@ async def checksums(session: S3Session) -> None:
 
 
 async def corrupt_parts(session: S3Session) -> None:
-    """Send a part again, with a wrong Content-MD5 and with half a body; then complete the upload with the first one."""
+    """Probe whether a failed UploadPart damages an earlier upload of the same part.
+
+    The part is sent intact, then with a wrong Content-MD5, and then with half a body. The upload is completed with the
+    intact part, and the object is read.
+    """
     key = f"{session.folder('spoiled')}key"
     created = await multipart.create(session, WRITER, key)
     if not created.is_ok:
@@ -134,7 +144,10 @@ async def corrupt_parts(session: S3Session) -> None:
 
 
 async def broken_connections(session: S3Session) -> None:
-    """Hang up in mid-body on a new and on an existing key, and on a third key before the reply."""
+    """Probe puts whose connection is dropped, and then read their keys.
+
+    The connection ends in the middle of the body for a new and an existing key, and before the reply for a third key.
+    """
     folder = session.folder("broken")
     new, existing, unheard = keys = [folder + name for name in ("new", "existing", "unheard")]
     await session.put(WRITER, existing)
@@ -148,7 +161,7 @@ async def broken_connections(session: S3Session) -> None:
 
 
 async def completed_upload(session: S3Session) -> None:
-    """Send parts at once, one again, one that is not used, and one after the completion."""
+    """Probe a multipart upload with concurrent parts, a replaced part, an unused part, and a part after completion."""
     key = f"{session.folder('upload')}key"
     created = await session.send(WRITER, Request("CreateMultipartUpload", key, metadata=METADATA))
     if not created.is_ok:
@@ -166,7 +179,7 @@ async def completed_upload(session: S3Session) -> None:
 
 
 async def aborted_upload(session: S3Session) -> None:
-    """Abort an upload, then send a late part and try to complete it."""
+    """Probe an aborted multipart upload: send another part, try to complete the upload, and read its key."""
     key = f"{session.folder('abort')}key"
     if completion := await multipart.prepare(session, WRITER, key):
         await _read_upload(session, key)
@@ -183,7 +196,7 @@ async def _read_upload(session: S3Session, key: str) -> None:
 
 
 async def copies(session: S3Session) -> None:
-    """Copy an object whole and as a part, then replace and delete the source."""
+    """Probe CopyObject and UploadPartCopy, and read the copies after their source is replaced and then deleted."""
     folder = session.folder("copy")
     source, whole, in_parts = (folder + name for name in ("source", "whole", "in-parts"))
     put = await session.send(WRITER, Request("PutObject", source, session.body(LARGE_BYTES), metadata=METADATA))
@@ -207,7 +220,11 @@ async def copies(session: S3Session) -> None:
 
 
 async def versions(session: S3Session) -> None:
-    """Make versions, some at once, and a delete marker; then delete the marker and the newest version."""
+    """Probe versioning, unless the store returns no version ids.
+
+    The probe creates versions, some concurrently, and a delete marker. It then deletes the marker and the newest
+    version, and lists and reads the versions between the steps.
+    """
     key = f"{session.folder('versions')}key"
     puts = [await session.put(WRITER, key)]
     if not puts[0].reply.version:
@@ -235,4 +252,7 @@ PROBES: Final = (
     *(broken_connections, lifetime, reads, lists, bulk_delete),
     *(conditions, checksums, corrupt_parts, completed_upload, aborted_upload, copies),
 )
-"""Those that need no versioning. A request that is abandoned comes first, so that it has landed before the clean-up."""
+"""The probes that do not need versioning, in the order in which they run.
+
+The probe that abandons requests comes first, so that those requests have taken effect before the clean-up.
+"""

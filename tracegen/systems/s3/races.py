@@ -20,7 +20,7 @@ UPLOADS_MAX: Final = 8
 
 
 async def race_puts(session: S3Session) -> None:
-    """All clients put at once."""
+    """Have all clients put one key at once with the same precondition: first If-None-Match, and then If-Match."""
 
     async def heat(put: Request) -> None:
         await together(session.send(client, replace(put, body=session.body())) for client in range(session.clients))
@@ -29,7 +29,10 @@ async def race_puts(session: S3Session) -> None:
 
 
 async def race_slow_bodies(session: S3Session) -> None:
-    """A second body begins while the first is paused, so a store that checks only on arrival lets both through."""
+    """Race two conditional puts of one key, of which the second begins while the first one's body is paused.
+
+    A store that checks the precondition only when a request arrives would let both succeed.
+    """
 
     async def send(client: int, put: Request) -> None:
         await asyncio.sleep(client * http.PAUSE_S / 2)
@@ -39,7 +42,7 @@ async def race_slow_bodies(session: S3Session) -> None:
 
 
 async def race_completions(session: S3Session) -> None:
-    """Clients prepare an upload each, and complete them at once."""
+    """Have several clients complete their own multipart uploads of one key at once, with the same precondition."""
 
     async def heat(put: Request) -> None:
         clients = range(min(session.clients, UPLOADS_MAX))

@@ -27,18 +27,21 @@ from tracegen.systems.s3.wire import HttpRequest
 
 TIMEOUT_S: Final = 30.0
 OUTAGE_S: Final = 60.0
-"""How long an address may fail every request before the run is given up."""
+"""The time for which an address may fail every request before the run is abandoned."""
 BACKOFF_S: Final = 0.05
 PAGES_MAX: Final = 200
 SMALL_BYTES: Final = 100
 REPLY_BYTES: Final = 4096
 SPARE_REPLY_BYTES: Final = 16 * 1024 * 1024
-"""Recorded replies may take REPLY_BYTES on average, and this much more. One that does not fit counts as lost."""
+"""The memory for recorded replies, in addition to `REPLY_BYTES` for each. A reply that does not fit counts as lost."""
 
 
 @dataclass(frozen=True)
 class S3Target:
-    """One store at one or more addresses. Without a bucket, one is created; without credentials, nothing is signed."""
+    """The addresses and access settings of the S3 store that a conformance test examines.
+
+    If `bucket` is None, the test creates its own bucket. If `credentials` is None, requests are not signed.
+    """
 
     urls: tuple[str, ...]
     bucket: str | None = None
@@ -46,11 +49,15 @@ class S3Target:
     credentials: Credentials | None = field(default=None, repr=False)
     timeout_s: float = TIMEOUT_S
     urls_in_service: Callable[[], Sequence[str]] = tuple
-    """If nodes can leave and join: the addresses that clients use now."""
+    """A function that returns the URLs to use now, if nodes can leave and join. An empty result means `urls`."""
 
 
 class S3Session:
-    """The clients of one run, numbered from 0 and spread over the addresses. All keys begin with `prefix`."""
+    """The S3 clients of one conformance run, which record each request with its reply in `calls` and never retry.
+
+    Clients are numbered from 0, and are assigned to the store's addresses in turn. All keys must begin with `prefix`,
+    which is unique to the session. If there is a `recorder`, calls are also added to the run's history.
+    """
 
     def __init__(self, target: S3Target, clients: int, recorder: Recorder | None = None) -> None:
         name = f"amberio-conformance-{uuid.uuid4().hex[:12]}"
@@ -62,7 +69,7 @@ class S3Session:
         self._now_us = (recorder.clock if recorder else RunClock()).now_us
         self.calls: list[S3Exchange] = []
         self.servers: set[str] = set()
-        """The values of the Server header."""
+        """The distinct values of the `Server` header in the store's responses."""
         self.connection_error = ""
         self._free_bytes = SPARE_REPLY_BYTES
         self._labels = itertools.count(1)
@@ -71,15 +78,21 @@ class S3Session:
         self._failing_since_s: dict[str, float] = {}
 
     def folder(self, purpose: str) -> str:
-        """A new prefix for keys."""
+        """Return an unused key prefix below the session's own, which ends with "PURPOSE-NUMBER/"."""
         return f"{self.prefix}{purpose}-{next(self._folders)}/"
 
     def body(self, size_bytes: int = SMALL_BYTES) -> Body:
-        """A body unlike any other."""
+        """Return the description of an object body of this size, whose content is unique within the session."""
         return (Piece(wire.label(next(self._labels)), size_bytes),)
 
     async def send(self, client: int, request: Request) -> S3Exchange:
-        """Send a request, and back off if the store is unavailable. Raises HarnessError after OUTAGE_S of that."""
+        """Send a request once as the numbered client, and return the recorded call, whether or not it succeeded.
+
+        If there is no definite reply, the method pauses briefly before it returns.
+
+        Raises:
+            HarnessError: The client's address has given no definite reply for `OUTAGE_S`.
+        """
         call, url = await self.attempt(client, request), self._url(client)
         if not is_unanswered(call):
             self._failing_since_s.pop(url, None)
@@ -91,7 +104,11 @@ class S3Session:
         return call
 
     async def attempt(self, client: int, request: Request) -> S3Exchange:
-        """Send a request. It is recorded even if the task is cancelled."""
+        """Send a request once as the numbered client, and return the recorded call, without pausing after a failure.
+
+        Network errors become part of the reply instead of being raised. The call is recorded even if the task is
+        cancelled.
+        """
         url = self._url(client)
         message = self._signed(url, wire.encode(request, self.bucket, self.target.region))
         invoke_us, reply = self._now_us(), Reply(NO_REPLY, "Interrupted")
@@ -107,15 +124,19 @@ class S3Session:
         return call
 
     async def put(self, client: int, key: str, size_bytes: int = SMALL_BYTES) -> S3Exchange:
-        """Write a new body without a condition."""
+        """Send an unconditional PutObject with a unique body as the numbered client, and return the recorded call."""
         return await self.send(client, Request("PutObject", key, self.body(size_bytes)))
 
     async def get(self, client: int, key: str) -> S3Exchange:
-        """Read the whole current object."""
+        """Send a GetObject for the whole current object as the numbered client, and return the recorded call."""
         return await self.send(client, Request("GetObject", key))
 
     async def pages(self, client: int, request: Request) -> list[S3Exchange]:
-        """Follow a list to its end, or until a page fails or leads back to an earlier one."""
+        """Send a list request and the requests for its following pages, and return the recorded call of each page.
+
+        The listing stops at its end, at a failed page, at a page that leads back to an earlier one, or after
+        `PAGES_MAX`.
+        """
         pages: list[S3Exchange] = []
         while len(pages) < PAGES_MAX and all(request != page.request for page in pages):
             pages.append(await self.send(client, request))
@@ -175,13 +196,13 @@ class S3Session:
 
 
 def is_unanswered(call: S3Exchange) -> bool:
-    """Whether the store failed to say what became of a request, although the client waited for it."""
+    """Return whether a call could not connect or has an unknown outcome, unless the client hung up on purpose."""
     is_open = call.outcome == "unknown" or call.reply.code == NOT_SENT
     return is_open and call.request.delivery not in ("cut", "unheard")
 
 
 def connection_to(url: str) -> HttpConnection:
-    """A connection to an endpoint, with TLS for https."""
+    """Return an HTTP connection for an endpoint's URL. For https it uses TLS, with `AWS_CA_BUNDLE` if that is set."""
     parts = urlsplit(url)
     port, tls = (443, _tls_context(os.environ.get("AWS_CA_BUNDLE"))) if parts.scheme == "https" else (80, None)
     return HttpConnection(parts.hostname or "", parts.port or port, tls, is_wary=True)

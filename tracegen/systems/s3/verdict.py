@@ -16,7 +16,10 @@ from tracegen.systems.s3.session import S3Target
 
 _IMMUTABLE_FILES: Final = ("read-after-write", "whole-bodies", "exact-ranges", "atomic-uploads", "broken-connections")
 _LISTS: Final = ("list-after-write", "paged-lists")
-"""Not sorted-lists: a store may break it only between directories, which the names of a log never show."""
+"""The guarantees about listings on which applications rely.
+
+"sorted-lists" is omitted, because a store may break it only between directories, which the names of a log never show.
+"""
 _CREATE: Final = ("one-creator", "slow-bodies", "refused-without-effect")
 _SWAP: Final = (
     "one-successor",
@@ -45,13 +48,16 @@ PROFILES: Final = {
     # Blocks are immutable, found by lists, and deleted by one compactor.
     "thanos": (*_IMMUTABLE_FILES, *_LISTS, "read-after-delete", "list-after-delete"),
 }
-"""Which promises each application relies on. It is our reading of their documentation, not their endorsement."""
+"""The S3 guarantees on which each application relies, as we read its documentation. This is not an endorsement."""
 DURABILITY: Final = "durable-writes"
-"""Every application needs it, but only a run with faults can observe it. So it counts only when it is broken."""
+"""The name of the guarantee that acknowledged writes survive faults.
+
+Every application needs it, but only a run with faults can observe it, so it counts only when it is broken.
+"""
 
 
 PROBE_VERSION: Final = 4
-"""Raise it when requests or checks change so that the same store may get another verdict."""
+"""The version of the conformance test. Increase it when a change could give the same store another verdict."""
 _NO_VERSIONS: Final = "no versions were seen; leave --bucket out, or name a bucket with versioning"
 _UNOBSERVED: Final = {
     DURABILITY: "no fault was injected; see --break",
@@ -63,7 +69,14 @@ _UNOBSERVED: Final = {
 def conformance_checks(
     findings: Findings, replayed: Mapping[str, Status], target: S3Target, application: str | None = None
 ) -> list[Check]:
-    """`replayed` is TLC's result for each folder. The observed promises are required, or else `application`."""
+    """Return the checks of a conformance report: one for each S3 guarantee, each application, and any TLC replay.
+
+    Args:
+        findings: The guarantees that the history has shown to hold or to be broken.
+        replayed: TLC's result for each folder (key prefix) of the history.
+        target: The store, for the commands that reproduce a violation.
+        application: The application whose check alone decides the verdict, or None to require every observed guarantee.
+    """
     promises = {name: _promise(name, findings, replayed, target, application is None) for name in PROMISES}
     applications = [_application(name, promises, findings, name == application) for name in PROFILES]
     return [*promises.values(), *applications, *([_replay(replayed, findings)] if replayed else [])]
@@ -95,14 +108,20 @@ def _promise(name: str, findings: Findings, replayed: Mapping[str, Status], targ
 
 
 def _script(violation: Violation, target: S3Target) -> Iterator[str]:
-    """It is pasted into shells, where a line break or a control character from the store could start a command."""
+    """Yield shell lines that repeat the calls of a violation, each with a comment before it.
+
+    Line breaks and control characters from the store are neutralised, because in a shell they could start a command.
+    """
     for call in violation.calls:
         yield one_line(f"# {call.client}, {call.invoke_us / 1e6:.4f} to {call.return_us / 1e6:.4f} s: {call}")
         yield one_line(curl_line(call, target))
 
 
 def _application(name: str, promises: Mapping[str, Check], findings: Findings, is_required: bool) -> Check:
-    """Refused if a promise that it needs is broken or not offered; else unchecked if one was not observed."""
+    """Return the check of whether a store gives the guarantees that an application needs.
+
+    The check is refused if one is broken or not offered, and otherwise unchecked if one was not observed.
+    """
     lacks = [each for each in (*PROFILES[name], DURABILITY) if promises[each].anomalies or each in findings.not_offered]
     unobserved = [each for each in PROFILES[name] if promises[each].reasons and each not in lacks]
     return Check(
@@ -115,7 +134,7 @@ def _application(name: str, promises: Mapping[str, Check], findings: Findings, i
 
 
 def _replay(replayed: Mapping[str, Status], findings: Findings) -> Check:
-    """A second opinion, which decides nothing: the spec demands more than the promises do."""
+    """Return the check for TLC's replay. It is only advisory, because the spec demands more than the guarantees do."""
     counts = Counter(replayed.values())
     refused = {folder for folder, status in replayed.items() if status == "refused"}
     unexplained = sorted(refused - findings.broken_folders)
@@ -132,7 +151,10 @@ def _replay(replayed: Mapping[str, Status], findings: Findings) -> Check:
 
 
 def curl_line(call: S3Exchange, target: S3Target) -> str:
-    """A shell line that repeats a call. It takes credentials from the environment, so a report has no secret."""
+    """Return a shell command that repeats a recorded call with curl.
+
+    The command takes its credentials from environment variables, so that a report contains no secret.
+    """
     url, _, bucket = call.url.rpartition("/")
     request, message = call.request, wire.encode(call.request, bucket, target.region)
     words = ["-I"] if message.method == "HEAD" else ["-i", "-X", message.method]

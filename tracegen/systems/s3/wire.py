@@ -1,4 +1,7 @@
-"""S3 on the wire: a recorded request as HTTP, and an HTTP response as a recorded reply. Pure."""
+"""The conversion of recorded S3 requests into HTTP, and of HTTP responses into recorded replies, without I/O.
+
+Bodies are not signed, as is usual over TLS. A signed hash would hide whether a store notices a partial body.
+"""
 
 import base64
 import hashlib
@@ -16,7 +19,6 @@ from checker.history.s3.calls import LISTS, READS, ListedItem, Reply, Request, c
 from tracegen.core.cluster import Response
 
 DEFAULT_REGION: Final = "us-east-1"
-"""Bodies are not signed, as is usual over TLS. A signed hash would hide whether a store notices a partial body."""
 SENDS_BODY: Final = ("PutObject", "UploadPart")
 MALFORMED: Final = "MalformedResponse"
 _LABEL: Final = re.compile(rb"body\d{6,}(?=\n)")
@@ -49,16 +51,19 @@ _PAGING: Final = {
     "ListObjectVersions": ("key-marker", "version-id-marker"),
     "ListMultipartUploads": ("key-marker", "upload-id-marker"),
 }
-"""The query parameters for `Request.after` and `Request.token`."""
+"""The names of the query parameters for `Request.after` and `Request.token`, for each list operation."""
 
 
 def label(number: int) -> str:
-    """The label of a body. With its newline it has 11 bytes, so bytes that are off by a block size differ."""
+    """Return the text, such as "body000007", that is repeated on each line of the test body with this number.
+
+    A line has 11 bytes with its newline, so content that is shifted by a block size differs from the original.
+    """
     return f"body{number:06}"
 
 
 class HttpRequest(NamedTuple):
-    """`target` is the path and the query, percent-encoded."""
+    """An HTTP request to an S3 store. `target` is the percent-encoded path and query."""
 
     method: str
     target: str
@@ -67,7 +72,10 @@ class HttpRequest(NamedTuple):
 
 
 def encode(request: Request, bucket: str, region: str) -> HttpRequest:
-    """The unsigned request, in path style. Its query is in canonical form, which curl before 8.3 needs for signing."""
+    """Convert an S3 request into an unsigned HTTP request, with the bucket in the path.
+
+    The query is in canonical form, which curl before 8.3 needs for signing.
+    """
     method, fixed = _ROUTES[request.action]
     path = f"/{bucket}" if request.action in _PAGING or not request.key else f"/{bucket}/{quote(request.key)}"
     query = urlencode(sorted({**fixed, **_parameters(request)}.items()), quote_via=quote)
@@ -124,7 +132,10 @@ def _headers(request: Request, bucket: str, body: bytes) -> dict[str, str]:
 
 
 def decode(request: Request, response: Response) -> Reply:
-    """What the response says. A success that cannot be understood gets the code MALFORMED: its outcome is unknown."""
+    """Parse the HTTP response to an S3 request into the reply that the history records.
+
+    A success whose body cannot be understood gets the code `MALFORMED`, which makes its outcome unknown.
+    """
     headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in response.headers.items()}
     body = response.body
     if response.status >= 300:

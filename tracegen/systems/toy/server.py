@@ -20,7 +20,7 @@ Response = tuple[int, bytes]
 
 
 class Server(ThreadingTCPServer):
-    """One node."""
+    """A node of the toy key-value store, which either is the primary or forwards requests to the primary."""
 
     allow_reuse_address = True
     request_queue_size = 128
@@ -33,7 +33,7 @@ class Server(ThreadingTCPServer):
         self.cache: dict[str, Response] = {}
 
     def store(self, key: str, value: bytes | None) -> Response:
-        """Write a value durably, or read it."""
+        """Write a key's value durably, or read the key if `value` is None. Return the HTTP status and body."""
         file = self.directory / key.encode().hex()
         with self.lock:
             if value is None:
@@ -50,7 +50,10 @@ class Server(ThreadingTCPServer):
             return 200, b""
 
     def forward(self, key: str, value: bytes | None) -> Response:
-        """Let the primary do it."""
+        """Forward a write, or a read if `value` is None, to the primary. Return the HTTP status and body.
+
+        The status is 504 if the primary does not answer, except that `cached` reads then return the last value read.
+        """
         try:
             with closing(HTTPConnection(self.primary, timeout=FORWARD_S)) as connection:
                 connection.request("GET" if value is None else "PUT", key, value)
@@ -66,7 +69,7 @@ class Server(ThreadingTCPServer):
 
 
 class Handler(BaseHTTPRequestHandler):
-    """GET /health, GET /KEY and PUT /KEY."""
+    """The HTTP handler of the toy store, which serves GET /health, GET /KEY and PUT /KEY."""
 
     server: Server
     wbufsize = -1  # one write for each response, so that a kill cannot cut it short

@@ -14,7 +14,7 @@ from tracegen.core.system import Address, Call, Client, Node, Refused, System
 
 
 class ToySystem(System):
-    """How the nodes start, and what they promise."""
+    """The plug-in, which tells the harness how to start the nodes and which workloads and faults they support."""
 
     nodes = ("n1", "n2", "n3")
     # Each node gets a free port for each name. Many systems have two: ("client", "peer").
@@ -27,7 +27,7 @@ class ToySystem(System):
     options = {"reads": "forwarded"}
 
     def command(self, node: Node) -> list[object]:
-        """Runs a node in the foreground, the first time and after each kill."""
+        """Return the command that runs a node in the foreground. It is used for the first start and each restart."""
         # A node listens at `listen`, but must reach the others at `advertised`: that is where the network breaks.
         primary = "self" if node.name == "n1" else self.cluster["n1"].advertised["client"]
         server = self.folder / "server.py"
@@ -37,22 +37,25 @@ class ToySystem(System):
         return ToyClient(node.listen["client"])
 
     def leader(self) -> str:
-        """Optional: every other fault hits the leader."""
+        """Return the name of the current leader, which every second fault then hits. This method is optional."""
         return "n1"
 
     def version(self) -> str:
-        """Optional: for reports. Ask a node, or the program."""
+        """Return the system's version for reports, for example by asking a node. This method is optional."""
         return "1.0"
 
 
 class ToyClient(Client):
-    """How an operation is executed. Use your system's own driver, with a time-out, and with retries turned off."""
+    """A client that executes operations at one node. Use your system's own driver, with a timeout and no retries."""
 
     def __init__(self, address: Address) -> None:
         self._address = address
 
     def invoke(self, call: Call) -> int | None:
-        """Return if it is done; raise Refused if it certainly is not. Any other exception means: outcome unknown."""
+        """Execute a read or a write. Return the value that was read, or None for a write or a missing key.
+
+        Raise `Refused` only if the operation certainly had no effect. Any other exception means an unknown outcome.
+        """
         with closing(HTTPConnection(*self._address, timeout=1)) as connection:
             if call.function == "write":
                 connection.request("PUT", f"/{call.key}", str(call.argument))

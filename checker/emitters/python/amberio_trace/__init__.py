@@ -1,10 +1,14 @@
-"""Writes a node's causally linked events for `checker verify`. The format is in Amberio's docs/verify/emitters.md.
+"""Writes the events of a node to a trace file, which `checker verify` checks against a TLA+ spec.
 
     with Trace("run/traces", "n1") as trace:
         event_id = trace.emit("Vote", request.event_id, term=3)
         send(reply, event_id)
 
-An event is in the file when `emit` returns, so it survives `kill -9`. It is not synced to the disk.
+Put the id of an event into the messages that its step sends, and let the receiver pass that id as a cause of its own
+event. These links order the events of different nodes without clocks.
+
+An event is in the file when `emit` returns, so it survives `kill -9`. The file is not synced to the disk, so a power
+cut may lose its end. Amberio's docs/verify/emitters.md describes the format.
 """
 
 from __future__ import annotations
@@ -25,10 +29,34 @@ _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",",
 
 
 class Trace:
-    """The trace of one incarnation of a node. Threads may share it; signal handlers and forked children may not."""
+    """A writer for the trace file of one incarnation of a node, that is, one run of the node's process.
+
+    Create one `Trace` when the process starts, call `emit` for each step, and call `close` when the process ends
+    cleanly. A `with` block closes the trace at its end, even after an exception.
+
+    Threads may share a `Trace`. Signal handlers and forked children must not use it. Only one process at a time may run
+    under a node's name.
+
+    Attributes:
+        node: The node's name.
+        incarnation: 1 for the node's first process, 2 after its first restart, and so on.
+        path: The trace file, `<directory>/<node>.<incarnation>.ndjson`.
+    """
 
     def __init__(self, directory: str | os.PathLike[str], node: str) -> None:
-        """Begin the node's next incarnation with a `Start` event. Raises OSError, or ValueError for a bad name."""
+        """Create the trace file of the node's next incarnation, and write a `Start` event as its first line.
+
+        The incarnation is the lowest number that has no file yet. Existing trace files are never changed.
+
+        Args:
+            directory: The folder `traces` of the run, which is created if necessary. Its file system must support hard
+                links.
+            node: The node's name, which may contain ASCII letters, digits, `_` and `-`.
+
+        Raises:
+            ValueError: The name is empty or contains another character.
+            OSError: The file could not be created or written.
+        """
         if not re.fullmatch(r"[A-Za-z0-9_-]+", node):
             raise ValueError(f"the node is called {node!r}; use letters, digits, _ and -")
         folder = Path(directory)
@@ -53,10 +81,23 @@ class Trace:
             draft.unlink()
 
     def emit(self, event: str, /, *causes: str, **fields: object) -> str:
-        """Write an event that the events with the ids `causes` have led to, and return its own id.
+        """Append one event to the trace, and return the event's id, such as "n1.1.42".
 
-        Raises ValueError or TypeError, and writes nothing, if a field has a reserved name or is not JSON. Raises
-        OSError if the write fails, and from then on: a trace must not have a gap.
+        Call this method before the step becomes visible to other nodes or to clients, and while holding the lock that
+        protects the changed state. The event is in the file on return, but is not synced to the disk.
+
+        Args:
+            event: The kind of event, which the manifest maps to an action of the spec.
+            *causes: The ids of the events that led to this one, such as the event that sent a received message. The
+                node's own earlier events precede this one anyway.
+            **fields: The event's own fields, as JSON values. The names `node`, `incarnation`, `seq`, `time_ms`, `event`
+                and `cause` are reserved.
+
+        Raises:
+            ValueError: A field has a reserved name, or a value that JSON forbids, such as NaN. Nothing is written.
+            TypeError: A cause is not a string, or a field has a type that JSON lacks. Nothing is written.
+            OSError: The write failed, the trace is closed, or the caller is a forked child. After a failed write, every
+                later call fails too, because a trace must not have a gap. The node should then stop.
         """
         if reserved := _RESERVED.intersection(fields):
             raise ValueError(f"the field name {min(reserved)!r} is reserved; choose another")
@@ -68,7 +109,13 @@ class Trace:
             return self._write(event, causes, fields)
 
     def close(self) -> None:
-        """End the trace with a `Stop` event, unless it has failed or ended already. Raises OSError."""
+        """Write a `Stop` event, which marks a clean end, and close the file.
+
+        No event is written if an earlier write has failed. A second call, or a call in a forked child, does nothing.
+
+        Raises:
+            OSError: The event could not be written.
+        """
         if os.getpid() != self._pid:
             return
         with self._lock, self._file:

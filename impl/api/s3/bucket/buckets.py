@@ -35,7 +35,16 @@ _ABSENT: Final = Condition("absent")
 
 
 async def create(call: S3Call) -> Response:
-    """CreateBucket. Only a root key adopts blobs under the name. For an existing bucket, see `_check_existing`."""
+    """Serve CreateBucket, which creates a bucket that the caller's account owns.
+
+    If native API objects already exist under the name, only a root key can create the bucket, which adopts them.
+
+    Raises:
+        BucketAlreadyExists: Another account has a bucket of this name.
+        BucketAlreadyOwnedByYou: The caller has the bucket. As in S3, the request succeeds instead in us-east-1,
+            provided that the bucket has all requested settings.
+        IllegalLocationConstraintException: The requested region is not the cluster's.
+    """
     name = call.bucket
     _check_namespace(call)
     if await call.node.awaits_import(f"{name}/"):  # or the caller would get objects that are yet to be imported
@@ -64,7 +73,10 @@ async def create(call: S3Call) -> Response:
 
 
 def _check_namespace(call: S3Call) -> None:
-    """As in S3's account regional namespace, names that end in `-ACCOUNT-REGION-an` are for that account alone."""
+    """Raise InvalidBucketName if a new bucket's name violates S3's account regional namespace.
+
+    Names that end in `-ACCOUNT-REGION-an` are reserved for that account.
+    """
     namespace = call.headers.get(_NAMESPACE, "global")
     if namespace not in ("global", "account-regional"):
         raise InvalidArgument(f"{_NAMESPACE} must be global or account-regional", ArgumentName=_NAMESPACE)
@@ -74,10 +86,10 @@ def _check_namespace(call: S3Call) -> None:
 
 
 async def _check_existing(call: S3Call, wanted: Bucket, has_acl: bool) -> None:
-    """For an existing bucket: raises BucketAlreadyExists, or BucketAlreadyOwnedByYou for one's own.
+    """Raise BucketAlreadyExists or BucketAlreadyOwnedByYou for an attempt to create a bucket that exists.
 
-    In us-east-1 S3 answers 200 for one's own bucket, and tools rely on it. So do we in that region, unless the
-    request asks for something that the bucket does not have.
+    In us-east-1, S3 answers 200 for the caller's own bucket, and tools rely on it. This function therefore returns
+    normally in that case, unless the request asks for a setting that the bucket does not have.
     """
     there = await call.buckets.require(wanted.name)
     if there.owner != wanted.owner:
@@ -90,19 +102,22 @@ async def _check_existing(call: S3Call, wanted: Bucket, has_acl: bool) -> None:
 
 
 async def delete(call: S3Call) -> Response:
-    """DeleteBucket, if it is empty."""
+    """Serve DeleteBucket, which fails unless the bucket is empty."""
     await call.buckets.delete(call.found, call.request.request_id)
     return Response(204)
 
 
 async def head(call: S3Call) -> Response:
-    """HeadBucket."""
+    """Serve HeadBucket, which confirms that the bucket is accessible and reports its region."""
     bucket = call.found
     return Response(200, (("x-amz-bucket-region", bucket.region), ("Content-Type", "application/xml")))
 
 
 async def list_all(call: S3Call) -> Response:
-    """ListBuckets: the buckets that the requester owns, all or a page of them."""
+    """Serve ListBuckets, with all buckets that the caller may see, or a page of them if `max-buckets` is given.
+
+    Root keys see every bucket. Other callers see at most the buckets of their own account.
+    """
     arguments = call.arguments
     prefix = arguments.get("prefix", "")
     after = listing.decode_token(arguments["continuation-token"]) if arguments.get("continuation-token") else None
@@ -121,7 +136,11 @@ async def list_all(call: S3Call) -> Response:
 
 
 def _shown_to(call: S3Call) -> Callable[[Bucket], bool]:
-    """Which buckets a caller sees. Without s3:ListAllMyBuckets, those that its own policies let it list."""
+    """Return a predicate that selects the buckets which ListBuckets shows to the caller.
+
+    A caller without s3:ListAllMyBuckets sees those buckets of its account that its own policies let it list. An
+    explicit denial of that action raises AccessDenied.
+    """
     identity = call.verified.identity
     properties = msgspec.structs.replace(call.properties, parameters={})  # its prefix is not one of keys
     if call.may_all:
@@ -136,7 +155,7 @@ def _shown_to(call: S3Call) -> Callable[[Bucket], bool]:
 
 
 async def get_location(call: S3Call) -> Response:
-    """GetBucketLocation. An empty location means us-east-1."""
+    """Serve GetBucketLocation. As in S3, the region us-east-1 is reported as an empty location."""
     region = call.found.region
     return xml_response(xml.document_of("LocationConstraint", "" if region == "us-east-1" else xml_text(region)))
 

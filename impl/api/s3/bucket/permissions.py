@@ -1,6 +1,7 @@
 """The settings of a bucket that decide who may use it: policy, ACL, public access block and ownership controls.
 
-They restrict each other. Each change is therefore checked against the very bucket that it replaces.
+These settings restrict each other. Each change is therefore checked against exactly the state of the bucket that it
+replaces.
 """
 
 from msgspec.structs import replace
@@ -23,12 +24,12 @@ from impl.services.rules.bucket import Bucket
 
 
 async def get_acl(call: S3Call) -> Response:
-    """GetBucketAcl."""
+    """Serve GetBucketAcl. A bucket whose ACLs are disabled reports the private ACL."""
     return xml_response(acls.policy_of(owner_of(call.found.owner), call.found.acl if call.found.has_acls else PRIVATE))
 
 
 async def put_acl(call: S3Call) -> Response:
-    """PutBucketAcl."""
+    """Serve PutBucketAcl, which replaces the bucket's ACL with the one in the request's headers or body."""
     document = await call.document(required=False)
 
     def edit(bucket: Bucket) -> Bucket:
@@ -38,18 +39,18 @@ async def put_acl(call: S3Call) -> Response:
 
 
 async def get_policy(call: S3Call) -> Response:
-    """GetBucketPolicy: returned exactly as it was put."""
+    """Serve GetBucketPolicy with the policy exactly as it was put. Raise NoSuchBucketPolicy if there is none."""
     document = _policy_of(call)
     return Response(200, (("Content-Type", "application/json"),), document, len(document))
 
 
 async def get_policy_status(call: S3Call) -> Response:
-    """GetBucketPolicyStatus."""
+    """Serve GetBucketPolicyStatus, which says whether the policy is public. Without one, raise NoSuchBucketPolicy."""
     return xml_response(PolicyStatus(parse(_policy_of(call), call.bucket).is_public))
 
 
 async def put_policy(call: S3Call) -> Response:
-    """PutBucketPolicy."""
+    """Serve PutBucketPolicy. Raise AccessDenied for a public policy if the bucket has BlockPublicPolicy set."""
     document = await call.document()
     policy = parse(document, call.bucket)
     bindings = await bind(policy, call.buckets.directory.stored_account)
@@ -63,20 +64,20 @@ async def put_policy(call: S3Call) -> Response:
 
 
 async def put_block(call: S3Call) -> Response:
-    """PutPublicAccessBlock."""
+    """Serve PutPublicAccessBlock, which replaces the bucket's Block Public Access settings."""
     block = await call.read(PublicAccessBlockConfiguration)
     return await put_documents(call, 200, public_access_block=block)
 
 
 async def get_ownership(call: S3Call) -> Response:
-    """GetBucketOwnershipControls."""
+    """Serve GetBucketOwnershipControls. Raise OwnershipControlsNotFound if the bucket has none."""
     if not (ownership := call.found.documents.ownership):
         raise OwnershipControlsNotFound(BucketName=call.bucket)
     return xml_response(OwnershipControls(OwnershipRule(ownership)))
 
 
 async def put_ownership(call: S3Call) -> Response:
-    """PutBucketOwnershipControls."""
+    """Serve PutBucketOwnershipControls. ACLs cannot be disabled while the bucket's ACL grants access to others."""
     wanted = (await call.read(OwnershipControls)).rule.object_ownership
     return await changed(call, wanted, lambda bucket: acls.with_ownership(bucket, wanted))
 

@@ -19,17 +19,22 @@ from impl.services.rules.replication import ReplicationConfiguration
 from impl.services.rules.website import WebsiteConfiguration
 
 LIFECYCLE_HEADERS: Final = ((input_policy.SMALL_TRANSITIONS.names[0], "all_storage_classes_128K"),)
-"""Terraform waits until it reads this header back."""
+"""The response headers for reading and setting lifecycle rules. Terraform waits until it reads them back."""
 
 
 async def put_object_lock(call: S3Call) -> Response:
-    """PutObjectLockConfiguration. It changes no version that exists."""
+    """Serve PutObjectLockConfiguration. The locks of existing versions are not changed."""
     wanted = await call.read(ObjectLockConfiguration)
     return await put_documents(call, 200, object_lock=rule_checks.object_lock(wanted))
 
 
 async def put_lifecycle(call: S3Call) -> Response:
-    """PutBucketLifecycleConfiguration. Transitions are refused where they could have no effect."""
+    """Serve PutBucketLifecycleConfiguration, which validates and replaces the bucket's lifecycle rules.
+
+    Raises:
+        InvalidStorageClass: A rule has a transition that could have no effect, because the bucket is in the log tier or
+            has no origin to which bodies can be evicted.
+    """
     wanted = rule_checks.lifecycle(await call.read(LifecycleConfiguration))
     if any(rule.has_transitions for rule in wanted.rule):
         if call.node.is_logged(f"{call.bucket}/"):
@@ -43,12 +48,16 @@ async def put_lifecycle(call: S3Call) -> Response:
 
 
 async def get_notification(call: S3Call) -> Response:
-    """GetBucketNotificationConfiguration."""
+    """Serve GetBucketNotificationConfiguration. The configuration is empty if notifications are off."""
     return xml_response(call.found.documents.notification or NotificationConfiguration())
 
 
 async def put_notification(call: S3Call) -> Response:
-    """PutBucketNotificationConfiguration; an empty one switches notifications off."""
+    """Serve PutBucketNotificationConfiguration. An empty configuration switches notifications off.
+
+    Raises:
+        InvalidArgument: The operator has not configured one of the targets for the bucket's owner.
+    """
     wanted = rule_checks.notification(await call.read(NotificationConfiguration))
     for subscription in wanted.subscriptions:
         _check_target(call, subscription.target, replicas=False)
@@ -56,12 +65,15 @@ async def put_notification(call: S3Call) -> Response:
 
 
 async def get_logging(call: S3Call) -> Response:
-    """GetBucketLogging."""
+    """Serve GetBucketLogging, which reports where the bucket's access logs go, if anywhere."""
     return xml_response(BucketLoggingStatus(call.found.documents.logging))
 
 
 async def put_logging(call: S3Call) -> Response:
-    """PutBucketLogging."""
+    """Serve PutBucketLogging, which sets the target bucket of access logs or switches logging off.
+
+    The target must have the same owner, and the caller must be allowed to write to it.
+    """
     wanted = rule_checks.logging(await call.read(BucketLoggingStatus))
     if (to := wanted.logging_enabled) is not None:
         await _check_log_bucket(call, to)
@@ -69,7 +81,11 @@ async def put_logging(call: S3Call) -> Response:
 
 
 async def put_replication(call: S3Call) -> Response:
-    """PutBucketReplication. It applies to changes from now on."""
+    """Serve PutBucketReplication. Only later changes are replicated, not existing objects.
+
+    The bucket must have versioning enabled. The role must name a target that the operator has configured, and a caller
+    without a root key needs iam:PassRole for it.
+    """
     wanted = rule_checks.replication(await call.read(ReplicationConfiguration))
     if not call.found.is_versioned:
         raise s3_errors.InvalidRequest(
@@ -86,7 +102,7 @@ async def put_replication(call: S3Call) -> Response:
 
 
 async def put_website(call: S3Call) -> Response:
-    """PutBucketWebsite."""
+    """Serve PutBucketWebsite, which validates and replaces the bucket's static website configuration."""
     return await put_documents(call, 200, website=rule_checks.website(await call.read(WebsiteConfiguration)))
 
 
@@ -99,7 +115,12 @@ def _check_target(call: S3Call, name: str, replicas: bool) -> None:
 
 
 async def _check_log_bucket(call: S3Call, to: LoggingEnabled) -> None:
-    """It must have the same owner, and the caller must itself be allowed to write there."""
+    """Check that the target bucket may receive the access logs of the call's bucket.
+
+    Raises:
+        InvalidTargetBucketForLogging: The target is missing, is shared, or has another owner or a default retention.
+        AccessDenied: The caller may not write there itself.
+    """
     bucket = await call.buckets.find(to.target_bucket)
     lock = bucket.documents.object_lock if bucket else None
     if bucket is None or bucket.owner != call.found.owner or (lock and lock.rule) or bucket.is_shared:

@@ -1,7 +1,7 @@
-"""What can change without an object's bytes: its ACL, its tags, and how long a restore keeps it on the disks.
+"""The operations on the metadata that can change without an object's bytes: its ACL, tags and restore period.
 
-All are attributes of a version. A change reads them and writes them back if the object has not changed in between. It
-changes neither the bytes, the etag and the time of the version, nor any other version.
+All of these are attributes of a version. A change reads the attributes, and writes them back if the object has not
+changed in between. The version's bytes, etag and time stay the same, and so do all other versions.
 """
 
 from collections.abc import Callable
@@ -25,11 +25,11 @@ from impl.services.rules.lifecycle import end_of_days
 
 RESTORE_DAYS_MAX: Final = 36_500
 TRIES_MAX: Final = 64
-"""How often a change is retried after a conflict with another write of the object."""
+"""The maximum number of attempts at a change that conflicts with other writes of the object."""
 
 
 async def get_acl(call: S3Call) -> Response:
-    """GetObjectAcl."""
+    """Serve GetObjectAcl. If the bucket's ACLs are disabled, the private ACL is reported."""
     head = await objects.requested_version(call)
     acl = metadata.acl_of(head.attributes) if call.found.has_acls else PRIVATE
     document = acls.policy_of(owner_of(acl.writer or call.found.owner), acl)
@@ -37,7 +37,7 @@ async def get_acl(call: S3Call) -> Response:
 
 
 async def put_acl(call: S3Call) -> Response:
-    """PutObjectAcl. The object keeps its owner."""
+    """Serve PutObjectAcl, which replaces the ACL of a version. The object keeps its owner."""
     document = await call.document(required=False)
 
     def change(kept: Attributes) -> Attributes:
@@ -48,28 +48,31 @@ async def put_acl(call: S3Call) -> Response:
 
 
 async def get_tags(call: S3Call) -> Response:
-    """GetObjectTagging."""
+    """Serve GetObjectTagging, which returns the tags of the current or the requested version."""
     head = await objects.requested_version(call)
     tags = Tagging(metadata.tags_of(head.attributes))
     return xml_response(tags, versions.headers_of_head(call.found, head))
 
 
 async def put_tags(call: S3Call) -> Response:
-    """PutObjectTagging."""
+    """Serve PutObjectTagging, which replaces all tags of the current or the requested version."""
     tags = check_tags((await call.read(Tagging)).tags, OBJECT_TAGS_MAX)
     return Response(200, await amended(call, tags, lambda kept: metadata.with_tags(kept, tags)))
 
 
 async def delete_tags(call: S3Call) -> Response:
-    """DeleteObjectTagging."""
+    """Serve DeleteObjectTagging, which removes all tags of the current or the requested version."""
     return Response(204, await amended(call, (), lambda kept: metadata.with_tags(kept, ())))
 
 
 async def restore(call: S3Call) -> Response:
-    """RestoreObject: bring the body of a transitioned object back to the disks for some days.
+    """Serve RestoreObject, which brings a transitioned object's body back to the disks for some days.
 
-    Unlike in S3, such an object can always be read, from the origin, and a restore is complete with its response:
-    202, or 200 if the object was restored already and only gets a new date.
+    Unlike in S3, such an object can always be read from the origin, and the restore is complete when the response is
+    sent. The status is 202, or 200 if the object was already restored and only gets a new expiry date.
+
+    Raises:
+        InvalidObjectState: The object has not been transitioned.
     """
     days = (await call.read(RestoreRequest)).days
     if not 1 <= days <= RESTORE_DAYS_MAX:
@@ -91,9 +94,15 @@ async def restore(call: S3Call) -> Response:
 
 
 async def amended(call: S3Call, wanted: object, change: Callable[[Attributes], Attributes]) -> HeaderPairs:
-    """Change a version's attributes. Returns its response headers. Raises Overloaded after too many conflicts.
+    """Apply `change` to the attributes of the requested version, and return the headers that name that version.
 
-    All attempts share one write id, so at most one takes effect, even if the client retries.
+    After a conflict with another write, the version is read again and `change` is called again. All attempts share one
+    write id, so at most one takes effect, even if the client retries. `wanted` describes the requested change, and goes
+    into that id.
+
+    Raises:
+        NoSuchKey, NoSuchVersion: The object or the version does not exist.
+        Overloaded: All TRIES_MAX attempts conflicted.
     """
     await call.recheck_bucket()
     write_id = call.write_id(wanted, call.arguments.get("versionId"))

@@ -32,7 +32,7 @@ from impl.services.rules.bucket import object_path
 
 CONCURRENCY: Final = 16
 TRIES_MAX: Final = 16
-"""How often a condition is checked again after a conflict with another write."""
+"""The maximum number of attempts at a conditional delete that conflicts with other writes of the object."""
 _SIZE: Final = "x-amz-if-match-size"
 _MODIFIED: Final = "x-amz-if-match-last-modified-time"
 
@@ -40,7 +40,10 @@ log = structlog.get_logger(__name__)
 
 
 async def one(call: S3Call) -> Response:
-    """DeleteObject. Deleting a missing object is not an error; with versioning, it adds a delete marker."""
+    """Serve DeleteObject. In a versioned bucket, it adds a delete marker unless a version is named.
+
+    Deleting a missing object is not an error, unless the request has If-Match.
+    """
     target = _target(call)
     version = versions.requested(call.arguments)
     written = await _delete(call, target, version, write_condition(call), call.write_id(target))
@@ -49,7 +52,7 @@ async def one(call: S3Call) -> Response:
 
 
 async def many(call: S3Call) -> Response:
-    """DeleteObjects: one response, with a separate outcome for each key."""
+    """Serve DeleteObjects. Each key is authorised and deleted separately, and has its own outcome in the response."""
     batch = await call.read(Delete)
     await call.recheck_bucket()
     slots = asyncio.Semaphore(CONCURRENCY)
@@ -129,9 +132,9 @@ async def _write(call: S3Call, key: str, version: str | None, condition: Conditi
 
 
 async def refusal_of(call: S3Call, target: DeleteTarget) -> NotDeleted | None:
-    """Why this client may not delete this member of a batch; None if it may.
+    """Return the error entry for a member of a batch delete that is invalid or forbidden, or None if it is allowed.
 
-    A policy may have much to compare with each key, so other requests get their turn in between.
+    Evaluating a policy for each key can be slow, so this function first yields to the event loop if there may be one.
     """
     if call.found.documents.policy or not call.verified.identity.principal.is_account:
         await asyncio.sleep(0)
@@ -146,7 +149,7 @@ async def refusal_of(call: S3Call, target: DeleteTarget) -> NotDeleted | None:
 
 
 def not_deleted(target: DeleteTarget, error: Exception) -> NotDeleted:
-    """The entry for a member of a batch that has failed."""
+    """Return the error entry for a member of a batch delete that has failed. Unexpected errors are also logged."""
     if not isinstance(error, AmberioError):
         log.error("a key in a batch delete failed", key=target.key, exc_info=error)
     failure = error_response(error)
@@ -154,7 +157,10 @@ def not_deleted(target: DeleteTarget, error: Exception) -> NotDeleted:
 
 
 def _target(call: S3Call) -> DeleteTarget:
-    """The target and conditions of a DeleteObject. Raises InvalidArgument, NotImplementedByS3."""
+    """Return the key, version and conditions of a DeleteObject.
+
+    Raises InvalidArgument for a malformed size or date, and NotImplementedByS3 for If-None-Match.
+    """
     if "if-none-match" in call.headers:
         raise NotImplementedByS3(Header="If-None-Match")
     size, modified = call.headers.get(_SIZE), call.headers.get(_MODIFIED)
@@ -173,7 +179,7 @@ def _target(call: S3Call) -> DeleteTarget:
 
 
 def _check(target: DeleteTarget, condition: Condition, head: Head | None) -> None:
-    """Raises NoSuchKey or PreconditionFailed unless the conditions hold."""
+    """Raise NoSuchKey or PreconditionFailed unless the conditions of a delete hold for this head."""
     if head is None or head.deleted:
         if condition != NO_CONDITION:
             raise NoSuchKey(Key=target.key)

@@ -1,4 +1,4 @@
-"""The listings of a bucket's objects, versions and uploads: the node's linearizable lists, in S3's pages."""
+"""The S3 listings of a bucket's objects, versions and uploads, which are built on the node's linearizable lists."""
 
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
@@ -35,21 +35,21 @@ from impl.services.objects.versions import find_version, id_of, is_version_id, m
 from impl.services.rules.bucket import object_path
 
 _LISTED_BYTES: Final = 1024
-"""The memory of a listed upload, excluding its attributes."""
+"""The estimated memory that one listed upload takes, excluding its attributes."""
 _ABOVE: Final = "\U0010ffff"
 
 Uploads = Sequence[tuple[str, Head]]
 
 
 async def objects_v1(call: S3Call) -> Response:
-    """ListObjects. As in S3, NextMarker is present only with a delimiter; otherwise clients use the last key."""
+    """Serve ListObjects. As in S3, NextMarker is sent only with a delimiter; otherwise clients use the last key."""
     marker = call.arguments.get("marker", "")
     result, keys = await _objects(call, marker, owner_of(call.found.owner))
     return xml_response(replace(result, marker=marker, next_marker=keys.next_marker if result.delimiter else None))
 
 
 async def objects_v2(call: S3Call) -> Response:
-    """ListObjectsV2."""
+    """Serve ListObjectsV2, which returns a page of the bucket's keys, and a continuation token if more follow."""
     if call.arguments["list-type"] != "2":
         raise InvalidArgument("Invalid List Type specified in Request", ArgumentName="list-type")
     token, start_after = call.arguments.get("continuation-token"), call.arguments.get("start-after")
@@ -67,7 +67,7 @@ async def objects_v2(call: S3Call) -> Response:
 
 
 async def versions(call: S3Call) -> Response:
-    """ListObjectVersions: all versions and delete markers of each key, newest first."""
+    """Serve ListObjectVersions, which returns a page of versions and delete markers, newest first for each key."""
     prefix, delimiter, most, encoding_type = _page_arguments(call, "max-keys")
     key_marker, id_marker = call.arguments.get("key-marker", ""), call.arguments.get("version-id-marker", "")
     page = await listing.list_versions(
@@ -99,7 +99,7 @@ async def versions(call: S3Call) -> Response:
 
 
 async def uploads(call: S3Call) -> Response:
-    """ListMultipartUploads."""
+    """Serve ListMultipartUploads, which returns a page of the bucket's unfinished uploads."""
     prefix, delimiter, most, encoding_type = _page_arguments(call, "max-uploads")
     key_marker, id_marker = call.arguments.get("key-marker", ""), call.arguments.get("upload-id-marker", "")
     page = await listing.list_uploads(
@@ -129,7 +129,7 @@ async def uploads(call: S3Call) -> Response:
 
 
 def _page_arguments(call: S3Call, size_name: str) -> tuple[str, str, int, EncodingType]:
-    """The prefix, the delimiter, the page size and the encoding of keys. Raises InvalidArgument."""
+    """Return a listing's prefix, delimiter, page size and key encoding. Raise InvalidArgument for a bad value."""
     arguments = call.arguments
     is_encoded = listing.is_url_encoded(arguments.get("encoding-type"))
     most = listing.max_entries(size_name, arguments.get(size_name))
@@ -139,7 +139,7 @@ def _page_arguments(call: S3Call, size_name: str) -> tuple[str, str, int, Encodi
 async def _objects(
     call: S3Call, marker: str | None, owner: Owner | None
 ) -> tuple[ListBucketResult, listing.KeyPage[Summary]]:
-    """What both versions of ListObjects return, and the page that it shows."""
+    """List a page of keys. Return the result fields that both versions of ListObjects share, and the page itself."""
     prefix, delimiter, most, encoding_type = _page_arguments(call, "max-keys")
     keys = await listing.list_keys(
         _summaries(call),
@@ -213,9 +213,10 @@ def _uploads(call: S3Call) -> listing.PageSource[Uploads]:
 async def _versions(
     call: S3Call, key: str, head: Head, after: str | None, wanted: int
 ) -> AsyncGenerator[tuple[str, tuple[Version, bool]], None]:
-    """A key's versions, each with whether it is the current one.
+    """Yield (marker, (version, whether it is current)) for each version of a key after the marker `after`.
 
-    Pages end with a version's number, not its id: the place of a replica that is gone cannot be told from its id.
+    The marker is the version's number and not its id, because the position of a replicated version cannot be derived
+    from its id once the version is deleted.
     """
     path, below = object_path(call.bucket, key), VERSION_ID_MAX
     if after and is_version_id(after):

@@ -20,13 +20,13 @@ from impl.protocol.retention import ObjectLock, lock_of, with_lock
 from impl.services.rules.object_lock import LegalHold, Retention
 
 DOCUMENT_BYTES_MAX: Final = 4096
-"""A lock is read before its request is authorised, so anybody can send one."""
+"""The maximum size of a retention or legal hold document. It is small because it is read before authorisation."""
 IN_DOCUMENT: Final = frozenset({"PutObjectRetention", "PutObjectLegalHold"})
 """The operations that have the lock in their body. They are admitted and served after `with_document`."""
 
 
 async def get_retention(call: S3Call) -> Response:
-    """GetObjectRetention."""
+    """Serve GetObjectRetention. Raise NoSuchObjectLockConfiguration if the version has no retention."""
     lock = await _lock(call)
     if lock.mode is None:
         raise NoSuchObjectLockConfiguration()
@@ -34,7 +34,7 @@ async def get_retention(call: S3Call) -> Response:
 
 
 async def get_legal_hold(call: S3Call) -> Response:
-    """GetObjectLegalHold."""
+    """Serve GetObjectLegalHold. Raise NoSuchObjectLockConfiguration if the version's hold was never set."""
     lock = await _lock(call)
     if lock.hold is None:
         raise NoSuchObjectLockConfiguration()
@@ -42,7 +42,10 @@ async def get_legal_hold(call: S3Call) -> Response:
 
 
 async def put(call: S3Call) -> Response:
-    """PutObjectRetention and PutObjectLegalHold: each leaves the other half of the lock as it is."""
+    """Serve PutObjectRetention or PutObjectLegalHold. Setting the retention keeps the legal hold, and vice versa.
+
+    The call must have passed through `with_document`.
+    """
     _check_enabled(call)
     wanted = lock_headers.requested(call.headers)
 
@@ -60,12 +63,18 @@ async def _lock(call: S3Call) -> ObjectLock:
 
 
 def retention_of(lock: ObjectLock) -> Retention:
-    """A lock's retention as a document."""
+    """Return the mode and end date of an object lock as a Retention document, which is empty if it has no mode."""
     return Retention(lock.mode, moment_of(iso_time(lock.until_ms)) if lock.mode else None)
 
 
 async def with_document(call: S3Call) -> S3Call:
-    """The call with the lock in its body as headers, and as condition keys. Raises MalformedXML."""
+    """Parse the retention or legal hold in a call's body, and return the call with it as headers.
+
+    The values are also added as condition keys, so that policies can test them.
+
+    Raises:
+        MalformedXML: The document is invalid, or has only one of the mode and the date.
+    """
     call = replace(call, read_ahead=await call.body().read_all(DOCUMENT_BYTES_MAX))
     if "legal-hold" in call.arguments:
         hold = await call.read(LegalHold)
@@ -84,7 +93,13 @@ def _with_headers(call: S3Call, headers: dict[str, str]) -> S3Call:
 
 
 def check_requested(call: S3Call, now_ms: int) -> None:
-    """Raises AccessDenied, InvalidRequest or InvalidArgument unless the lock in the headers may be asked for."""
+    """Check that the caller may set the retention and the legal hold in the request's headers.
+
+    Raises:
+        AccessDenied: The caller lacks s3:PutObjectRetention or s3:PutObjectLegalHold.
+        InvalidRequest: The bucket does not have object lock enabled.
+        InvalidArgument: A header is malformed, or the retention does not end after `now_ms`.
+    """
     lock = lock_headers.requested(call.headers)
     if lock.hold is not None:
         call.require("s3:PutObjectLegalHold", call.key)

@@ -66,7 +66,11 @@ _BEGUN: Final = "x-amz-if-match-initiated-time"
 
 
 async def create(call: S3Call) -> Response:
-    """CreateMultipartUpload. Refused like a PutObject of the same key, as its parts would be."""
+    """Serve CreateMultipartUpload, which records the future object's metadata and returns an upload id.
+
+    If a PutObject of the same key would be refused, for example for lack of space, so is the upload, because its parts
+    could not be stored either.
+    """
     await call.node.check_free_space(call.path)
     attributes = metadata.of_request(call.headers, call.acl)
     kind = checksums.of_new_upload(call.headers)
@@ -113,7 +117,11 @@ def initiator_and_owner(call: S3Call, upload: Head) -> tuple[Owner, Owner]:
 
 
 async def upload_part(call: S3Call) -> Response:
-    """UploadPart."""
+    """Serve UploadPart, which stores one part of an upload and replaces any earlier part with the same number.
+
+    Raises:
+        NoSuchUpload: The upload does not exist, or ended while the part was arriving.
+    """
     number = _part_number(call)
     upload = await _upload(call)
     kind, call = upload_checksums.kind_of(upload), await object_keys.for_part(call, upload)
@@ -126,7 +134,7 @@ async def upload_part(call: S3Call) -> Response:
 
 
 async def copy_part(call: S3Call) -> Response:
-    """UploadPartCopy."""
+    """Serve UploadPartCopy, which stores an existing object, or a byte range of it, as a part of an upload."""
     number = _part_number(call)
     upload = await _upload(call)
     kind, call = upload_checksums.kind_of(upload), await object_keys.for_part(call, upload)
@@ -138,7 +146,7 @@ async def copy_part(call: S3Call) -> Response:
 
 
 async def _store(call: S3Call, number: int, body: CheckedBody) -> tuple[Stored, int]:
-    """Store a part. Returns its body, and its time as ListParts shows it."""
+    """Store and record a part. Return the stored body, and the time in milliseconds that ListParts will show."""
     path = part_path(call.arguments["uploadId"], number)
     await call.buckets.quotas.reserve(call.found, path, body.size_bytes or 0)
     store_here = partial(call.node.store, call.path, inline_bytes_max=0)
@@ -170,7 +178,13 @@ async def _record(call: S3Call, number: int, stored: Stored, attributes: Attribu
 
 
 def copied_span(call: S3Call, head: Head) -> objects.ByteRange:
-    """The bytes that UploadPartCopy asks for. Raises InvalidArgument, InvalidRange, EntityTooLarge."""
+    """Return the half-open byte range of the source that an UploadPartCopy copies, by default all of it.
+
+    Raises:
+        InvalidArgument: x-amz-copy-source-range is not of the form `bytes=first-last`.
+        InvalidRange: The range extends beyond the source.
+        EntityTooLarge: The range is larger than 5 GiB.
+    """
     span: tuple[int, int] = (0, head.size_bytes)
     if (header := call.headers.get("x-amz-copy-source-range")) is not None:
         found = conditions.byte_range(header, head.size_bytes)
@@ -190,7 +204,15 @@ def copied_span(call: S3Call, head: Head) -> objects.ByteRange:
 
 
 async def complete(call: S3Call) -> Response:
-    """CompleteMultipartUpload. A retry after a lost response gets the same response."""
+    """Serve CompleteMultipartUpload, which joins the listed parts into the object and ends the upload.
+
+    A retry after a lost response gets the same response.
+
+    Raises:
+        NoSuchUpload: The upload does not exist, and the request does not repeat a recent completion.
+        InvalidPart: A listed part is missing, or has another etag or checksum.
+        EntityTooSmall: A part other than the last is below the minimum size.
+    """
     # checksum headers describe the object, not this document
     listed = (await call.read(CompleteMultipartUpload, is_described=False)).parts
     await call.recheck_bucket()
@@ -242,9 +264,9 @@ async def complete(call: S3Call) -> Response:
 
 
 async def _end_outdated(call: S3Call, stamp: Stamp) -> dict[str, Stamp]:
-    """End the uploads of replicas that the key no longer accepts: interrupted senders leave them.
+    """Abort the key's uploads that replicate changes which it no longer accepts. Interrupted senders leave them.
 
-    Returns the `replicas_of` the key.
+    Return the result of `replicas_of`: the stamps of the key's replicated versions.
     """
     replicas = await replicas_of(call.node, call.path, await call.node.head(call.path), stamp)
     if latest := max(replicas.values(), default=None):
@@ -291,7 +313,12 @@ def _completed(
 
 
 async def abort(call: S3Call) -> Response:
-    """AbortMultipartUpload. With a condition on its initiation time, a missing upload is not an error."""
+    """Serve AbortMultipartUpload, which discards an upload and its parts.
+
+    Raises:
+        NoSuchUpload: The upload does not exist. This is no error if x-amz-if-match-initiated-time is given.
+        PreconditionFailed: The upload did not begin at the time in that header.
+    """
     begun = call.headers.get(_BEGUN)
     if begun is not None and conditions.http_date_s(begun) is None:
         raise InvalidArgument(f"{_BEGUN} must be an HTTP date", ArgumentName=_BEGUN, ArgumentValue=begun[:80])
@@ -308,7 +335,7 @@ async def abort(call: S3Call) -> Response:
 
 
 async def list_parts(call: S3Call) -> Response:
-    """ListParts."""
+    """Serve ListParts, which returns a page of the parts of an unfinished upload, or raises NoSuchUpload."""
     upload = await _upload(call)
     await object_keys.check_if_given(call, upload)
     upload_id = call.arguments["uploadId"]
@@ -341,7 +368,7 @@ async def list_parts(call: S3Call) -> Response:
 
 
 async def _upload(call: S3Call) -> Head:
-    """The head of the upload's register. Raises NoSuchUpload."""
+    """Return the head of the multipart upload that the call names, or raise NoSuchUpload."""
     upload_id = call.arguments["uploadId"]
     head = None if call.is_upload_missing else await call.buckets.uploads.find(call.found, call.key, upload_id)
     if head is None:
@@ -350,7 +377,10 @@ async def _upload(call: S3Call) -> Head:
 
 
 def _with_checksum(write_id: str, checksum: Checksum | None) -> str:
-    """A completion's write id, with the checksum that a retry's response needs: the head may hold a later version."""
+    """Append the object's checksum to the write id of a completion.
+
+    The response to a retry needs the checksum, and the head may hold a later version by then.
+    """
     return (
         write_id if checksum is None else f"{write_id}{_CHECKSUM_FOLLOWS}{' '.join(msgspec.structs.astuple(checksum))}"
     )

@@ -21,7 +21,7 @@ _MARKER: Final = "x-amz-part-number-marker"
 
 
 async def get(call: S3Call) -> Response:
-    """GetObjectAttributes."""
+    """Serve GetObjectAttributes, which returns the metadata that the header x-amz-object-attributes names."""
     wanted = _wanted(call)
     most = listing.max_entries(_MOST, call.headers.get(_MOST))
     marker = _marker(call)
@@ -61,14 +61,14 @@ def _marker(call: S3Call) -> int:
 
 
 def _checksum(head: Head) -> ObjectChecksum | None:
-    """Only here does S3 report a composite checksum without its number of parts."""
+    """Return an object's checksum, if any, without the suffix `-<parts>`, which S3 omits only in this operation."""
     if (checksum := metadata.checksum_in(head.attributes)) is None:
         return None
     return ObjectChecksum(Checksum(checksum.algorithm, checksum.value.partition("-")[0]), checksum.type)
 
 
 def _parts(head: Head, marker: int, most: int) -> ObjectParts | None:
-    """A page of the parts after number `marker`; None if the object was not uploaded in parts.
+    """Return up to `most` parts after the part number `marker`, or None if the object was not uploaded in parts.
 
     As in S3, single parts are listed only if the object's checksum is composite.
     """

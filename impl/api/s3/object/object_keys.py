@@ -19,7 +19,14 @@ from impl.services.rules.bucket import EncryptionRule
 
 
 async def for_write(call: S3Call) -> S3Call:
-    """The call, with a new data key if what it writes is to be encrypted."""
+    """Return the call with a new `data_key` if its headers or its bucket's default ask for encryption.
+
+    Otherwise the call is returned unchanged.
+
+    Raises:
+        InvalidArgument: The encryption headers are invalid.
+        AccessDenied: The request uses SSE-C, and the bucket blocks that.
+    """
     rule = call.found.documents.encryption
     if rule is None and call.headers.keys().isdisjoint(sse.OF_WRITES):
         return call
@@ -31,7 +38,10 @@ async def for_write(call: S3Call) -> S3Call:
 
 
 async def for_part(call: S3Call, upload: Head) -> S3Call:
-    """The call, with the data key of its upload."""
+    """Return the call with `data_key` set to the key of its multipart upload, or to None if that is unencrypted.
+
+    Raises InvalidArgument or InvalidRequest if the request's encryption headers disagree with the upload.
+    """
     if not call.headers.keys().isdisjoint(sse.MANAGED):
         envelope = envelope_of(upload.attributes)
         sse.check_repeated(call.headers, None if envelope is None else envelope.method)
@@ -42,13 +52,22 @@ async def for_part(call: S3Call, upload: Head) -> S3Call:
 
 
 async def check_if_given(call: S3Call, upload: Head) -> None:
-    """For operations on an upload that need no key: encryption headers must still agree with the upload."""
+    """Raise InvalidArgument or InvalidRequest if the call has encryption headers that disagree with its upload.
+
+    This is for operations that need no key themselves, such as ListParts.
+    """
     if not call.headers.keys().isdisjoint(sse.OF_WRITES):
         await for_part(call, upload)
 
 
 async def of(call: S3Call, head: Head, names: tuple[str, ...] = sse.CUSTOMER) -> DataKey | None:
-    """The data key of a version or an upload, if it is encrypted. A client's key is in the headers `names`."""
+    """Return the decrypted data key of a version or an upload, or None if it is not encrypted.
+
+    `names` are the headers that may hold the client's SSE-C key. The errors of `Encryption.open` are passed on.
+
+    Raises:
+        InvalidRequest: The client sent a key, but the object does not use SSE-C.
+    """
     envelope, customer_key = envelope_of(head.attributes), given_key(call, names)
     if customer_key is not None and (envelope is None or envelope.method.mode != "customer"):
         raise InvalidRequest("The encryption parameters are not applicable to this object.")
@@ -56,12 +75,16 @@ async def of(call: S3Call, head: Head, names: tuple[str, ...] = sse.CUSTOMER) ->
 
 
 def etag_of(call: S3Call, md5: str) -> str:
-    """The ETag of a body or a part that this call writes."""
+    """Return the ETag for a body or part that the call writes: its hex MD5, unless the data key derives another."""
     return call.data_key.etag(md5) if call.data_key else md5
 
 
 async def enveloped(call: S3Call, key: DataKey, stored: Stored, attributes: Attributes) -> tuple[Stored, Attributes]:
-    """A body and its attributes as stored in the head of an encrypted version."""
+    """Return a stored body and its attributes in the form that the head of an encrypted version holds.
+
+    The attributes gain the envelope, which holds the encrypted data key. If the key hides digests, the checksums move
+    into the envelope, and the ETag is replaced.
+    """
     private = tuple(pair for pair in attributes if key.hides_digests and pair[0].startswith(CHECKSUM_START))
     envelope = replace(key.envelope, private=key.hidden(private))
     sealed = await call.buckets.encryption.attributes(envelope, [(WHOLE, stored.size_bytes)])
@@ -70,7 +93,10 @@ async def enveloped(call: S3Call, key: DataKey, stored: Stored, attributes: Attr
 
 
 async def completed(call: S3Call, attributes: Attributes, parts: Iterable[tuple[int, int]]) -> Attributes:
-    """The attributes of an upload as its object has them, given the numbers and sizes of its parts."""
+    """Return an upload's attributes with the encryption envelope updated for the completed object.
+
+    `parts` has pairs of (part number, size in bytes). The attributes of an unencrypted upload are returned unchanged.
+    """
     if (envelope := envelope_of(attributes)) is None:
         return attributes
     others = (pair for pair in attributes if pair[0] not in (ENVELOPE, STORED_BYTES))
@@ -78,7 +104,11 @@ async def completed(call: S3Call, attributes: Attributes, parts: Iterable[tuple[
 
 
 def given_key(call: S3Call, names: tuple[str, ...]) -> bytes | None:
-    """The SSE-C key in these headers, if any. Raises InvalidArgument."""
+    """Return the client's SSE-C key from the headers `names`, or None if the request has none of them.
+
+    Raises:
+        InvalidArgument: The headers are invalid, or the key came without TLS and the settings do not allow that.
+    """
     key = sse.customer_key(call.headers, names)
     if key is not None and not (call.request.is_tls or call.backend.settings.customer_keys_without_tls):
         raise InvalidArgument(
@@ -90,22 +120,28 @@ def given_key(call: S3Call, names: tuple[str, ...]) -> bytes | None:
 
 
 def revealed(head: Head, key: DataKey | None) -> Head:
-    """The head with the attributes that its envelope hides."""
+    """Return the head with the attributes that encryption hides, such as checksums, decrypted and added.
+
+    If `key` is None, the head is returned unchanged.
+    """
     return head if key is None else replace(head, attributes=(*head.attributes, *key.private()))
 
 
 def encryption_headers(call: S3Call, key: DataKey | None) -> HeaderPairs:
-    """What a response says about the encryption of the object with this key."""
+    """Return the response headers that describe the encryption of an object with this data key, if it has one."""
     return () if key is None else sse.response_headers(key.envelope.method, call.headers)
 
 
 def headers_of_envelope(call: S3Call, attributes: Attributes) -> HeaderPairs:
-    """The same for an object whose envelope was not opened."""
+    """Return the response headers that describe an object's encryption, if any, without decrypting its key."""
     envelope = envelope_of(attributes)
     return () if envelope is None else sse.response_headers(envelope.method, call.headers)
 
 
 def covering_encryption(call: S3Call, write_id: str | None) -> str | None:
-    """The write id, such that a request for another key or mode is not a retry of this one."""
+    """Return a write id that also depends on the request's encryption headers, or None if `write_id` is None.
+
+    A request with another key or mode then does not count as a retry of this one.
+    """
     requested = [call.headers.get(name) for name in sse.OF_WRITES]
     return call.write_id(write_id, requested) if write_id is not None and any(requested) else write_id

@@ -57,7 +57,7 @@ _UNSIGNED: Final = Payload(PayloadKind.UNSIGNED)
 
 
 async def put(call: S3Call) -> Response:
-    """PutObject."""
+    """Serve PutObject, which stores a body of up to 5 GiB. Its checksum is CRC64NVME unless the client sends one."""
     body = call.body(Algorithm.CRC64NVME)
     body.check_size(PUT_BYTES_MAX)
     attributes = metadata.of_request(call.headers, call.acl)
@@ -75,9 +75,10 @@ async def put(call: S3Call) -> Response:
 
 
 async def store(call: S3Call, body: CheckedBody) -> Stored:
-    """Store a body, as parts or inline in the head to come, with its MD5 as etag.
+    """Read a body to its end and store it for a later `write`. The result has the body's MD5 as its etag.
 
-    With versioning, bodies are never inline: each write would send those of all versions in the head.
+    A small body is returned inline, to become part of the head, and a larger one is stored as parts. In a versioned
+    bucket, bodies are never inline, because each write would resend those of all versions in the head.
     """
     inline_bytes_max = 0 if call.found.is_versioned else INLINE_BODY_BYTES_MAX
     if body.announced_bytes <= inline_bytes_max and call.data_key is None:
@@ -98,9 +99,15 @@ async def write(
     condition: Condition,
     write_id: str | None = None,
 ) -> Written:
-    """Write the head. Raises PreconditionFailed, or NoSuchKey for If-Match if there is no object.
+    """Commit a stored body as the call's object, which makes it visible to readers, and return the outcome.
 
-    Without a `write_id`, a retry is recognised by the object that it would create.
+    If `write_id` is None, the idempotency key is derived from the call and from the object that it would create.
+
+    Raises:
+        PreconditionFailed: The condition does not hold.
+        NoSuchKey: The condition is If-Match, and there is no object.
+        NoSuchBucket: The bucket was deleted meanwhile.
+        QuotaExceeded: The object does not fit into the bucket's quota.
     """
     attributes += lock_headers.of_request(call.headers)
     if write_id is None:
@@ -131,7 +138,7 @@ async def write(
 
 
 async def get(call: S3Call) -> Response:
-    """GetObject and HeadObject."""
+    """Serve GetObject or HeadObject, with support for versions, conditions, ranges and part numbers."""
     if "partNumber" not in call.arguments:
         note_object_read(call.request)
     head = await requested_version(call)
@@ -165,7 +172,11 @@ async def get(call: S3Call) -> Response:
 
 
 def is_modified(call: S3Call, head: Head) -> bool:
-    """False if the conditions of a read ask for 304. Raises PreconditionFailed."""
+    """Evaluate a read's conditional headers. Return True to serve the object, and False to respond with 304.
+
+    Raises:
+        PreconditionFailed: If-Match or If-Unmodified-Since does not hold.
+    """
     headers = call.headers
     verdict = conditions.evaluate_read(
         head,
@@ -181,21 +192,28 @@ def is_modified(call: S3Call, head: Head) -> bool:
 
 
 def requested_range(call: S3Call, head: Head) -> ByteRange | None:
-    """The bytes that a read asks for; None for all. Raises InvalidRange."""
+    """Return the half-open byte range that a read's Range header selects, or None for the whole object.
+
+    Raises:
+        InvalidRange: The range selects no byte of the object.
+    """
     return _range(call.headers["range"], head) if _has_range(call, head) else None
 
 
 def overridden(call: S3Call) -> dict[str, str]:
-    """The headers of the response that a read chooses itself."""
+    """Return the response headers that a read sets through query arguments such as `response-content-type`."""
     return {
         _OVERRIDES[name]: metadata.header_text(value) for name, value in call.arguments.items() if name in _OVERRIDES
     }
 
 
 async def requested_version(call: S3Call) -> Head:
-    """The object of a request, in its current version or the one named.
+    """Return the head of the version of the call's object that `versionId` names, or of its current version.
 
-    Raises NoSuchKey, NoSuchVersion, MethodNotAllowed.
+    Raises:
+        NoSuchKey: The object does not exist, or its current version is a delete marker.
+        NoSuchVersion: The named version does not exist.
+        MethodNotAllowed: The named version is a delete marker.
     """
     version = versions.requested(call.arguments)
     return versions.named(call.found, call.key, await call.find(call.path, version), version)
@@ -221,7 +239,13 @@ async def _content(
 
 
 async def source_of(call: S3Call) -> tuple[CopySource, Content]:
-    """The source of a copy as it is now. Raises NoSuchKey, NoSuchVersion, InvalidRequest, PreconditionFailed."""
+    """Look up the object that x-amz-copy-source names, and return its parsed name and its content.
+
+    Raises:
+        NoSuchKey, NoSuchVersion: The source does not exist.
+        InvalidRequest: The named version is a delete marker.
+        PreconditionFailed: An x-amz-copy-source-if-* condition does not hold.
+    """
     source = copy_source(call.headers["x-amz-copy-source"])
     if call.source is not None and call.source.bucket.is_shared:
         content = await cached.content_of(call, call.source.bucket, source.key, source.version_id)
@@ -249,7 +273,7 @@ def _check_source(call: S3Call, head: Head) -> None:
 
 
 async def copy(call: S3Call) -> Response:
-    """CopyObject."""
+    """Serve CopyObject. Raise InvalidRequest for a source above 5 GiB, or a copy onto itself that changes nothing."""
     directive = _directive(call)
     condition = write_condition(call)
     source, content = await source_of(call)
@@ -290,7 +314,13 @@ async def copy(call: S3Call) -> Response:
 
 
 def metadata_of_copy(call: S3Call, source: CopySource, head: Head) -> tuple[str, Attributes]:
-    """The content type and attributes of a copy of `head`, without a checksum. Raises AccessDenied for its tags."""
+    """Return the content type and the attributes, except the checksum, for a copy of the object `head`.
+
+    The request's directives decide whether metadata and tags come from the source or from the request.
+
+    Raises:
+        AccessDenied: The source's tags are to be copied, and the requester may not read or set them.
+    """
     if _directive(call) == "REPLACE":
         attributes, content_type = metadata.of_request(call.headers, call.acl), metadata.content_type(call.headers)
     else:
@@ -313,11 +343,12 @@ def _directive(call: S3Call) -> str:
 
 
 async def _stored_copy(call: S3Call, source: Content) -> tuple[Stored, Checksum | None]:
-    """The source's body in the copy's slot: the same parts if the slot is the same, otherwise stored again.
+    """Store the source's body for the copy, and return the stored body and its checksum.
 
-    With an origin, parts are never shared: they may have been evicted, and the copy has no record of where they
-    are shipped. A source without a checksum was written by the native API, or imported; its copy gets one.
-    No two objects share a data key, so encrypted bodies are always stored again.
+    The source's parts are reused if both objects are in the same slot. With an origin, parts are never reused: they may
+    have been evicted, and the copy has no record of where they were shipped. Encrypted bodies are always stored again,
+    because no two objects share a data key. A source without a checksum was written by the native API, or imported, and
+    its copy gets one.
     """
     head, etag = source.head, source.head.etag or ""
     checksum = metadata.checksum_in(head.attributes)
@@ -337,12 +368,15 @@ async def _stored_copy(call: S3Call, source: Content) -> tuple[Stored, Checksum 
 
 
 def reading(content: Content, span: ByteRange, algorithm: Algorithm | None) -> CheckedBody:
-    """An object's bytes as a body that can be stored elsewhere."""
+    """Return a half-open byte range of an existing object as a body that can be stored elsewhere.
+
+    The checksum `algorithm`, if given, is computed while the body is read.
+    """
     return CheckedBody(ObjectBody(content, span), _UNSIGNED, {}, Declared(), algorithm)
 
 
 class ObjectBody:
-    """The bytes of an object, with the interface of a request body."""
+    """A reader for a byte range of a stored object, with the interface of a request body."""
 
     def __init__(self, content: Content, span: ByteRange) -> None:
         self.size_bytes: int | None = span[1] - span[0]
@@ -363,7 +397,10 @@ def _may_read_tags(call: S3Call, head: Head) -> bool:
 
 
 def check_may_copy_tags(call: S3Call, source: CopySource, attributes: Attributes) -> None:
-    """Raises AccessDenied unless the requester may read the tags of the source and tag the copy."""
+    """Raise AccessDenied unless the requester may read the source's tags and set them on the copy.
+
+    `attributes` are those of the source.
+    """
     assert call.authorizer is not None and call.source is not None
     action = action_on("s3:GetObjectTagging", source.version_id)
     call.source.require(action, source.key, source.version_id, stored=metadata.for_access(attributes))
@@ -373,7 +410,12 @@ def check_may_copy_tags(call: S3Call, source: CopySource, attributes: Attributes
 
 
 def write_condition(call: S3Call) -> Condition:
-    """The precondition of a write. Raises InvalidArgument, and NotImplementedByS3 for conditions that S3 lacks."""
+    """Return the precondition in a write's If-Match or If-None-Match header, or NO_CONDITION if it has neither.
+
+    Raises:
+        InvalidArgument: Both headers are given, or If-Match is neither `*` nor a single strong etag.
+        NotImplementedByS3: If-None-Match is not `*`, which S3 does not support either.
+    """
     if_none_match = call.headers.get("if-none-match")
     if if_none_match is not None and if_none_match.strip() != "*":
         raise NotImplementedByS3(Header="If-None-Match", additionalMessage="Only * is understood on a write.")
@@ -381,7 +423,10 @@ def write_condition(call: S3Call) -> Condition:
 
 
 def refuse(key: str, condition: Condition, written: Written) -> None:
-    """Raises NoSuchKey or PreconditionFailed if the write's precondition did not hold."""
+    """Raise the S3 error for a write whose precondition did not hold. Do nothing for any other outcome.
+
+    The error is NoSuchKey if If-Match found no object, and PreconditionFailed otherwise.
+    """
     if written.outcome != "refused":
         return
     if condition.kind in ("etag_is", "exists") and (written.deleted or written.generation == 0):
@@ -405,7 +450,10 @@ def _range(header: str, head: Head) -> ByteRange | None:
 
 
 def _part(call: S3Call, head: Head) -> tuple[ByteRange | None, int]:
-    """The byte range of the requested part, and the number of parts that were uploaded (0: not in parts)."""
+    """Return the byte range that `partNumber` selects, or None, and the number of the object's parts.
+
+    The number is 0 if no part is requested, or if the object was not uploaded in parts.
+    """
     if "partNumber" not in call.arguments:
         return None, 0
     number = number_argument(call, "partNumber", 1, PARTS_MAX)
@@ -426,5 +474,5 @@ def _checksum_of_part(call: S3Call, head: Head) -> HeaderPairs:
 
 
 def titled(name: str) -> str:
-    """`content-encoding` as `Content-Encoding`; names that start with `x-amz-` stay as they are."""
+    """Return a header name in its usual capitalization, such as `Content-Encoding`. `x-amz-*` names are unchanged."""
     return name if name.startswith("x-amz-") else "ETag" if name == "etag" else name.title()

@@ -21,7 +21,7 @@ _SEE_OTHER: Final = 303
 
 
 async def post(call: S3Call) -> Response:
-    """Store the form's file, and answer as the form asks: with a status, a document or a redirect."""
+    """Serve PostObject: store the form's file, and respond with the status, document or redirect that it asks for."""
     body = call.body(algorithm_named(_ALGORITHM, call.headers.get(_ALGORITHM, Algorithm.CRC64NVME)))
     attributes = metadata.of_request(call.headers, call.acl)
     call = await object_keys.for_write(call)
@@ -36,7 +36,11 @@ async def post(call: S3Call) -> Response:
 
 
 def response(call: S3Call, etag: str, about: HeaderPairs) -> Response:
-    """The response that the form asks for."""
+    """Return the response to a successful form upload, including the additional headers in `about`.
+
+    A valid `success_action_redirect` in the form gives a 303 redirect. Otherwise `success_action_status` selects 200,
+    or 201 with an XML document. The default is 204.
+    """
     assert call.form is not None
     fields = call.form.form.fields
     quoted = ("ETag", f'"{etag}"')
@@ -51,14 +55,14 @@ def response(call: S3Call, etag: str, about: HeaderPairs) -> Response:
 
 
 def _path(call: S3Call) -> str:
-    """The URL path of the new object on the requested host, which may be the bucket's own."""
+    """Return the URL path of the new object on the requested host, which may be the bucket's own host."""
     encoded = quote(call.key, safe="/~")
     start = call.request.path.rstrip("/")
     return f"{start}/{encoded}"
 
 
 def _redirect(call: S3Call, url: str, etag: str) -> str:
-    """The redirect URL, with the uploaded object in its query; "" if the form has no valid one, as in S3."""
+    """Return `url` with the bucket, key and etag added to its query, or "" for an invalid URL, which S3 ignores."""
     try:
         parts = urlsplit(url)
     except ValueError:

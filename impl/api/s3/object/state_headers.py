@@ -1,4 +1,4 @@
-"""The headers that report how a bucket's rules have affected a version, or will."""
+"""The response headers that report a version's object lock, expiration, replication and restore status."""
 
 from urllib.parse import quote
 
@@ -14,7 +14,7 @@ from impl.services.rules.replication import STATUS
 
 
 def of_read(call: S3Call, version: Head) -> dict[str, str]:
-    """For GetObject and HeadObject."""
+    """Return the lock, expiration, replication and restore headers for a response to GetObject or HeadObject."""
     rules = call.found.documents
     headers = _of_lock(call, version) if rules.object_lock else {}
     if rules.lifecycle and "versionId" not in call.arguments:
@@ -29,7 +29,7 @@ def of_read(call: S3Call, version: Head) -> dict[str, str]:
 
 
 def of_write(call: S3Call, size_bytes: int, attributes: Attributes) -> HeaderPairs:
-    """For a version that was just written."""
+    """Return the x-amz-expiration header for a version just written, or () if no lifecycle rule expires it."""
     if (lifecycle := call.found.documents.lifecycle) is None:
         return ()
     subject = Subject(call.key, size_bytes, attributes)
@@ -37,7 +37,7 @@ def of_write(call: S3Call, size_bytes: int, attributes: Attributes) -> HeaderPai
 
 
 def of_upload(call: S3Call, begun_ms: int) -> HeaderPairs:
-    """For an upload that is not complete."""
+    """Return the headers that say when a lifecycle rule will abort an unfinished upload, or () if none will."""
     lifecycle = call.found.documents.lifecycle
     if lifecycle is None or (step := Schedule(lifecycle.rule).abort(call.key, begun_ms)) is None:
         return ()
@@ -51,7 +51,7 @@ def _of_expiration(schedule: Schedule, subject: Subject, written_ms: int) -> Hea
 
 
 def _of_lock(call: S3Call, version: Head) -> dict[str, str]:
-    """Each half of the lock is shown only to those who may read it."""
+    """Return the headers of a version's retention and legal hold, each only if the requester may read it."""
     lock = lock_of(version.attributes)
     headers = lock_headers.of_retention(lock) if call.may("s3:GetObjectRetention", call.key) else {}
     if lock.hold is not None and call.may("s3:GetObjectLegalHold", call.key):

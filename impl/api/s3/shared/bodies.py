@@ -19,11 +19,15 @@ from impl.node.interface import BodySource
 from impl.origin.client.requests import PAYLOAD_HASH, OriginRequest
 
 CHUNK_BYTES: Final = 256 * 1024
-"""A body up to this size is sent whole, with its digests in the headers."""
+"""The size of the chunks sent to the origin. A body up to this size is sent whole, with its digests in headers."""
 
 
 class OutgoingBody:
-    """`kept` is the start of what was sent, within `keeping`. A body of unknown size needs a `spool` of it."""
+    """A client's request body that is being forwarded to an origin.
+
+    If the body's size was not announced, `spool` must be a complete buffered copy of it. Inside the context `keeping`,
+    `kept` holds the first bytes that were sent, so that they can be cached.
+    """
 
     def __init__(self, body: CheckedBody, spool: BodySource | None = None) -> None:
         self._body = body
@@ -34,7 +38,11 @@ class OutgoingBody:
 
     @contextmanager
     def keeping(self, bytes_max: int, budget: Budget) -> Iterator[None]:
-        """Keep up to this many bytes; more than a chunk only while no reader needs the memory."""
+        """Return a context in which the first `bytes_max` bytes that are sent are also collected in `kept`.
+
+        More than CHUNK_BYTES are borrowed from `budget`, and are dropped if a reader needs that memory. `kept` is
+        emptied when the context ends.
+        """
 
         def release() -> bool:
             self.kept, self._kept_bytes_max = bytearray(), 0
@@ -50,7 +58,13 @@ class OutgoingBody:
             release()
 
     async def attached_to(self, request: OriginRequest) -> OriginRequest:
-        """The request with this body. Raises Overloaded, and what reading the body does."""
+        """Return a copy of an origin request with this body, and with the headers for its length and digests.
+
+        A body of up to CHUNK_BYTES is read here, which may raise its errors. A larger one is streamed later.
+
+        Raises:
+            Overloaded: The node has no memory left for the buffers.
+        """
         await reserve("body", 2 * min(CHUNK_BYTES, self.size_bytes))
         request = replace(request, digests=self._digests)
         if self.size_bytes <= CHUNK_BYTES:
@@ -73,7 +87,7 @@ class OutgoingBody:
         return replace(request, headers=headers, body=self._with_trailer())
 
     def _digests(self) -> dict[str, str]:
-        """Those that are known by now."""
+        """Return the Content-MD5 and checksum headers for the digests that are known so far."""
         body, headers = self._body, {}
         if md5 := bytes.fromhex(body.md5) or body.declared.md5:
             headers["content-md5"] = b64encode(md5).decode()

@@ -22,7 +22,10 @@ from impl.protocol.cache import Description
 
 
 async def one(call: S3Call) -> Response:
-    """DeleteObject. Removing a version may uncover another, so only a plain delete is known to leave nothing."""
+    """Serve DeleteObject in a shared bucket by forwarding it to the origin.
+
+    The key is cached as missing only if no version is named, because removing a version may uncover another.
+    """
     shared, request = shared_bucket(call), OriginRequest("DELETE", call.key, query_of(call), headers_of(call))
     if request.query:
         response, _ = await shared.change([call.key], request)
@@ -32,7 +35,10 @@ async def one(call: S3Call) -> Response:
 
 
 async def many(call: S3Call) -> Response:
-    """DeleteObjects. It bypasses governance mode only if the client may do that for all of its keys."""
+    """Serve DeleteObjects in a shared bucket by forwarding the permitted keys to the origin in one request.
+
+    Governance-mode retention is bypassed only if the client may bypass it for all of those keys.
+    """
     batch = await call.read(Delete)
     await call.recheck_bucket()
     refusals = [await refusal_of(call, target) or _unsupported(call, target) for target in batch.objects]

@@ -1,6 +1,6 @@
-"""Which operations a shared bucket serves itself, and what is checked for all of them.
+"""The table of the S3 operations that have special handlers in a shared bucket, and the checks common to them.
 
-Operations without a row here concern the bucket's own configuration, such as its policy, and are served as usual.
+All other operations concern the bucket's own configuration, such as its policy, and are served as usual.
 """
 
 from functools import partial
@@ -24,11 +24,18 @@ from impl.origin.client.requests import OriginRequest, content_md5
 _NO_ACLS: Final = "Objects in a shared bucket have no ACLs; use a bucket policy."
 _OWNERS_ONLY: Final = ("private", "bucket-owner-full-control")
 _UNPROBED: Final = ("x-amz-if-match-size", "x-amz-if-match-last-modified-time", "x-amz-if-match-initiated-time")
-"""Conditions that most stores ignore."""
+"""The conditional headers that a shared bucket always refuses, because most stores ignore them."""
 
 
 async def serve(operation: str, call: S3Call) -> Response:
-    """Serve one of HANDLERS."""
+    """Check and serve an authorised call on a shared bucket. `operation` must be a key of HANDLERS.
+
+    Raises:
+        InvalidArgument: The origin could misinterpret the object's key.
+        AccessDenied: The call is a write, and the origin is attached read-only.
+        AccessControlListNotSupported: A write asks for an ACL that grants access to others.
+        NotImplementedByS3: A write has a condition that the origin might ignore.
+    """
     origin = shared_bucket(call).origin
     if call.target.key is not None:
         cached.check_key(origin, call.key)
@@ -49,13 +56,13 @@ async def serve(operation: str, call: S3Call) -> Response:
 
 
 async def _pass_on(sub_resource: str, call: S3Call) -> Response:
-    """For what neither changes an object nor shows which one is current."""
+    """Forward to the origin a request that neither changes an object nor reveals its current version."""
     request = OriginRequest(call.request.method, call.target.key, query_of(call, sub_resource), headers_of(call))
     return passed_on(call, await shared_bucket(call).call(request))
 
 
 async def _show(sub_resource: str, call: S3Call) -> Response:
-    """For what shows an object's properties."""
+    """Forward to the origin a request that reads an object's properties, such as its tags."""
     response = await shared_bucket(call).bypass(
         OriginRequest("GET", call.key, query_of(call, sub_resource), headers_of(call))
     )
@@ -63,7 +70,7 @@ async def _show(sub_resource: str, call: S3Call) -> Response:
 
 
 async def _amend(sub_resource: str, call: S3Call) -> Response:
-    """For what changes them."""
+    """Forward to the origin a request that changes an object's properties, and invalidate its cache entry."""
     document = await call.document(required=False)
     await call.recheck_bucket()
     headers = headers_of(call) | (content_md5(document) if document else {})
@@ -72,7 +79,10 @@ async def _amend(sub_resource: str, call: S3Call) -> Response:
 
 
 async def _restore(call: S3Call) -> Response:
-    """Reading the document refuses an OutputLocation, to which the origin would write."""
+    """Forward RestoreObject to the origin.
+
+    The document is parsed first in order to refuse an OutputLocation, to which the origin would write.
+    """
     call = replace(call, read_ahead=await call.document())
     await call.read(RestoreRequest)
     return await _amend("restore", call)

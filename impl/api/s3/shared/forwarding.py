@@ -34,11 +34,18 @@ _NEEDS: Final = {
     lock_headers.UNTIL: "s3:GetObjectRetention",
     lock_headers.HOLD: "s3:GetObjectLegalHold",
 }
-"""Headers that only those see who have a permission."""
+"""The permission that a client needs in order to see each of these response headers."""
 
 
 def query_of(call: S3Call, sub_resource: str = "") -> dict[str, str]:
-    """The arguments to pass on. Raises InvalidArgument for those that an origin might take for another operation."""
+    """Return the query arguments to forward to the origin: those that the operation honours, and `sub_resource`.
+
+    The `response-*` overrides are not forwarded.
+
+    Raises:
+        InvalidArgument: An id or a part number is invalid or missing, so that the origin might take the request for
+            another operation.
+    """
     honoured = (name for name in call.arguments if f"?{name}" in call.inputs.honoured)
     query = {name: call.arguments[name] for name in honoured if not name.startswith("response-")}
     for name in ("uploadId", "versionId"):
@@ -51,7 +58,11 @@ def query_of(call: S3Call, sub_resource: str = "") -> dict[str, str]:
 
 
 def headers_of(call: S3Call) -> dict[str, str]:
-    """The headers to pass on, except those about the body's length and digests."""
+    """Return the headers to forward to the origin: user metadata, and those that the operation honours.
+
+    ACLs and the headers about the body's length and digests are left out. A request to bypass governance-mode retention
+    is forwarded only if the client is allowed to.
+    """
     honoured = call.inputs.honoured
     passed = (name for name in call.headers if name in honoured or name.startswith("x-amz-meta-"))
     headers = as_text((name, call.headers[name]) for name in passed if name not in _NOT_PASSED)
@@ -64,13 +75,17 @@ def headers_of(call: S3Call) -> dict[str, str]:
 
 
 def require_checked(origin: Origin, condition: str) -> None:
-    """Raises NotImplementedByS3 if this is among the origin's `ignored_conditions`."""
+    """Raise NotImplementedByS3 if the origin is known to ignore a condition, such as "PutObject If-Match"."""
     if condition in origin.ignored_conditions:
         raise NotImplementedByS3(f"The bucket's origin would ignore the condition {condition}; nothing was done.")
 
 
 def as_text(headers: Iterable[tuple[str, str]]) -> dict[str, str]:
-    """Headers with one character for each byte, as the transport takes them: it sends UTF-8. Raises InvalidArgument."""
+    """Convert header values from one character per byte to the text that the origin's transport sends as UTF-8.
+
+    Raises:
+        InvalidArgument: A header asks the origin to unpack an archive, which could write other keys.
+    """
     sent = {
         name: metadata.http_value(name, value).encode("latin-1").decode(errors="replace") for name, value in headers
     }
@@ -80,7 +95,10 @@ def as_text(headers: Iterable[tuple[str, str]]) -> dict[str, str]:
 
 
 def shown(call: S3Call, headers: Iterable[tuple[str, str]]) -> dict[str, str]:
-    """Those of an object's headers that the client may see."""
+    """Return those of an object's headers that the client may see, with their names capitalized for a response.
+
+    The tag count, the retention and the legal hold each need a permission.
+    """
     version = call.arguments.get("versionId")
     return {
         titled(name): value
@@ -90,14 +108,22 @@ def shown(call: S3Call, headers: Iterable[tuple[str, str]]) -> dict[str, str]:
 
 
 def response_headers(call: S3Call, headers: Mapping[str, str], *, of_content: bool = False) -> HeaderPairs:
-    """The same for a response that is passed on. Unless it is `of_content`, its body is not that of the object."""
+    """Return those headers of an origin's response that are passed on to the client.
+
+    Headers that the client lacks the permission to see are left out. Headers such as Content-Type are kept only if
+    `of_content` is true, which means that the response's body is the object itself.
+    """
     of_object = (pair for pair in object_headers(headers) if of_content or pair[0].startswith(("x-amz-", "last-")))
     others = valid_headers(pair for pair in headers.items() if pair[0].startswith(_OF_RESPONSES))
     return tuple(shown(call, (*of_object, *others)).items())
 
 
 def passed_on(call: S3Call, result: tuple[OriginResponse, bytes]) -> Response:
-    """The origin's response about one object, or about the bucket's configuration."""
+    """Convert an origin's response and its body to the response for the client.
+
+    The response must concern one object, or the bucket's configuration. In an XML body, the origin's bucket, key,
+    location and owner are replaced with those that the client knows.
+    """
     response, document = result
     headers = response_headers(call, response.headers)
     if not document.strip():
@@ -110,7 +136,7 @@ def passed_on(call: S3Call, result: tuple[OriginResponse, bytes]) -> Response:
 
 
 def rendered(call: S3Call, root: Element) -> bytes:
-    """A document of the origin, with our names for the bucket and its owner."""
+    """Serialize an origin's XML document after changing its bucket name and owners, in place, to this cluster's."""
     for name in (*root.findall("Bucket"), *root.findall("Name")):
         name.text = call.bucket
     owner = owner_of(call.found.owner)

@@ -1,4 +1,4 @@
-"""Lists of objects, versions and uploads. They are the origin's, and never cached, so they show every write at once."""
+"""The listings of a shared bucket. They always come from the origin, so they show every write at once."""
 
 from functools import partial
 from typing import Final
@@ -19,7 +19,11 @@ _ITEMS: Final = ("Contents", "CommonPrefixes", "Version", "DeleteMarker", "Uploa
 
 
 async def page(sub_resource: str, call: S3Call) -> Response:
-    """Entries that the page contradicts are invalidated first: a client that has seen an object listed can read it."""
+    """Serve a page of a shared bucket's listing from the origin.
+
+    `sub_resource` is "" for objects, "versions" or "uploads". Cache entries that the page contradicts are invalidated
+    before the response, so that a client can read any object that it has seen listed.
+    """
     shared, query = cached.shared_bucket(call), query_of(call, sub_resource)
     prefix, wanted = shared.origin.location.prefix, query.get("prefix", "")
     cached.check_key(shared.origin, wanted[: wanted.rfind("/") + 1])
@@ -37,7 +41,11 @@ async def page(sub_resource: str, call: S3Call) -> Response:
 
 
 def _translated(call: S3Call, prefix: str, wanted: str, document: bytes) -> tuple[bytes, dict[str, str | None]]:
-    """The page without the origin's prefix, and the ETag of each current version in it; None for a delete marker."""
+    """Rewrite a page of an origin's listing for the client, removing the origin's `prefix` from all keys.
+
+    Return the document, and a map from each key to the ETag of its current version (None for a delete marker). `wanted`
+    is the prefix that the client asked for.
+    """
     root = parse(document)
     is_encoded = root.findtext("EncodingType") == "url"
     decoded = unquote_plus if is_encoded else str

@@ -1,4 +1,4 @@
-"""GetObject and HeadObject: from the cache, or passed on for older versions, single parts and SSE-C."""
+"""GetObject and HeadObject in a shared bucket. Older versions, single parts and SSE-C bypass the cache."""
 
 import re
 from contextlib import suppress
@@ -21,14 +21,21 @@ from impl.origin.shared.misses import CHECKSUM_START
 from impl.services.encryption.streams import begun
 
 STATUS: Final = "x-amberio-cache"
-"""Says where the description of the object is from: hit, miss, stale, or bypass."""
+"""The response header that says how the cache found the object's metadata: hit, miss, stale, or bypass."""
 ATTEMPTS_MAX: Final = 2
-"""An object that is replaced so often before its first byte is sent is read past the cache, with a single request."""
+"""The number of attempts to serve from the cache an object that is replaced before its first byte is sent.
+
+After that, the object is read directly from the origin, with a single request.
+"""
 _MAX_AGE: Final = re.compile(r"max-age=([0-9]{1,9})\b")
 
 
 async def get(call: S3Call) -> Response:
-    """Every byte of a response is of the version that its ETag names; if that is gone midway, the connection breaks."""
+    """Serve GetObject or HeadObject in a shared bucket, through the cache if possible.
+
+    Older versions, single parts and SSE-C objects are read directly from the origin. Every byte of a response belongs
+    to the version that its ETag names. If that version disappears midway, the connection is aborted.
+    """
     shared, query = shared_bucket(call), forwarding.query_of(call)
     shared.traffic.count(reads=1)
     if "partNumber" not in query and call.headers.keys().isdisjoint(sse.CUSTOMER):
@@ -41,7 +48,7 @@ async def get(call: S3Call) -> Response:
 
 
 async def _lookup(call: S3Call, shared: SharedBucket) -> Found | None:
-    """None if the request names a version other than the current one."""
+    """Look up the call's object through the cache. Return None if a version other than the current one is named."""
     needs_checksum = call.request.method == "HEAD" and _wants_checksum(call)
     if (version := call.arguments.get("versionId")) is not None:
         with suppress(NegativeResponse):  # it concerns the current version
@@ -111,7 +118,7 @@ def _wanted(call: S3Call) -> Wanted | None:
 
 
 def _max_age_s(call: S3Call) -> int | None:
-    """What the request's Cache-Control allows (RFC 9111, section 5.2.1)."""
+    """Return the maximum age that the request's Cache-Control allows, if it sets one (RFC 9111, section 5.2.1)."""
     directives = call.headers.get("cache-control", "").lower()
     if "no-cache" in directives:
         return 0

@@ -35,7 +35,7 @@ _OF_COPIES: Final = (_SOURCE, "x-amz-metadata-directive", "x-amz-tagging", _ALGO
 
 
 async def put(call: S3Call) -> Response:
-    """PutObject."""
+    """Serve PutObject in a shared bucket by streaming the body to the origin, which evaluates any condition."""
     body = call.body()
     body.check_size(objects.PUT_BYTES_MAX)
     response = await _put(call, headers_of(call), body)
@@ -43,7 +43,7 @@ async def put(call: S3Call) -> Response:
 
 
 async def post(call: S3Call) -> Response:
-    """PostObject."""
+    """Serve PostObject in a shared bucket by sending the form's file to the origin as a PUT."""
     headers = {name: value for name, value in headers_of(call).items() if name != _ALGORITHM}
     response = await _put(call, headers, call.body())
     about = tuple(pair for pair in response_headers(call, response.headers) if pair[0].startswith("x-amz-"))
@@ -51,14 +51,17 @@ async def post(call: S3Call) -> Response:
 
 
 async def upload_part(call: S3Call) -> Response:
-    """UploadPart."""
+    """Serve UploadPart in a shared bucket by streaming the part to the origin."""
     body = call.body()
     body.check_size(objects.PUT_BYTES_MAX)
     return Response(200, response_headers(call, (await _put_part(call, headers_of(call), body)).headers))
 
 
 async def complete(call: S3Call) -> Response:
-    """CompleteMultipartUpload, whose checksum headers describe the object."""
+    """Serve CompleteMultipartUpload in a shared bucket by forwarding it to the origin.
+
+    The checksum headers describe the object rather than the request's body, so they are forwarded unchecked.
+    """
     shared, document = shared_bucket(call), await call.document(is_described=False)
     checksums = as_text(pair for pair in call.headers.items() if pair[0].startswith(CHECKSUM_START))
     request = OriginRequest("POST", call.key, query_of(call), headers_of(call) | checksums, document)
@@ -66,7 +69,11 @@ async def complete(call: S3Call) -> Response:
 
 
 async def copy(call: S3Call) -> Response:
-    """CopyObject: at the origin if that has the source, and otherwise through this node."""
+    """Serve CopyObject into a shared bucket.
+
+    The origin makes the copy itself if the source is in a shared bucket with the same endpoint and credentials.
+    Otherwise this node reads the source and uploads it.
+    """
     shared, headers = shared_bucket(call), headers_of(call)
     if (source := _source_at_origin(call)) is not None:
         headers |= {_SOURCE: _named(*source)} | await _permitted_tags(call, *source)
@@ -85,7 +92,11 @@ async def copy(call: S3Call) -> Response:
 
 
 async def copy_part(call: S3Call) -> Response:
-    """UploadPartCopy, in the same two ways."""
+    """Serve UploadPartCopy into a shared bucket.
+
+    The origin copies the part itself if the source is in a shared bucket with the same endpoint and credentials.
+    Otherwise this node reads the source and uploads it.
+    """
     if (source := _source_at_origin(call)) is not None:
         request = OriginRequest("PUT", call.key, query_of(call), headers_of(call) | {_SOURCE: _named(*source)})
         return passed_on(call, await shared_bucket(call).call(request))
@@ -121,7 +132,7 @@ async def _put_part(call: S3Call, headers: dict[str, str], body: CheckedBody) ->
 
 
 async def _algorithm_of_upload(call: S3Call) -> Algorithm | None:
-    """The checksum that the origin expects of each part; None also if it does not show that to the cache."""
+    """Ask the origin for the checksum algorithm of the call's upload. Return None if it has or reveals none."""
     query = {"uploadId": query_of(call)["uploadId"], "max-parts": "1"}
     headers = {name: value for name, value in headers_of(call).items() if name in sse.CUSTOMER}
     try:
@@ -144,7 +155,10 @@ def _written(sent: dict[str, str], body: OutgoingBody, response: OriginResponse)
 
 
 def _source_at_origin(call: S3Call) -> tuple[SharedBucket, CopySource] | None:
-    """The source of a copy, if the target's key can read it at the target's endpoint."""
+    """Return the bucket and name of a copy's source if the target's origin can copy it itself, or else None.
+
+    That requires the source to be readable at the target's endpoint with the target's credentials.
+    """
     assert call.source is not None
     if not call.source.bucket.is_shared:
         return None
@@ -171,7 +185,11 @@ def _named(bucket: SharedBucket, source: CopySource) -> str:
 
 
 async def _permitted_tags(call: S3Call, bucket: SharedBucket, source: CopySource) -> dict[str, str]:
-    """The origin copies tags for anybody. Unless the client may copy any, they are read, checked and sent along."""
+    """Return the headers that make a copy at the origin carry only tags that the client may copy.
+
+    The origin would copy the tags for any client. Unless the client may copy arbitrary tags, the source's tags are
+    therefore read, checked and sent explicitly. A failed check raises AccessDenied.
+    """
     assert call.authorizer is not None and call.source is not None
     may_read = call.source.may(action_on("s3:GetObjectTagging", source.version_id), source.key, source.version_id)
     may_tag = call.may("s3:PutObjectTagging", call.key) and not call.authorizer.tests(REQUESTED_TAG)

@@ -1,4 +1,4 @@
-"""The ACL that a request asks for, by a canned name, grant headers or a document; and whether its bucket allows it."""
+"""Parsing of ACLs from canned names, grant headers and XML documents, and the check that a bucket allows them."""
 
 import re
 from collections.abc import Iterable, Mapping
@@ -46,7 +46,10 @@ _CANONICAL_ID: Final = re.compile("[0-9a-f]{64}")
 
 
 def of_new_bucket(headers: Mapping[str, str], bucket: Bucket) -> Bucket:
-    """A bucket with the ACL and the ownership controls that CreateBucket asks for."""
+    """Return the bucket with the ACL and the ownership controls that the headers of CreateBucket ask for.
+
+    Invalid or contradictory headers raise an S3 error with status 400.
+    """
     ownership = headers.get(OWNERSHIP, "")
     if ownership not in get_args(Ownership):
         raise InvalidArgument(f"Invalid {OWNERSHIP} header: {ownership[:80]}", ArgumentName=OWNERSHIP)
@@ -54,7 +57,11 @@ def of_new_bucket(headers: Mapping[str, str], bucket: Bucket) -> Bucket:
 
 
 def with_ownership(bucket: Bucket, ownership: str) -> Bucket:
-    """A bucket with other ownership controls. Raises InvalidBucketAclWithObjectOwnership."""
+    """Return a copy of the bucket with the given ownership controls, such as "BucketOwnerEnforced".
+
+    Raises:
+        InvalidBucketAclWithObjectOwnership: The setting disables ACLs, but the bucket's ACL grants access to others.
+    """
     bucket = bucket.with_documents(ownership=ownership)
     if not bucket.has_acls and any(grant.grantee != OWNER for grant in bucket.acl.grants):
         raise InvalidBucketAclWithObjectOwnership()
@@ -62,16 +69,26 @@ def with_ownership(bucket: Bucket, ownership: str) -> Bucket:
 
 
 def of_new_object(headers: Mapping[str, str], bucket: Bucket, account: str) -> Acl:
-    """The ACL of an object that an account writes. Raises the errors of `requested`."""
+    """Return the ACL, including the owner, of an object that `account` writes with these request headers.
+
+    Raises:
+        AccessControlListNotSupported: The ACL is not private, and the bucket's ACLs are disabled.
+        AccessDenied: The ACL is public, and the bucket blocks public ACLs.
+        S3Error: The headers are malformed (status 400).
+    """
     acl = _in_headers(headers, bucket, bucket.writer_of(account, is_handed_over=headers.get(_CANNED) == _HANDED_OVER))
     return acl if acl == PRIVATE else _allowed(acl, bucket)
 
 
 def requested(headers: Mapping[str, str], document: bytes, bucket: Bucket, writer: str = "") -> Acl:
-    """The ACL of a PutBucketAcl, or of a PutObjectAcl for an object that `writer` owns ("": the bucket's owner).
+    """Return the ACL that a PutBucketAcl or PutObjectAcl gives, either in its headers or in its XML body.
 
-    Raises AccessControlListNotSupported if the bucket has no ACLs, AccessDenied if it blocks this one, and errors with
-    status 400 for a malformed one.
+    `writer` is the account that owns the object, or "" for the bucket's owner.
+
+    Raises:
+        AccessControlListNotSupported: The bucket's ACLs are disabled.
+        AccessDenied: The ACL is public and the bucket blocks that, or it names another owner.
+        S3Error: The ACL is malformed, missing, or given in both ways (status 400).
     """
     if any(header in headers for header in HEADERS):
         if document:
@@ -87,7 +104,7 @@ def requested(headers: Mapping[str, str], document: bytes, bucket: Bucket, write
 
 
 def policy_of(owner: Owner, acl: Acl) -> AccessControlPolicy:
-    """An ACL as a document."""
+    """Return an ACL as the AccessControlPolicy document that GetBucketAcl and GetObjectAcl send."""
     known = {group: Grantee("Group", uri=group) for group in GROUPS}
     known[OWNER] = Grantee("CanonicalUser", owner.id, owner.display_name)
     grants = (

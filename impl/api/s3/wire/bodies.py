@@ -18,25 +18,29 @@ from impl.base.s3_errors import EntityTooLarge, MaxMessageLengthExceeded, Missin
 from impl.node.interface import BodySource, HashedSource
 
 HASHED_INLINE_BYTES: Final = 256 * 1024
-"""How much is hashed at a time on a thread, while the next bytes arrive. Each upload holds this outside any budget."""
+"""The size of the batches that a thread hashes while the next bytes arrive.
+
+Each upload holds this much memory outside any budget.
+"""
 
 ON_LOOP_BYTES_MAX: Final = INLINE_BODY_BYTES_MAX
-"""Up to this much is hashed on the event loop, as handing it to a thread would cost about as much."""
+"""The maximum size that is hashed on the event loop, because handing it to a thread would cost about as much."""
 
 PIECES_MAX: Final = 1024
-"""The most pieces that are hashed or joined at a time, whatever their size: a body may arrive in chunks of one byte."""
+"""The number of pieces at which they are hashed or joined, whatever their size: a body may come byte by byte."""
 
 UNANNOUNCED: Final = 2**63 - 1
-"""The size of a body whose length is not announced: more than any limit."""
+"""The size assumed for a body whose length is not announced. It exceeds every limit."""
 
 
 class CheckedBody(HashedSource):
-    """A body to be read to its end: `read` returns b"" only after all that was declared has been verified.
+    """A reader that decodes an S3 request's body, and verifies its declared size, digests and signatures.
 
-    After that, `md5` (hex) and `checksums` are set. `size_bytes` is the size of the decoded body. The constructor
-    raises MissingContentLength if the request does not announce a length. Only the file of a form may omit it; it
-    enforces its own limit, and its `announced_bytes` are UNANNOUNCED. `read` raises the errors of the decoder and of
-    the connection's body, BadDigest, and XAmzContentSHA256Mismatch.
+    Read the body to its end before acting on it: `read` returns b"" only after all checks have passed. `md5` (in hex)
+    and `checksums` are set from then on. `size_bytes` is the size of the decoded body.
+
+    The constructor raises MissingContentLength if the request does not announce a length. Only the file of a form may
+    omit it. Such a file enforces its own limit, and its `announced_bytes` is UNANNOUNCED.
     """
 
     def __init__(
@@ -48,7 +52,12 @@ class CheckedBody(HashedSource):
         algorithm: Algorithm | None = None,
         also: Algorithm | None = None,
     ) -> None:
-        """`algorithm`: the checksum to compute if the request declares none. `also`: one to compute in any case."""
+        """Prepare to read a body.
+
+        Args:
+            algorithm: The checksum to compute if the request declares none.
+            also: A checksum to compute in any case.
+        """
         self._body = body
         self._payload = payload
         self.declared = declared
@@ -76,16 +85,27 @@ class CheckedBody(HashedSource):
 
     @property
     def late_algorithm(self) -> Algorithm | None:
-        """That of `checksum`, if its value is not known before the body has been read."""
+        """The algorithm of `checksum` if its value is known only after the body has been read, or else None."""
         return self._algorithms[0] if self._algorithms and self.declared.checksum is None else None
 
     @property
     def checksum(self) -> Checksum | None:
-        """The first checksum: the declared one, if there is one."""
+        """The body's main checksum, which uses the request's algorithm if it declared one.
+
+        The value is None until the body has been read, and if no checksum was asked for.
+        """
         return self.checksums[0] if self.checksums else None
 
     async def read(self) -> bytes:
-        """The next decoded bytes; b"" at the end, if all checks pass. After an error, every call raises it again."""
+        """Return the next decoded bytes, or b"" once the body has ended and has passed all checks.
+
+        The errors of the aws-chunked decoder and of the connection are passed on. After an error, every call raises it
+        again.
+
+        Raises:
+            BadDigest: The body does not match its Content-MD5 or its checksum.
+            XAmzContentSHA256Mismatch: The body does not match the signed SHA-256.
+        """
         if self._failure is not None:
             raise self._failure
         try:
@@ -108,7 +128,12 @@ class CheckedBody(HashedSource):
         return piece
 
     async def read_all(self, bytes_max: int) -> bytes:
-        """The whole body. Raises MaxMessageLengthExceeded above `bytes_max`, and Overloaded."""
+        """Read and verify the whole body, and return it. The errors of `read` are passed on.
+
+        Raises:
+            MaxMessageLengthExceeded: The announced size exceeds `bytes_max`.
+            Overloaded: The node's memory budget has no space for the body.
+        """
         if self.announced_bytes > bytes_max:
             raise MaxMessageLengthExceeded(MaxMessageLengthBytes=bytes_max)
         await reserve("body", 2 * self.announced_bytes)  # and what is parsed from it
@@ -119,7 +144,7 @@ class CheckedBody(HashedSource):
         return b"".join(pieces)
 
     def check_size(self, bytes_max: int) -> None:
-        """Raises EntityTooLarge if more than `bytes_max` are announced, before anything is read."""
+        """Raise EntityTooLarge if the announced size exceeds `bytes_max`. Nothing is read."""
         if self.announced_bytes > bytes_max:
             raise EntityTooLarge(ProposedSize=self.announced_bytes, MaxSizeAllowed=bytes_max)
 

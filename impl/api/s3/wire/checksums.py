@@ -46,7 +46,7 @@ class ChecksumType(StrEnum):
 
 
 class Checksum(msgspec.Struct, frozen=True):
-    """`value` is in S3's format; a composite one includes the number of parts."""
+    """The checksum of an object or a part. `value` is in base64, followed by `-<parts>` if it is composite."""
 
     algorithm: Algorithm
     value: str
@@ -54,11 +54,16 @@ class Checksum(msgspec.Struct, frozen=True):
 
     @property
     def raw(self) -> bytes:
+        """The digest as bytes, without any number of parts."""
         return base64.b64decode(self.value.partition("-")[0])
 
 
 class Declared(msgspec.Struct, frozen=True):
-    """What a request declares about its body: Content-MD5, a checksum, or a checksum that follows in the trailer."""
+    """The digests that a request declares for its body.
+
+    `md5` is the decoded Content-MD5, and `checksum` comes from an x-amz-checksum-* header. `trailer` is the algorithm
+    of a checksum that will follow the body. Each is None if it is absent.
+    """
 
     md5: bytes | None = None
     checksum: Checksum | None = None
@@ -75,7 +80,7 @@ class Hasher(Protocol):
 
 
 class _Crc:
-    """`run` continues a CRC over more bytes: (bytes, CRC so far) to CRC."""
+    """A `Hasher` for a CRC. `run` takes more bytes and the CRC so far, and returns the new CRC."""
 
     def __init__(self, run: Callable[[Piece, int], int], size_bytes: int) -> None:
         self._run = run
@@ -114,7 +119,7 @@ _COMBINE: Final[dict[Algorithm, Callable[[int, int, int], int]]] = {
 
 
 class Digests:
-    """Computes several digests of one body in a single pass."""
+    """An incremental hasher that computes several checksums of one body, and optionally its MD5, in a single pass."""
 
     def __init__(self, algorithms: Iterable[Algorithm], with_md5: bool = True) -> None:
         self._hashers = {algorithm: _HASHERS[algorithm]() for algorithm in algorithms}
@@ -134,7 +139,7 @@ class Digests:
         return Checksum(algorithm, base64.b64encode(self._hashers[algorithm].digest()).decode())
 
     def check(self, declared: Declared, trailing: Checksum | None = None) -> None:
-        """Raises BadDigest unless the body has the declared digests. `trailing` is the checksum from the trailer."""
+        """Raise BadDigest unless the hashed bytes match the declared digests and `trailing`, the trailer's checksum."""
         if declared.md5 is not None and declared.md5 != self.md5:
             raise BadDigest(
                 "The Content-MD5 you specified did not match what we received.",
@@ -147,7 +152,7 @@ class Digests:
 
 
 def check_same(expected: Checksum, found: Checksum) -> None:
-    """Raises BadDigest unless the two are equal."""
+    """Raise BadDigest unless two checksums are equal."""
     if expected != found:
         raise BadDigest(
             f"The {expected.algorithm} you specified did not match the calculated checksum.",
@@ -163,7 +168,12 @@ def checksum_of(algorithm: Algorithm, body: Piece) -> Checksum:
 
 
 def declared_by(headers: Mapping[str, str]) -> Declared:
-    """What the headers declare about the body. Raises InvalidDigest for Content-MD5, InvalidRequest for the others."""
+    """Return the digests that a request's headers declare for its body.
+
+    Raises:
+        InvalidDigest: Content-MD5 is malformed.
+        InvalidRequest: The checksum headers are malformed, contradict each other, or declare several checksums.
+    """
     md5 = _content_md5(headers.get("content-md5"))
     found = [(name, value) for name, value in headers.items() if _is_checksum(name)]
     trailer = _trailer(headers.get("x-amz-trailer"))
@@ -183,7 +193,7 @@ def declared_by(headers: Mapping[str, str]) -> Declared:
 
 
 def trailing_checksum(algorithm: Algorithm, trailers: Mapping[str, str]) -> Checksum:
-    """The announced checksum, from the trailers. Raises InvalidRequest if it is missing or malformed."""
+    """Return the checksum in a body's trailing headers. Raise InvalidRequest if it is missing or malformed."""
     value = trailers.get(algorithm.header)
     if value is None:
         raise InvalidRequest(f"The trailer {algorithm.header} was declared but not sent.")
@@ -191,7 +201,10 @@ def trailing_checksum(algorithm: Algorithm, trailers: Mapping[str, str]) -> Chec
 
 
 def read_value(algorithm: Algorithm, value: str, of_upload: bool = False) -> Checksum:
-    """Parse a client's checksum; that of an upload may be composite. Raises InvalidRequest."""
+    """Parse a client's base64 checksum. Raise InvalidRequest if it is malformed or has the wrong length.
+
+    If `of_upload` is true, the value may end in `-<parts>`, which makes the checksum composite.
+    """
     match = _PARTS.fullmatch(value) if of_upload else None
     try:
         raw = base64.b64decode(match[1] if match else value, validate=True)
@@ -206,7 +219,7 @@ def read_value(algorithm: Algorithm, value: str, of_upload: bool = False) -> Che
 
 
 def algorithm_named(header: str, value: str) -> Algorithm:
-    """The algorithm that a header names. Raises InvalidRequest."""
+    """Parse the name of a checksum algorithm, ignoring case. Raise InvalidRequest, citing `header`, if unknown."""
     try:
         return Algorithm(value.strip().upper())
     except ValueError:
@@ -216,7 +229,13 @@ def algorithm_named(header: str, value: str) -> Algorithm:
 
 
 def of_new_upload(headers: Mapping[str, str]) -> tuple[Algorithm, ChecksumType] | None:
-    """The checksum requested for a new multipart upload, or None. Raises InvalidRequest."""
+    """Return the checksum algorithm and type that CreateMultipartUpload asks for, or None if it asks for none.
+
+    The type defaults to FULL_OBJECT for CRC64NVME, and to COMPOSITE for other algorithms.
+
+    Raises:
+        InvalidRequest: A value is unknown, the two do not fit together, or only the type is given.
+    """
     named, type_name = headers.get("x-amz-checksum-algorithm"), headers.get("x-amz-checksum-type")
     if named is None:
         if type_name is not None:
@@ -232,7 +251,7 @@ def of_new_upload(headers: Mapping[str, str]) -> tuple[Algorithm, ChecksumType] 
 
 
 def checked_type(algorithm: Algorithm, type_name: str) -> ChecksumType:
-    """The checksum type, if the algorithm supports it. Raises InvalidRequest."""
+    """Parse a checksum type. Raise InvalidRequest if it is unknown, or if the algorithm does not support it."""
     try:
         checksum_type = ChecksumType(type_name.strip().upper())
     except ValueError:
@@ -246,19 +265,22 @@ def checked_type(algorithm: Algorithm, type_name: str) -> ChecksumType:
 
 
 def is_linear(algorithm: Algorithm) -> bool:
-    """Can the checksum of an object be combined from those of its parts?"""
+    """Return whether the checksum of a whole object can be computed from those of its parts, as for CRCs."""
     return algorithm in _COMBINE
 
 
 def composite(parts: Sequence[Checksum]) -> Checksum:
-    """The checksum of the parts' checksums. `parts` are in order, at least one, and all of one algorithm."""
+    """Return the composite checksum of a multipart upload, which is the checksum of its parts' checksums.
+
+    `parts` must be in order, must not be empty, and must all have the same algorithm.
+    """
     algorithm = parts[0].algorithm
     whole = checksum_of(algorithm, b"".join(part.raw for part in parts))
     return Checksum(algorithm, f"{whole.value}-{len(parts)}", ChecksumType.COMPOSITE)
 
 
 def full_object(parts: Sequence[tuple[Checksum, int]]) -> Checksum:
-    """The CRC of the whole upload, from (CRC, size in bytes) of its parts, in order."""
+    """Return the CRC of a whole object, given the (CRC, size in bytes) of each of its parts, in order."""
     algorithm = parts[0][0].algorithm
 
     def join(crc: int, part: tuple[Checksum, int]) -> int:
@@ -269,12 +291,15 @@ def full_object(parts: Sequence[tuple[Checksum, int]]) -> Checksum:
 
 
 def multipart_etag(part_md5s: Sequence[bytes]) -> str:
-    """The etag of an upload, without quotes, from the MD5s of its parts, in order."""
+    """Return the unquoted ETag of a multipart object, given the binary MD5s of its parts in order.
+
+    The ETag is the MD5 of the concatenated MD5s, in hex, followed by `-<parts>`.
+    """
     return f"{hashlib.md5(b''.join(part_md5s), usedforsecurity=False).hexdigest()}-{len(part_md5s)}"
 
 
 def is_about_checksum(name: str) -> bool:
-    """Does this header declare a checksum or its algorithm?"""
+    """Return whether a lower-case header name is x-amz-checksum-* or x-amz-sdk-checksum-algorithm."""
     return name == _SDK_ALGORITHM or name.startswith(CHECKSUM_START)
 
 

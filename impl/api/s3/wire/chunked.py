@@ -53,9 +53,10 @@ class _State(Enum):
 
 
 def decoder_for(payload: Payload, headers: Mapping[bytes, bytes]) -> "ChunkDecoder":
-    """The decoder for a request's body, if `payload.kind.chunked`.
+    """Return a decoder for a request's aws-chunked body. Call this only if `payload.kind.chunked` is true.
 
-    Raises MissingContentLength without a valid x-amz-decoded-content-length.
+    Raises:
+        MissingContentLength: The header x-amz-decoded-content-length is missing or invalid.
     """
     length = headers.get(b"x-amz-decoded-content-length", b"").strip().decode("latin-1")
     if not _LENGTH.fullmatch(length):
@@ -67,15 +68,16 @@ def decoder_for(payload: Payload, headers: Mapping[bytes, bytes]) -> "ChunkDecod
 
 
 def stored_encoding(content_encoding: str) -> str:
-    """The content encoding to store with an object: without aws-chunked, which concerns only the transfer."""
+    """Return a Content-Encoding value without aws-chunked, which concerns only the transfer and is not stored."""
     codings = content_encoding.split(",")
     return ",".join(coding for coding in codings if coding.strip().lower() != ENCODING).strip()
 
 
 class ChunkDecoder:
-    """Decodes one body of `size_bytes` (decoded). `announced` are the lower-case names of its trailing headers.
+    """An incremental decoder for one aws-chunked body, which also verifies the signatures of its chunks.
 
-    Feed it all bytes in order, then call `finish`. After an error, every call raises it again.
+    `size_bytes` is the expected decoded size, and `announced` has the lower-case names of the trailing headers. Pass
+    all bytes to `feed` in order, and then call `finish`. After an error, every call raises it again.
     """
 
     def __init__(self, payload: Payload, size_bytes: int, announced: frozenset[str] = frozenset()) -> None:
@@ -89,18 +91,23 @@ class ChunkDecoder:
         self._buffer = bytearray()
         """Incomplete input: part of a line, of the end of a chunk, or of the trailer."""
         self._left_bytes = size_bytes
-        """How many decoded bytes the remaining chunks may have."""
+        """The number of decoded bytes that the remaining chunks must supply."""
         self._chunk_left_bytes = 0
         self._signature = ""
         self._held = bytearray()
         self._digest = hashlib.sha256()
 
     def feed(self, piece: bytes) -> list[bytes]:
-        """The decoded and verified bytes that this piece completes, in order.
+        """Consume the next piece of the encoded body, and return the decoded bytes that become available, in order.
 
-        Raises InvalidRequest for a body that is not aws-chunked, SignatureDoesNotMatch for a forged chunk,
-        InvalidChunkSizeError for a signed chunk above SIGNED_CHUNK_BYTES_MAX, IncompleteBody if the body is longer or
-        shorter than `size_bytes`, and MalformedTrailerError.
+        The bytes of a signed chunk are returned only after its signature has been verified.
+
+        Raises:
+            InvalidRequest: The body is not aws-chunked.
+            SignatureDoesNotMatch: A chunk is forged.
+            InvalidChunkSizeError: A signed chunk exceeds SIGNED_CHUNK_BYTES_MAX.
+            IncompleteBody: The body is longer or shorter than `size_bytes`.
+            MalformedTrailerError: The trailer is too long.
         """
         self._raise_again()
         decoded: list[bytes] = []
@@ -121,10 +128,14 @@ class ChunkDecoder:
         return decoded
 
     def finish(self) -> dict[str, str]:
-        """End the body. Returns its trailing headers, in lower case, without the signature, which was verified.
+        """Check that the body is complete, and return its trailing headers by lower-case name.
 
-        The caller must verify the checksum among them. Raises IncompleteBody if the body was cut short,
-        MalformedTrailerError unless the trailing headers are those announced, and SignatureDoesNotMatch.
+        The trailer's signature is verified and left out. The caller must verify any checksum among the headers.
+
+        Raises:
+            IncompleteBody: The body was cut short.
+            MalformedTrailerError: The trailing headers are malformed, or are not those announced.
+            SignatureDoesNotMatch: The trailer is forged.
         """
         self._raise_again()
         try:
@@ -144,7 +155,7 @@ class ChunkDecoder:
         self._held, self._buffer = bytearray(), bytearray()
 
     def _take_line(self, view: memoryview) -> memoryview:
-        """Read the line that begins a chunk, from any number of pieces."""
+        """Consume the line that begins a chunk, which may span several pieces, and return the remaining input."""
         free_bytes = LINE_BYTES_MAX - len(self._buffer)
         fresh = bytes(view[:free_bytes])
         end = fresh.find(b"\n") + 1

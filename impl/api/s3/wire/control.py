@@ -12,20 +12,27 @@ from impl.services.rules.bucket import check_bucket_name
 
 ACCOUNT_ID: Final = "x-amz-account-id"
 LEVEL: Final = "control"
-"""The level of these operations in the table of operations."""
+"""The level under which the table of operations lists those of S3 Control, next to "bucket" and "object"."""
 _START: Final = "/v20180820/"
 _TAGS: Final = f"{_START}tags/"
 
 
 def is_request(path: str, headers: Mapping[bytes, bytes]) -> bool:
-    """Whether a request is for S3 Control. The header tells it from one for a bucket or a key named `v20180820`."""
+    """Return whether a request is for the S3 Control API.
+
+    The header x-amz-account-id distinguishes it from a request for a bucket or a key named `v20180820`.
+    """
     return path.startswith(_START) and ACCOUNT_ID.encode() in headers
 
 
 def target(path: str) -> S3Resource:
-    """The bucket in the path. The host names none: SDKs prefix it with the account id.
+    """Return the bucket whose ARN is in the path of an S3 Control request.
 
-    Raises NotImplementedByS3, InvalidURI, InvalidBucketName.
+    The Host header names no bucket here, because SDKs prefix it with the account id.
+
+    Raises:
+        NotImplementedByS3: The path does not address the tags of a bucket.
+        InvalidURI, InvalidBucketName: The path or the bucket's name is malformed.
     """
     arn = decode_path(path.removeprefix(_TAGS))
     if not arn.startswith(S3_ARN):
@@ -34,7 +41,7 @@ def target(path: str) -> S3Resource:
 
 
 def tag_keys(query: str) -> tuple[str, ...]:
-    """The names of the tags that UntagResource removes. Raises InvalidArgument."""
+    """Return the tag names in the query of an UntagResource. Raise InvalidArgument unless there are 1 to 50."""
     keys = parse_qs(query).get("tagKeys", [])
     if not 1 <= len(keys) <= BUCKET_TAGS_MAX:
         raise InvalidArgument(f"There are {len(keys)} tagKeys; give 1 to {BUCKET_TAGS_MAX}", ArgumentName="tagKeys")
@@ -42,5 +49,5 @@ def tag_keys(query: str) -> tuple[str, ...]:
 
 
 def error_response(document: bytes) -> bytes:
-    """An error document of S3 in the envelope that the clients of S3 Control expect."""
+    """Wrap an S3 error document in the ErrorResponse element that clients of S3 Control expect."""
     return document.replace(b"<Error>", b"<ErrorResponse><Error>", 1) + b"</ErrorResponse>"

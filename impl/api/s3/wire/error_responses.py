@@ -1,4 +1,4 @@
-"""How S3 answers with an error: the table that maps the node's errors to S3's codes, and the XML format."""
+"""S3's error responses: the table that maps the node's errors to S3's codes, and the XML format."""
 
 from http import HTTPStatus
 from typing import Final, NamedTuple
@@ -63,7 +63,10 @@ NODE_ERRORS: Final[dict[type[AmberioError], ErrorCode]] = {
     node.NotAtOrigin: ErrorCode("NoSuchKey", 404),
     node.OriginConflict: ErrorCode("OriginConflict", 409),
 }
-"""The nearest base class applies, so a new subclass of one of these errors has a code immediately."""
+"""The S3 error code and HTTP status for each error of the node.
+
+The nearest base class applies, so a new subclass of one of these errors needs no entry.
+"""
 
 
 class ErrorDescription(NamedTuple):
@@ -77,7 +80,10 @@ class ErrorDescription(NamedTuple):
 
 
 def describe(error: Exception) -> ErrorDescription:
-    """The client's view of any error. An unexpected exception is reported as InternalError, without details."""
+    """Return the S3 code, status, message and headers with which an exception is reported to the client.
+
+    An unexpected exception is reported as InternalError, without details.
+    """
     if not isinstance(error, AmberioError):
         return ErrorDescription("InternalError", 500, S3Error.message, (), ())
     details: Pairs = ()
@@ -99,7 +105,7 @@ def describe(error: Exception) -> ErrorDescription:
 
 
 def error_xml(error: Exception, resource: str, request_id: str, host_id: str = "") -> bytes:
-    """The body of an error response. `resource` is the decoded path of the request."""
+    """Return the XML body of the S3 error response for an exception. `resource` is the request's decoded path."""
     reply = describe(error)
     elements = (
         ("Code", reply.code),

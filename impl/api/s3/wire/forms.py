@@ -48,9 +48,9 @@ from impl.base.s3_errors import (
 from impl.node.interface import BodySource
 
 FIELDS_BYTES_MAX: Final = 20 * 1024
-"""The limit on names and values of all fields before the file, as in S3."""
+"""The maximum total size of the names and values of all form fields before the file, as in S3."""
 FIELD_OVERHEAD_BYTES: Final = 16
-"""What each field counts in addition to its name and value, so that the number of empty fields is limited too."""
+"""The size counted for each field besides its name and value, so that the number of empty fields is limited too."""
 PART_HEADERS_MAX: Final = 8
 PART_HEADER_BYTES_MAX: Final = 4096
 FILE: Final = "file"
@@ -62,7 +62,7 @@ logging.getLogger("python_multipart.multipart").setLevel(logging.ERROR)
 
 SIGNED_FIELDS: Final = ("policy", "x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-signature")
 _SIGNED_FIELDS_V2: Final = ("policy", "awsaccesskeyid", "signature")
-"""Signature Version 2, which boto3 uses by default to sign forms for endpoints other than AWS."""
+"""The fields of Signature Version 2, which boto3 uses by default to sign forms for endpoints other than AWS."""
 IGNORED_PREFIX: Final = "x-ignore-"
 CONDITIONS_MAX: Final = 1000
 _UNCONDITIONED: Final = frozenset({"x-amz-signature", *_SIGNED_FIELDS_V2})
@@ -72,14 +72,15 @@ _AS_HEADERS: Final = frozenset(
 )
 _NO_HEADERS: Final = (*SIGNED_FIELDS, "x-amz-content-sha256", "x-amz-trailer", "x-amz-copy-source", "x-amz-tagging")
 _OF_REQUEST: Final = ("host",)
-"""Headers of the form's request that answers use."""
+"""The headers that are kept from the form's HTTP request, because responses need them."""
 _NAME: Final = re.compile("[a-z0-9_.-]+")
 
 
 class Form(msgspec.Struct, frozen=True):
-    """The fields before the file. `fields` have lower-case names, and the key contains the file's name.
+    """The fields that precede the file in an upload form.
 
-    `file_name` has no directories and is "" if missing. `file_type` is the content type of the file's part, or "".
+    `fields` has lower-case names, and `${filename}` in the key is already replaced. `file_name` has no directories, and
+    is "" if it is missing. `file_type` is the content type of the file's part, or "".
     """
 
     fields: Mapping[str, str]
@@ -88,14 +89,18 @@ class Form(msgspec.Struct, frozen=True):
 
     @property
     def key(self) -> str:
-        """The key to write to."""
+        """The key of the object that the form uploads."""
         return self.fields["key"]
 
 
 class FormReader:
-    """Parses a form with the given Content-Type header. `form` is None until the file begins.
+    """An incremental parser for the multipart/form-data body of an upload, given its Content-Type header.
 
-    Raises RequestIsNotMultiPartContent for another content type, MalformedPOSTRequest without a valid boundary.
+    Pass the body to `feed`, and then call `finish`. `form` holds the fields once the file begins, and is None before.
+
+    Raises:
+        RequestIsNotMultiPartContent: The content type is not multipart/form-data.
+        MalformedPOSTRequest: The content type has no valid boundary.
     """
 
     def __init__(self, content_type: bytes) -> None:
@@ -139,10 +144,15 @@ class FormReader:
         self._ended = False
 
     def feed(self, piece: bytes) -> list[bytes]:
-        """The bytes of the file in this piece of the body, in order; none before `form` is set.
+        """Parse the next piece of the body, and return the bytes of the file that it contains, in order.
 
-        Raises MalformedPOSTRequest, MaxPostPreDataLengthExceeded, UserKeyMustBeSpecified if there is no key before the
-        file, and InvalidArgument for a repeated field. After an error, every call raises it again.
+        The result is empty until `form` is set. After an error, every call raises it again.
+
+        Raises:
+            MalformedPOSTRequest: The body is not well-formed.
+            MaxPostPreDataLengthExceeded: The fields before the file are too large.
+            UserKeyMustBeSpecified: There is no key before the file.
+            InvalidArgument: A field is repeated.
         """
         if self._failure is not None:
             raise self._failure
@@ -159,9 +169,11 @@ class FormReader:
         return file
 
     def finish(self) -> None:
-        """End the body.
+        """Check that the form is complete, after its last bytes have been fed.
 
-        Raises IncorrectNumberOfFilesInPostRequest if there was no file, MalformedPOSTRequest if the body was cut short.
+        Raises:
+            MalformedPOSTRequest: The body was cut short.
+            IncorrectNumberOfFilesInPostRequest: The form has no file.
         """
         if self._failure is not None:
             raise self._failure
@@ -251,21 +263,24 @@ def _text(raw: bytes, what: str) -> str:
 
 
 class Comparison(Enum):
-    """How a condition compares a field."""
+    """The operator with which a condition of a form's policy compares a field."""
 
     EQUAL = "eq"
     STARTS_WITH = "starts-with"
 
 
 class FormCondition(msgspec.Struct, frozen=True):
-    """A field (lower case) must equal `value`, or start with it."""
+    """A condition of a form's policy: the field (named in lower case) must equal `value`, or start with it."""
 
     comparison: Comparison
     field: str
     value: str
 
     def holds(self, value: str) -> bool:
-        """Does the field's value satisfy the condition? In a list of content types, each one must."""
+        """Return whether a field's value satisfies the condition.
+
+        If "starts-with" is applied to a comma-separated list of content types, each of them must match.
+        """
         if self.comparison is Comparison.EQUAL:
             return value == self.value
         values = [part.strip() for part in value.split(",")] if self.field == "content-type" else [value]
@@ -276,26 +291,31 @@ class FormCondition(msgspec.Struct, frozen=True):
 
 
 class SizeRange(msgspec.Struct, frozen=True):
-    """The permitted size of the file. `high_bytes` None: up to the server's limit."""
+    """The inclusive range of sizes that a form's file may have. If `high_bytes` is None, the range sets no maximum."""
 
     low_bytes: int = 0
     high_bytes: int | None = None
 
     def check(self, size_bytes: int, ended: bool) -> None:
-        """Raises EntityTooLarge once the file exceeds the range, and EntityTooSmall if it has ended below it."""
+        """Check the size of a file that is arriving. `ended` says whether the file is complete.
+
+        Raises:
+            EntityTooLarge: The size is above the range.
+            EntityTooSmall: The file is complete, and its size is below the range.
+        """
         if self.high_bytes is not None and size_bytes > self.high_bytes:
             raise EntityTooLarge(ProposedSize=size_bytes, MaxSizeAllowed=self.high_bytes)
         if ended and size_bytes < self.low_bytes:
             raise EntityTooSmall(ProposedSize=size_bytes, MinSizeAllowed=self.low_bytes)
 
     def within(self, other: "SizeRange") -> "SizeRange":
-        """The intersection of both ranges."""
+        """Return the intersection of this range and another."""
         highs = [high for high in (self.high_bytes, other.high_bytes) if high is not None]
         return SizeRange(max(self.low_bytes, other.low_bytes), min(highs, default=None))
 
 
 class FormPolicy(msgspec.Struct, frozen=True):
-    """A parsed policy document. `expires_s` is in seconds since 1970."""
+    """The parsed policy of an upload form. `expires_s` is in seconds since the Unix epoch."""
 
     expires_s: float
     conditions: tuple[FormCondition, ...]
@@ -303,7 +323,11 @@ class FormPolicy(msgspec.Struct, frozen=True):
 
 
 class VerifiedForm(msgspec.Struct, frozen=True):
-    """The signer of a form, and the permitted size of its file. The other fields are those of `Verified`."""
+    """The verified signer of an upload form, and the sizes that its policy permits for the file.
+
+    `algorithm` is the signature algorithm, or None for an anonymous form. `signed_at_s` is the Unix time of signing, or
+    0 if the form does not state it.
+    """
 
     identity: Identity
     size: SizeRange
@@ -312,11 +336,17 @@ class VerifiedForm(msgspec.Struct, frozen=True):
 
 
 async def verify_form(verifier: Verifier, form: Form, bucket: str, now_s: float) -> VerifiedForm:
-    """Verify a form's signature and its policy. A form without either is anonymous.
+    """Verify an upload form's signature and policy, and return its signer and the permitted file sizes.
 
-    Raises InvalidArgument for missing fields, InvalidRequest if Signature Version 2 is disabled, SignatureDoesNotMatch,
-    InvalidAccessKeyId, AuthorizationQueryParametersError, InvalidPolicyDocument, and AccessDenied if the policy has
-    expired or is not satisfied.
+    A form with neither a signature nor a policy is anonymous.
+
+    Raises:
+        InvalidArgument: One of the signature's fields is missing.
+        AuthorizationQueryParametersError: One of those fields is malformed.
+        InvalidRequest: The form uses Signature Version 2, which is disabled.
+        InvalidAccessKeyId, SignatureDoesNotMatch: The key is unknown, or the signature is wrong.
+        InvalidPolicyDocument: The policy is malformed.
+        AccessDenied: The policy has expired, or the form does not satisfy it.
     """
     fields = form.fields
     is_v2 = "x-amz-algorithm" not in fields and ("awsaccesskeyid" in fields or "signature" in fields)
@@ -360,7 +390,7 @@ def _claim(fields: Mapping[str, str]) -> SignedCredentials:
 
 
 def read_policy(encoded: str) -> FormPolicy:
-    """Parse the policy field of a form (JSON in base64). Raises InvalidPolicyDocument."""
+    """Parse the policy field of a form, which is JSON in base64. Raise InvalidPolicyDocument if it is malformed."""
     try:
         document = msgspec.json.decode(base64.b64decode("".join(encoded.split()), validate=True))
     except (binascii.Error, msgspec.DecodeError, ValueError, RecursionError):
@@ -412,7 +442,10 @@ def _is_scalar(value: object) -> bool:
 
 
 def check_policy(policy: FormPolicy, fields: Mapping[str, str], bucket: str, now_s: float) -> None:
-    """Raises AccessDenied if the policy has expired, a condition fails, or a field has no condition."""
+    """Raise AccessDenied if a form's policy has expired, a condition fails, or a field has no condition.
+
+    The policy itself, its signature, `awsaccesskeyid` and the `x-ignore-*` fields need no condition.
+    """
     if now_s > policy.expires_s:
         raise AccessDenied("Invalid according to Policy: Policy expired.")
     values = {**fields, "bucket": bucket}
@@ -464,7 +497,14 @@ class FormUpload(msgspec.Struct, frozen=True):
 
 
 async def begin(request: Request, verifier: Verifier, bucket: str, bytes_max: int, now_s: float) -> FormUpload:
-    """Read the fields and verify the signer. Raises the errors of FormReader and `verify_form`, and InvalidArgument."""
+    """Read a form upload up to the start of its file, verify its signature and policy, and return the upload.
+
+    The file is left to be read from the result, and may have at most `bytes_max` bytes. The errors of `FormReader` and
+    `verify_form` are passed on.
+
+    Raises:
+        InvalidArgument: A field cannot be turned into a header.
+    """
     reader = FormReader(request.headers.get(b"content-type", b""))
     body = _Whole(request.body) if isinstance(request.body, bytes) else request.body
     begun: list[bytes] = []

@@ -1,4 +1,4 @@
-"""The lock of a version in the headers of requests and responses. Pure."""
+"""Pure conversions between a version's object lock and the x-amz-object-lock-* headers."""
 
 from collections.abc import Mapping
 from typing import Final, cast, get_args
@@ -15,12 +15,16 @@ BYPASS: Final = "x-amz-bypass-governance-retention"
 
 
 def are_in(headers: Mapping[str, str]) -> bool:
-    """Does a request ask for a lock?"""
+    """Return whether the headers ask for an object lock, by a retention mode, a retention date or a legal hold."""
     return MODE in headers or UNTIL in headers or HOLD in headers
 
 
 def requested(headers: Mapping[str, str]) -> ObjectLock:
-    """The lock that a request asks for. Raises InvalidArgument."""
+    """Return the retention and the legal hold in a request's headers. The lock is empty if there are none.
+
+    Raises:
+        InvalidArgument: A value is malformed, or only one of the mode and the date is given.
+    """
     mode, until, hold = headers.get(MODE), headers.get(UNTIL), headers.get(HOLD)
     if (mode is None) != (until is None):
         raise InvalidArgument(f"{UNTIL} and {MODE} must both be supplied", ArgumentName=UNTIL if mode else MODE)
@@ -34,20 +38,24 @@ def requested(headers: Mapping[str, str]) -> ObjectLock:
 
 
 def of_request(headers: Mapping[str, str]) -> Attributes:
-    """The attributes that store the requested lock. Raises InvalidArgument."""
+    """Return the attributes that store the object lock in a request's headers, or () if there is none.
+
+    Raises:
+        InvalidArgument: The lock headers are invalid.
+    """
     return with_lock((), requested(headers)) if are_in(headers) else ()
 
 
 def of_upload(headers: Mapping[str, str]) -> Attributes:
-    """The attributes in which an upload remembers the requested lock, without being locked itself."""
+    """Return the attributes in which a multipart upload remembers the requested lock without being locked itself."""
     return tuple((name, headers[name]) for name in (MODE, UNTIL, HOLD) if name in headers)
 
 
 def completed(upload: Attributes) -> Attributes:
-    """An upload's attributes for its object: the lock that they remember takes effect."""
+    """Return a multipart upload's attributes for the completed object, with the remembered lock put into effect."""
     return (*(pair for pair in upload if pair[0] not in (MODE, UNTIL, HOLD)), *of_request(dict(upload)))
 
 
 def of_retention(lock: ObjectLock) -> dict[str, str]:
-    """The headers that describe a lock's retention."""
+    """Return the headers with the mode and the end date of a lock's retention, or {} if it has no retention."""
     return {MODE: lock.mode, UNTIL: iso_time(lock.until_ms)} if lock.mode else {}

@@ -55,23 +55,30 @@ _BAD_ESCAPE: Final = re.compile("%(?![0-9A-Fa-f]{2})")
 
 
 def of_acl(acl: Acl) -> Attributes:
-    """The attributes that store an object's ACL; private needs none."""
+    """Return the attributes that store an object's ACL. The result is empty for the private ACL."""
     return () if acl == PRIVATE else ((OBJECT_ACL, encode_acl(acl)),)
 
 
 def with_acl(attributes: Attributes, acl: Acl) -> Attributes:
-    """The attributes with the ACL replaced."""
+    """Return an object's attributes with the ACL replaced."""
     return (*(pair for pair in attributes if pair[0] != OBJECT_ACL), *of_acl(acl))
 
 
 def tags_of(attributes: Attributes) -> tuple[Tag, ...]:
-    """An object's tags. They are not checked: those from an origin may be such as no client could set here."""
+    """Return the tags in an object's attributes.
+
+    The tags are not validated, because an origin may have tags that no client could set here.
+    """
     encoded = dict(attributes).get(_TAGGING)
     return tuple(Tag(*pair) for pair in parse_qsl(encoded, keep_blank_values=True)) if encoded else ()
 
 
 def takes_tags(headers: Mapping[str, str]) -> bool:
-    """Does a copy take its tags from the source, rather than from the request? Raises InvalidArgument."""
+    """Return whether a copy takes its tags from the source, which is the default, rather than from the request.
+
+    Raises:
+        InvalidArgument: x-amz-tagging-directive is neither COPY nor REPLACE.
+    """
     directive = headers.get(_TAGGING_DIRECTIVE, "COPY")
     if directive not in ("COPY", "REPLACE"):
         raise InvalidArgument("Unknown tagging directive.", ArgumentName=_TAGGING_DIRECTIVE)
@@ -79,32 +86,40 @@ def takes_tags(headers: Mapping[str, str]) -> bool:
 
 
 def tags_of_copy(headers: Mapping[str, str], source: Attributes) -> Sequence[Tag]:
-    """The tags of a copy. Raises the errors of `takes_tags` and `tags_of_header`."""
+    """Return the tags for a copy: those of the source, or those of the request if its directive is REPLACE.
+
+    Invalid headers raise the errors of `takes_tags` and `tags_of_header`.
+    """
     return tags_of(source) if takes_tags(headers) else tags_of_header(headers.get(_TAGGING, ""))
 
 
 def with_tags(attributes: Attributes, tags: Sequence[Tag]) -> Attributes:
-    """The attributes with the tags replaced, stored in the format of the header x-amz-tagging."""
+    """Return an object's attributes with all tags replaced. Tags are stored in the format of x-amz-tagging."""
     others = tuple(pair for pair in attributes if pair[0] not in (_TAGGING, TAGS_LOST))
     encoded = "&".join(f"{quote(tag.key, safe='')}={quote(tag.value, safe='')}" for tag in tags)
     return (*others, (_TAGGING, encoded)) if tags else others
 
 
 def acl_of(attributes: Attributes) -> Acl:
-    """The ACL of an object."""
+    """Return the ACL in an object's attributes, or the private ACL if they have none."""
     return decode_acl(dict(attributes).get(OBJECT_ACL))
 
 
 def for_access(attributes: Attributes) -> StoredObject:
-    """What access to an object can depend on."""
+    """Return an object's ACL and tags, which are the properties on which access to it can depend."""
     tags = {tag.key: tag.value for tag in tags_of(attributes)}
     return StoredObject(acl_of(attributes), tags, lacks_tags=TAGS_LOST in dict(attributes))
 
 
 def of_request(headers: Mapping[str, str], acl: Acl = PRIVATE) -> Attributes:
-    """The attributes for a PUT, a copy with REPLACE or a new upload.
+    """Return the attributes to store for a new object: standard headers, storage class, metadata, ACL and tags.
 
-    Raises MetadataTooLarge, InvalidStorageClass, and the errors of `tags_of_header`.
+    The headers are those of a PUT, a copy with REPLACE, or a new upload. Invalid tags raise the errors of
+    `tags_of_header`.
+
+    Raises:
+        MetadataTooLarge: The standard headers or the user metadata exceed their limit.
+        InvalidStorageClass: The storage class is not supported.
     """
     kept = [(name, headers[name]) for name in STORED_HEADERS if headers.get(name) and name != "content-encoding"]
     if "content-encoding" in headers and (encoding := stored_encoding(headers["content-encoding"])):
@@ -124,7 +139,7 @@ def of_request(headers: Mapping[str, str], acl: Acl = PRIVATE) -> Attributes:
 
 
 def content_type(headers: Mapping[str, str]) -> str:
-    """The media type to store. Raises InvalidArgument if it is too long."""
+    """Return a request's Content-Type, or the default if it has none. Raise InvalidArgument if it is too long."""
     value = headers.get("content-type") or CONTENT_TYPE_DEFAULT
     if len(value) > CONTENT_TYPE_CHARS_MAX:
         raise InvalidArgument("the content type has more than 1024 characters", ArgumentName="content-type")
@@ -132,14 +147,14 @@ def content_type(headers: Mapping[str, str]) -> str:
 
 
 def of_checksum(checksum: Checksum | None) -> Attributes:
-    """The attributes that store a checksum."""
+    """Return a checksum's value and its type as two attributes, which are also valid headers. None gives ()."""
     if checksum is None:
         return ()
     return ((checksum.algorithm.header, checksum.value), (CHECKSUM_TYPE, str(checksum.type)))
 
 
 def checksum_in(attributes: Attributes) -> Checksum | None:
-    """The checksum stored with an object, or None."""
+    """Return the checksum in an object's attributes, or None if there is none."""
     found = dict(attributes)
     for header, algorithm in _ALGORITHMS.items():
         if value := found.get(header):
@@ -149,18 +164,24 @@ def checksum_in(attributes: Attributes) -> Checksum | None:
 
 
 def of_part_sizes(sizes: Sequence[int]) -> Attributes:
-    """The attribute that stores the part sizes of an upload, run-length encoded."""
+    """Return the attribute that stores an object's part sizes. For example, [8, 8, 3] is stored as "8*2,3*1"."""
     runs = [(size, len(list(run))) for size, run in groupby(sizes)]
     return ((PART_SIZES, ",".join(f"{size}*{count}" for size, count in runs)),)
 
 
 def without_checksum(attributes: Attributes) -> Attributes:
-    """The attributes that a copy inherits: all but checksums, part sizes, the envelope, the ACL and the state."""
+    """Return the attributes that a copy inherits from its source.
+
+    Checksums, part sizes, the ACL, the encryption envelope and other internal state are left out.
+    """
     return tuple(pair for pair in attributes if pair[0] not in _NOT_COPIED and pair[0][0] != STATE_START)
 
 
 def header_pairs(attributes: Attributes, with_checksum: bool) -> Iterable[tuple[str, str]]:
-    """The attributes as response headers; for tags, only their number."""
+    """Return an object's attributes as response headers, leaving out the ACL and internal attributes.
+
+    Tags are reported only by their number, and the checksum only if `with_checksum` is true.
+    """
     shown = attributes if with_checksum else without_checksum(attributes)
     tags = len(tags_of(attributes))
     count = ((TAGGING_COUNT, str(tags)),) if tags else ()
@@ -170,12 +191,15 @@ def header_pairs(attributes: Attributes, with_checksum: bool) -> Iterable[tuple[
 
 
 def http_value(name: str, value: str) -> str:
-    """The value of a stored header in an HTTP response. As in S3, user metadata beyond ASCII is encoded by RFC 2047."""
+    """Return a stored header's value as it is sent. As in S3, non-ASCII user metadata is encoded by RFC 2047."""
     return value if value.isascii() or not name.startswith(_USER) else encoded_word(value)
 
 
 def as_listed(attributes: Attributes) -> tuple[str, Algorithm | None, ChecksumType | None]:
-    """What lists show of these: the storage class, and the algorithm and type of the checksum."""
+    """Return the storage class, checksum algorithm and checksum type that listings show for an object.
+
+    The last two are None if the object has no checksum.
+    """
     storage, algorithm, kind = "STANDARD", None, None
     for name, value in attributes:
         if name in _ALGORITHMS:
@@ -188,14 +212,15 @@ def as_listed(attributes: Attributes) -> tuple[str, Algorithm | None, ChecksumTy
 
 
 def storage_class(attributes: Attributes) -> str:
-    """The storage class as shown in listings."""
+    """Return the storage class in an object's attributes. The default is "STANDARD"."""
     return as_listed(attributes)[0]
 
 
 def header_text(text: str) -> str:
-    """Text from a URL or a form as a header value: its UTF-8 bytes, one character each.
+    """Convert text from a URL or a form to a header value, which has one character for each of its UTF-8 bytes.
 
-    Raises InvalidArgument for control characters.
+    Raises:
+        InvalidArgument: The text has an ASCII control character.
     """
     if not text.isprintable() and any(ord(character) < 32 or ord(character) == 127 for character in text):
         raise InvalidArgument("a response header cannot hold control characters", ArgumentValue=quote(text[:200]))
@@ -203,7 +228,12 @@ def header_text(text: str) -> str:
 
 
 def check_tags(tags: Sequence[Tag], count_max: int) -> tuple[Tag, ...]:
-    """The tags, if S3 would accept them. Raises BadRequest if there are too many, otherwise InvalidTag."""
+    """Validate tags by S3's rules, and return them as a tuple.
+
+    Raises:
+        BadRequest: There are more than `count_max` tags.
+        InvalidTag: A key or a value is invalid, or a key is repeated or begins with "aws:".
+    """
     if len(tags) > count_max:
         what = "Object" if count_max == OBJECT_TAGS_MAX else "Bucket"
         raise BadRequest(f"{what} tags cannot be greater than {count_max}")
@@ -220,7 +250,13 @@ def check_tags(tags: Sequence[Tag], count_max: int) -> tuple[Tag, ...]:
 
 
 def tags_of_header(header: str) -> tuple[Tag, ...]:
-    """The tags in `x-amz-tagging`, which has the format of a query. Raises InvalidArgument, BadRequest, InvalidTag."""
+    """Parse and validate the value of x-amz-tagging, which has the format of a query, such as `a=1&b=2`.
+
+    Raises:
+        InvalidArgument: The value is not percent-encoded UTF-8.
+        BadRequest: There are more than 10 tags.
+        InvalidTag: A tag is invalid or repeated.
+    """
     if not header:
         return ()
     pairs = [pair.partition("=") for pair in header.split("&") if pair]

@@ -27,7 +27,7 @@ class S3Resource(msgspec.Struct, frozen=True):
 
 
 class CopySource(msgspec.Struct, frozen=True):
-    """The object to copy, and its version (None: the current one)."""
+    """The object that a copy reads. `version_id` is None for its current version."""
 
     bucket: str
     key: str
@@ -35,7 +35,7 @@ class CopySource(msgspec.Struct, frozen=True):
 
 
 def check_key(key: str) -> str:
-    """The key, if it has 1 to 1024 bytes of UTF-8. Raises KeyTooLongError, or InvalidURI if it is empty."""
+    """Return a key unchanged. Raise InvalidURI if it is empty, and KeyTooLongError above 1024 bytes of UTF-8."""
     size_bytes = len(key.encode())
     if size_bytes > KEY_BYTES_MAX:
         raise KeyTooLongError(Size=size_bytes, MaxSizeAllowed=KEY_BYTES_MAX)
@@ -61,10 +61,13 @@ def decode_path(encoded: str) -> str:
 
 
 def target(host: str, path: str, host_suffixes: Collection[str]) -> S3Resource:
-    """The target of a request, from its Host header and its path (as sent: percent-encoded, without the query).
+    """Return the bucket and key that a request addresses, given its Host header and its percent-encoded path.
 
-    If the host is `<bucket>.<suffix>`, it names the bucket, and the key is the path after its first `/`. Otherwise the
-    first segment of the path is the bucket. Raises InvalidURI, InvalidBucketName and KeyTooLongError.
+    If the host is `<bucket>.<suffix>` for one of `host_suffixes`, the key is the path after its first `/`. Otherwise
+    the first segment of the path is the bucket. The path must not include the query.
+
+    Raises:
+        InvalidURI, InvalidBucketName, KeyTooLongError: The path, the bucket's name or the key is invalid.
     """
     if not path.startswith("/"):
         raise InvalidURI(f"Couldn't parse the specified URI: {path[:200]!r} does not begin with a slash.")
@@ -83,14 +86,14 @@ def target(host: str, path: str, host_suffixes: Collection[str]) -> S3Resource:
 
 
 def host_name(host: str) -> str:
-    """A Host header in lower case, without its port."""
+    """Return the value of a Host header in lower case, without its port or a trailing dot."""
     return _PORT.sub("", host).lower().removesuffix(".")
 
 
 def bucket_of_host(host: str, host_suffixes: Iterable[str]) -> str | None:
-    """The bucket that a Host header names, or None for another host or a bare suffix.
+    """Return the bucket in a Host header of the form `<bucket>.<suffix>`, or None for any other host.
 
-    `host_suffixes` are lower-case host names without a port or leading dot. If several match, the longest applies.
+    `host_suffixes` are lower-case host names without a port or a leading dot. If several match, the longest applies.
     """
     name = host_name(host)
     fitting = [suffix for suffix in host_suffixes if name == suffix or name.endswith("." + suffix)]

@@ -23,12 +23,12 @@ PARTS_MAX: Final = 10_000
 DELETES_MAX: Final = 1000
 CORS_RULES_MAX: Final = 100
 BYTES_MAX: Final = 4 * 1024 * 1024
-"""The size of the largest document: a CompleteMultipartUpload with many parts."""
+"""The maximum size of any request document. The largest is a CompleteMultipartUpload with many parts."""
 SMALL_BYTES_MAX: Final = 64 * 1024
 
 
 def _read_date_s(text: str) -> int:
-    """Seconds since the epoch, from an HTTP date or ISO 8601."""
+    """Parse an HTTP date or an ISO 8601 time into seconds since the Unix epoch, or raise ValueError."""
     text = text.strip()
     try:
         moment = datetime.fromisoformat(text) if text[:1].isdigit() else parsedate_to_datetime(text)
@@ -41,15 +41,15 @@ ETag = Annotated[
     str,
     Meta(extra={"read": lambda text: text.strip().strip('"'), "write": lambda etag: f"&quot;{xml_text(etag)}&quot;"}),
 ]
-"""Quoted on the wire only."""
+"""The type of an etag field, which has double quotes in XML but not in the struct."""
 NonEmpty = Annotated[str | None, Meta(extra={"read": lambda text: text.strip() or None})]
-"""An empty element counts as an absent one."""
+"""The type of an optional text field in which an empty element counts as an absent one."""
 Tags = Annotated[tuple[Tag, ...], Meta(extra={"item": "Tag"})]
-"""As they were sent; see `check_tags`."""
+"""The type of a list of Tag elements. Parsing does not validate the tags; `check_tags` does."""
 
 
 class CompletePart(Element, frozen=True, dict=True):
-    """A part to join, with at most one checksum."""
+    """A part that CompleteMultipartUpload lists, with its number, its etag and at most one checksum."""
 
     number: Annotated[int, Meta(ge=1, le=PARTS_MAX)] = field(name="PartNumber")
     etag: ETag = field(name="ETag")
@@ -65,7 +65,7 @@ class CompletePart(Element, frozen=True, dict=True):
 
     @property
     def checksum(self) -> Checksum | None:
-        """The one that is given."""
+        """The checksum that the client gave for this part, or None if it gave none."""
         return next(iter(self._checksums), None)
 
     @cached_property
@@ -74,7 +74,7 @@ class CompletePart(Element, frozen=True, dict=True):
 
 
 class CompleteMultipartUpload(Element, frozen=True):
-    """The parts to join, in ascending order."""
+    """The body of CompleteMultipartUpload. Its part numbers must ascend, or InvalidPartOrder is raised."""
 
     root: ClassVar = Root(BYTES_MAX, PARTS_MAX * 8)
     parts: Annotated[tuple[CompletePart, ...], Meta(max_length=PARTS_MAX)] = field(name="Part")
@@ -85,7 +85,10 @@ class CompleteMultipartUpload(Element, frozen=True):
 
 
 class DeleteTarget(Element, frozen=True):
-    """An object to delete, optionally a single version of it, and the conditions."""
+    """An object to delete, or a single version of it.
+
+    `etag`, `size_bytes` and `modified_at_s` (Unix time) are optional conditions that the object must match.
+    """
 
     key: Annotated[str, Meta(min_length=1)]
     version_id: NonEmpty = None
@@ -97,7 +100,7 @@ class DeleteTarget(Element, frozen=True):
 
 
 class Delete(Element, frozen=True):
-    """DeleteObjects. A `quiet` one reports only errors."""
+    """The body of DeleteObjects. If `quiet` is true, the response lists only the errors."""
 
     root: ClassVar = Root(2 * 1024 * 1024, DELETES_MAX * 8)
     objects: Annotated[tuple[DeleteTarget, ...], Meta(max_length=DELETES_MAX)] = field(name="Object")
@@ -111,7 +114,10 @@ class CreateBucketConfiguration(Element, frozen=True):
 
 
 class VersioningConfiguration(Element, frozen=True):
-    """It has no status until one is set."""
+    """The versioning state of a bucket. `status` is None if versioning was never configured.
+
+    Enabling MFA delete raises NotImplementedByS3.
+    """
 
     root: ClassVar = Root(SMALL_BYTES_MAX, 10)
     status: Literal["Enabled", "Suspended"] | None = None
@@ -133,7 +139,7 @@ class TagResourceRequest(Element, frozen=True):
 
 
 class CORSConfiguration(Element, frozen=True):
-    """The rules as they were sent; see `cors.check_rules`."""
+    """The document with a bucket's CORS rules. Parsing does not validate the rules; `cors.check_rules` does."""
 
     root: ClassVar = Root(SMALL_BYTES_MAX, 4000)
     rules: Annotated[tuple[CorsRule, ...], Meta(max_length=CORS_RULES_MAX)] = field(name="CORSRule")
@@ -157,7 +163,7 @@ class Grantee(Element, frozen=True):
 
     @property
     def name(self) -> str:
-        """Whichever of them it has."""
+        """The grantee's canonical id, group URI or e-mail address, whichever is given."""
         return self.id or self.uri or self.email_address or ""
 
 
@@ -173,7 +179,7 @@ class AccessControlPolicy(Element, frozen=True, kw_only=True):
 
 
 class OwnershipRule(Element, frozen=True):
-    """Who owns new objects."""
+    """The setting of a bucket that decides who owns new objects, and whether ACLs apply."""
 
     object_ownership: Literal["BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"]
 
@@ -183,13 +189,13 @@ class OwnershipControls(Element, frozen=True):
 
 
 class RequestPaymentConfiguration(Element, frozen=True):
-    """Who pays for requests."""
+    """The setting of a bucket that says whether the requester or the bucket's owner pays for requests."""
 
     payer: Literal["Requester", "BucketOwner"]
 
 
 class AccelerateConfiguration(Element, frozen=True):
-    """Transfer acceleration; it has no status until one is set."""
+    """The transfer acceleration setting of a bucket. `status` is None if it is not set."""
 
     status: Literal["Enabled", "Suspended"] | None = None
 
@@ -209,18 +215,24 @@ class _EncryptionSettings(Element, frozen=True):
 
 
 class ServerSideEncryptionConfiguration(Element, frozen=True):
-    """S3 allows exactly one rule."""
+    """The document with a bucket's default encryption. S3 allows exactly one rule in it."""
 
     rule: _EncryptionSettings
 
     @classmethod
     def of(cls, rule: EncryptionRule) -> "ServerSideEncryptionConfiguration":
-        """The inverse of `as_rule`."""
+        """Return the document for a bucket's stored encryption rule. This is the inverse of `as_rule`."""
         default = _EncryptionDefault(rule.algorithm, rule.key_id) if rule.algorithm else None
         return cls(_EncryptionSettings(default, rule.bucket_key, rule.blocked or None))
 
     def as_rule(self) -> EncryptionRule:
-        """The key need not exist yet. Raises InvalidArgument, NoSuchMasterKey, NotImplementedByS3."""
+        """Validate the document, and return the encryption rule to store. Its master key need not exist yet.
+
+        Raises:
+            InvalidArgument: A key id is given, but the algorithm is not aws:kms.
+            NoSuchMasterKey: The key id cannot name a master key.
+            NotImplementedByS3: Dual-layer encryption is requested.
+        """
         rule = self.rule
         algorithm, key_id = (rule.default.algorithm, rule.default.key_id or None) if rule.default else (None, None)
         if algorithm == "aws:kms:dsse":
@@ -235,13 +247,13 @@ class ServerSideEncryptionConfiguration(Element, frozen=True):
 
 
 class GlacierJobParameters(Element, frozen=True):
-    """How fast a restore should be. All are equally fast."""
+    """The retrieval tier that a restore asks for. It has no effect, because all tiers are equally fast here."""
 
     tier: Literal["Standard", "Bulk", "Expedited"] | None = None
 
 
 class RestoreRequest(GlacierJobParameters, frozen=True, kw_only=True):
-    """For how many days the body stays on the disks."""
+    """The body of RestoreObject. `days` is how long the restored body stays on the cluster's disks."""
 
     days: int
     description: str | None = None

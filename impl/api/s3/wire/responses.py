@@ -17,7 +17,7 @@ from impl.services.rules.elements import Element
 Key = Annotated[str, Meta(extra={"is_key": True})]
 EncodingType = Literal["url"] | None
 Time = Annotated[int, Meta(extra={"write": iso_time})]
-"""In milliseconds since the epoch."""
+"""The type of a time field, which holds milliseconds since the Unix epoch and is written in ISO 8601."""
 AnyChecksum = Annotated[
     Checksum | None, Meta(extra={"markup": lambda its: element(f"Checksum{its.algorithm}", its.value)})
 ]
@@ -41,7 +41,11 @@ class CommonPrefix(Element, frozen=True):
 
 
 class ListBucketResult(Element, frozen=True, kw_only=True):
-    """ListObjects has the markers, ListObjectsV2 the tokens and the count. `contents` are from `contents_of`."""
+    """The response to ListObjects or ListObjectsV2.
+
+    Only ListObjects has the markers, and only ListObjectsV2 has the tokens and the count. `contents` is XML that
+    `contents_of` has already rendered.
+    """
 
     name: str
     prefix: Key
@@ -163,7 +167,7 @@ class CompleteMultipartUploadResult(_Created, frozen=True):
 
 
 class PostResponse(_Created, frozen=True):
-    """For a form upload with success_action_status 201."""
+    """The body of the response to a form upload whose success_action_status is 201."""
 
     root: ClassVar = Root(namespace="")
 
@@ -182,7 +186,11 @@ class CopyObjectResult(Element, frozen=True):
 
 
 class DeletedEntry(Element, frozen=True):
-    """`version_id` is the requested one; a delete marker that was created or removed has its own id here too."""
+    """The entry for a successful deletion in the response to DeleteObjects.
+
+    `version_id` is the version that the request named. If a delete marker was created or removed, its id is in
+    `delete_marker_version_id`.
+    """
 
     key: str
     version_id: str | None
@@ -225,7 +233,10 @@ class ObjectParts(Element, frozen=True):
 
 
 class GetObjectAttributesResponse(Element, frozen=True):
-    """None for attributes that were not requested or do not exist. Only here is an etag without quotes."""
+    """The response to GetObjectAttributes.
+
+    A field is None if it was not requested or does not exist. This is the only document whose etag has no quotes.
+    """
 
     e_tag: str | None
     checksum: ObjectChecksum | None
@@ -244,7 +255,10 @@ class ListTagsForResourceResult(Element, frozen=True):
 
 
 def contents_of(objects: Sequence[tuple[str, Summary]], owner: Owner | None, encoding_type: EncodingType) -> str:
-    """The Contents of a listing, by key. A page has a thousand, so each is written with as few calls as possible."""
+    """Return the XML of a listing's Contents elements, given pairs of (key, summary).
+
+    A page has up to a thousand entries, so each is written with as few function calls as possible.
+    """
     keys = _escaped([key for key, _ in objects], url_encoded if encoding_type else str)
     etags = _escaped([each.etag for _, each in objects], str)
     times = iso_times([each.updated_at_ms for _, each in objects])

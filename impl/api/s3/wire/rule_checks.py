@@ -1,4 +1,4 @@
-"""What S3 demands of a bucket's rules beyond their schema, with S3's error codes. Pure.
+"""Pure functions that validate a bucket's configuration documents beyond their schema, with S3's error codes.
 
 Each function returns the document as it is to be stored.
 """
@@ -40,7 +40,12 @@ Named = TypeVar("Named", LifecycleRule, ReplicationRule, Subscription)
 
 
 def object_lock(document: ObjectLockConfiguration) -> ObjectLockConfiguration:
-    """Raises MalformedXML, InvalidRetentionPeriod."""
+    """Validate a bucket's object lock configuration, and return it unchanged.
+
+    Raises:
+        MalformedXML: The default retention does not have exactly one of Days and Years.
+        InvalidRetentionPeriod: The period is not from 1 day to 100 years.
+    """
     if document.rule is not None:
         default = document.rule.default_retention
         if (default.days is None) == (default.years is None):
@@ -51,7 +56,10 @@ def object_lock(document: ObjectLockConfiguration) -> ObjectLockConfiguration:
 
 
 def lifecycle(document: LifecycleConfiguration) -> LifecycleConfiguration:
-    """Raises MalformedXML, InvalidArgument, InvalidRequest."""
+    """Validate a bucket's lifecycle rules, and return them with an id for each rule that lacks one.
+
+    An invalid rule raises MalformedXML, InvalidArgument or InvalidRequest, as in S3.
+    """
     rules = _named(document.rule)
     _check_rules(rules)
     for rule in rules:
@@ -61,7 +69,12 @@ def lifecycle(document: LifecycleConfiguration) -> LifecycleConfiguration:
 
 
 def notification(document: NotificationConfiguration) -> NotificationConfiguration:
-    """Raises MalformedXML, InvalidArgument."""
+    """Validate a bucket's notification configuration, and return it with an id for each entry that lacks one.
+
+    Raises:
+        MalformedXML: An entry has no event, or does not have exactly one ARN.
+        InvalidArgument: An event, a filter or an id is invalid, or there are too many entries.
+    """
     document = NotificationConfiguration(*map(_named, astuple(document)))
     _check_range("The number of configurations", len(document.subscriptions), 0, SUBSCRIPTIONS_MAX)
     _check_ids([each.id for each in document.subscriptions])
@@ -76,7 +89,13 @@ def notification(document: NotificationConfiguration) -> NotificationConfigurati
 
 
 def logging(document: BucketLoggingStatus) -> BucketLoggingStatus:
-    """Raises MalformedXML, InvalidArgument, InvalidBucketName."""
+    """Validate a bucket's access log configuration, and return it unchanged.
+
+    Raises:
+        InvalidBucketName: The target bucket's name is invalid.
+        InvalidArgument: The target prefix is too long.
+        MalformedXML: TargetObjectKeyFormat does not have exactly one format.
+    """
     if (to := document.logging_enabled) is not None:
         check_bucket_name(to.target_bucket)
         _check_range("The length of TargetPrefix", len(to.target_prefix.encode()), 0, LOG_PREFIX_BYTES_MAX)
@@ -86,7 +105,12 @@ def logging(document: BucketLoggingStatus) -> BucketLoggingStatus:
 
 
 def replication(document: ReplicationConfiguration) -> ReplicationConfiguration:
-    """Raises MalformedXML, InvalidArgument, InvalidRequest, InvalidBucketName, NotImplementedByS3."""
+    """Validate a bucket's replication rules, and return them with an id for each rule that lacks one.
+
+    Raises:
+        MalformedXML, InvalidArgument, InvalidRequest, InvalidBucketName, InvalidStorageClass: A rule is invalid.
+        NotImplementedByS3: The rules have several destinations, or replicate existing objects or changes of replicas.
+    """
     rules = _named(document.rule)
     _check_rules(rules)
     for rule in rules:
@@ -100,14 +124,14 @@ def replication(document: ReplicationConfiguration) -> ReplicationConfiguration:
 
 
 def website(document: WebsiteConfiguration) -> WebsiteConfiguration:
-    """Raises InvalidArgument."""
+    """Validate a bucket's website configuration, and return it unchanged. Raise InvalidArgument if it is invalid."""
     if (reason := document.why_invalid()) is not None:
         raise InvalidArgument(reason)
     return document
 
 
 def _named(rules: tuple[Named, ...]) -> tuple[Named, ...]:
-    """A rule without an id gets one from its content, so that a retry stores the same."""
+    """Return the rules with each missing id derived from the rule's content, so that a retry stores the same ids."""
     return tuple(
         replace(rule, id=rule.id or hashlib.sha256(msgspec.json.encode(rule)).hexdigest()[:32]) for rule in rules
     )

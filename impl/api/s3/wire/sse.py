@@ -1,4 +1,4 @@
-"""The headers of server-side encryption, with S3's own errors. Pure. No error quotes a key."""
+"""Pure functions for the headers of server-side encryption. They raise S3's errors, which never quote a key."""
 
 import base64
 import hashlib
@@ -27,7 +27,14 @@ _WITH_KEYS: Final = "Requests specifying Server Side Encryption with Customer pr
 
 
 def customer_key(headers: Mapping[str, str], names: tuple[str, ...]) -> bytes | None:
-    """The key in the headers CUSTOMER or SOURCE, if any. Raises InvalidArgument, InvalidEncryptionAlgorithm."""
+    """Return the client's 32-byte SSE-C key, or None if none of its headers is present.
+
+    `names` is CUSTOMER for the request's own object, or SOURCE for the source of a copy.
+
+    Raises:
+        InvalidArgument: One of the three headers is missing, or the key or its MD5 is wrong.
+        InvalidEncryptionAlgorithm: The algorithm is not AES256.
+    """
     if headers.keys().isdisjoint(names):
         return None
     algorithm, encoded, md5 = map(headers.get, names)
@@ -47,7 +54,14 @@ def customer_key(headers: Mapping[str, str], names: tuple[str, ...]) -> bytes | 
 
 
 def method(headers: Mapping[str, str], default: Method | None) -> Method | None:
-    """How a write is encrypted, given the default of its bucket. Raises InvalidArgument, NotImplementedByS3."""
+    """Return the encryption method for a write: that of its headers, or else the bucket's `default`.
+
+    None means that the object is not encrypted.
+
+    Raises:
+        InvalidArgument: The headers are invalid, or contradict each other.
+        NotImplementedByS3: Dual-layer encryption is requested.
+    """
     mode = headers.get(MODE)
     if mode == "aws:kms:dsse":
         raise NotImplementedByS3("Dual-layer encryption is not offered; use aws:kms.", Header=MODE)
@@ -71,7 +85,10 @@ def method(headers: Mapping[str, str], default: Method | None) -> Method | None:
 
 
 def check_repeated(headers: Mapping[str, str], used: Method | None) -> None:
-    """Raises InvalidArgument unless the MANAGED headers describe the method `used`, which an upload began with."""
+    """Raise InvalidArgument if an SSE-S3 or SSE-KMS header disagrees with the method that an upload began with.
+
+    `used` is that method, or None if the upload is not encrypted. Absent headers are accepted.
+    """
     values = (used.mode, used.key_id, used.context, str(used.bucket_key).lower()) if used else ("", "", "", "false")
     for name, value in zip(MANAGED, values, strict=True):
         if headers.get(name, value) != value:
@@ -79,7 +96,10 @@ def check_repeated(headers: Mapping[str, str], used: Method | None) -> None:
 
 
 def response_headers(used: Method, headers: Mapping[str, str]) -> Pairs:
-    """What a response says about the encryption of an object, for a request with these headers."""
+    """Return the response headers that describe an object's encryption method.
+
+    The SSE-C algorithm and key MD5, and the KMS context, are echoed from the request's `headers`.
+    """
     if used.mode == "customer":
         algorithm, _, md5 = CUSTOMER
         return tuple((name, headers[name]) for name in (algorithm, md5) if name in headers)

@@ -9,7 +9,7 @@ from urllib.parse import quote
 from xml.sax.saxutils import escape
 
 PLAIN: Final = re.compile(r"[A-Za-z0-9_.~/-]*")
-"""Text that needs no escaping in XML or in a URL, as most keys."""
+"""The pattern of text that needs no escaping in XML or in a URL. Most keys match it."""
 
 _QUOTES: Final = {'"': "&quot;"}
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
@@ -36,12 +36,18 @@ def xml_text(text: str) -> str:
 
 
 def url_encoded(name: str) -> str:
-    """A key for `encoding-type=url`. A space becomes `%20`, which form decoders and path decoders both understand."""
+    """Percent-encode a key for a listing with `encoding-type=url`, leaving its slashes as they are.
+
+    A space becomes `%20`, which form decoders and path decoders both understand.
+    """
     return name if PLAIN.fullmatch(name) else quote(name, safe="/")
 
 
 def moment_of(text: str) -> datetime | None:
-    """An ISO 8601 time since 1970 in UTC, which is also the default zone; None if the text is not one."""
+    """Parse an ISO 8601 time into a datetime in UTC. Return None if the text is invalid or is before 1970.
+
+    A time without a zone is taken to be in UTC.
+    """
     try:
         moment = datetime.fromisoformat(text)
         moment = moment.astimezone(UTC) if moment.tzinfo else moment.replace(tzinfo=UTC)
@@ -51,18 +57,18 @@ def moment_of(text: str) -> datetime | None:
 
 
 def epoch_ms(moment: datetime) -> int:
-    """Milliseconds since the epoch, without the rounding errors of `timestamp`."""
+    """Convert an aware datetime to milliseconds since the Unix epoch, without the rounding errors of `timestamp`."""
     return (moment - _EPOCH) // timedelta(milliseconds=1)
 
 
 def iso_time(at_ms: int) -> str:
-    """Milliseconds since the epoch as `2009-10-12T17:50:30.000Z`."""
+    """Format milliseconds since the Unix epoch in ISO 8601, such as `2009-10-12T17:50:30.000Z`."""
     day, ms = divmod(at_ms, _DAY_MS)
     return f"{_day(day)}{_MINUTES[ms // 60_000]}{_SECONDS[ms // 1000 % 60]}{_MS[ms % 1000]}"
 
 
 def iso_times(times_ms: Iterable[int]) -> list[str]:
-    """`iso_time` of each."""
+    """Format each of several times, in milliseconds since the Unix epoch, like `2009-10-12T17:50:30.000Z`."""
     return [iso_time(at_ms) for at_ms in times_ms]
 
 

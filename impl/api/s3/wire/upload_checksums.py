@@ -19,11 +19,17 @@ from impl.base.summary import CHECKSUM_TYPE
 
 _KIND: Final = "upload-checksum"
 OF_PARTS_BYTES_MAX: Final = 16 * 1024
-"""The most that the checksums of parts may add to a head, which every list reads: 1,820 of CRC32, 364 of SHA256."""
+"""The maximum size of the part checksums kept in an object's head, which every listing reads.
+
+This is enough for 1,820 parts with CRC32, or 364 with SHA256.
+"""
 
 
 class UploadChecksum(msgspec.Struct, frozen=True):
-    """The checksum that the uploaded object will have. `is_named`: the client chose it."""
+    """The algorithm and type of the checksum that a multipart upload's object will have.
+
+    `is_named` is true if the client chose them, and false for the default.
+    """
 
     algorithm: Algorithm
     type: ChecksumType
@@ -34,12 +40,12 @@ DEFAULT: Final = UploadChecksum(Algorithm.CRC64NVME, ChecksumType.FULL_OBJECT, F
 
 
 def of_kind(named: tuple[Algorithm, ChecksumType] | None) -> Attributes:
-    """The attributes that store the checksum chosen for a new upload."""
+    """Return the attributes that store the checksum algorithm and type chosen for a new upload. None gives ()."""
     return () if named is None else ((_KIND, f"{named[0].value} {named[1].value}"),)
 
 
 def kind_of(upload: Head) -> UploadChecksum:
-    """The checksum chosen for an upload, or the default."""
+    """Return the checksum algorithm and type of a multipart upload. The default is a full-object CRC64NVME."""
     kept = dict(upload.attributes).get(_KIND)
     if kept is None:
         return DEFAULT
@@ -48,11 +54,15 @@ def kind_of(upload: Head) -> UploadChecksum:
 
 
 def without_kind(attributes: Attributes) -> Attributes:
+    """Return an upload's attributes without the one that records its choice of checksum algorithm and type."""
     return tuple(pair for pair in attributes if pair[0] != _KIND)
 
 
 def check_declared(kind: UploadChecksum, declared: Declared) -> None:
-    """Raises InvalidRequest, before a part is received, if its checksum does not fit the upload."""
+    """Raise InvalidRequest if a part declares a checksum algorithm other than the one chosen for its upload.
+
+    The check needs only the headers, so it can be made before the part is received.
+    """
     if kind.is_named and declared.algorithm not in (None, kind.algorithm):
         raise _mismatch(kind, declared.algorithm)
 
@@ -65,18 +75,22 @@ def _mismatch(kind: UploadChecksum, actual: Algorithm | None) -> InvalidRequest:
 
 
 def of_part(known: Sequence[Checksum]) -> Attributes:
-    """The attributes that store the checksums of a part."""
+    """Return the attributes that store the checksums of an uploaded part."""
     return tuple((checksum.algorithm.header, checksum.value) for checksum in known)
 
 
 def known_of(part: Head) -> dict[Algorithm, Checksum]:
-    """The stored checksums of a part, the client's own first."""
+    """Return the stored checksums of an uploaded part by algorithm. The one that the client sent comes first."""
     by_header = {algorithm.header: algorithm for algorithm in Algorithm}
     return {by_header[name]: Checksum(by_header[name], value) for name, value in part.attributes if name in by_header}
 
 
 def part_named(wanted: CompletePart, found: Mapping[int, Head]) -> Head:
-    """The part that a completion names. Raises InvalidPart if it is missing, or its etag or checksum differs."""
+    """Return the uploaded part that an entry of CompleteMultipartUpload names. `found` has the parts by number.
+
+    Raises:
+        InvalidPart: The part is missing, or its etag or checksum differs.
+    """
     head, checksum = found.get(wanted.number), wanted.checksum
     if head is None or head.etag != wanted.etag:
         raise InvalidPart(PartNumber=wanted.number, ETag=wanted.etag[:200])
@@ -88,9 +102,15 @@ def part_named(wanted: CompletePart, found: Mapping[int, Head]) -> Head:
 def whole(
     headers: Mapping[str, str], kind: UploadChecksum, listed: Sequence[CompletePart], parts: Sequence[Head]
 ) -> Checksum | None:
-    """The checksum of the object. None if it has none, because its parts were uploaded before there was a default.
+    """Compute the checksum of a completed multipart object, and check it against the request's headers.
 
-    Raises InvalidRequest, InvalidPart, and BadDigest if the client expects another checksum.
+    `listed` has the parts as the request names them, and `parts` their stored heads. The result is None if the parts
+    have no checksums because they were uploaded before there was a default.
+
+    Raises:
+        InvalidRequest: The request lacks a required part checksum, or names another type or algorithm.
+        InvalidPart: A part has no checksum of the algorithm that the client chose.
+        BadDigest: The client expects another checksum.
     """
     if kind.type is ChecksumType.COMPOSITE:
         _require_checksums(kind, listed)
@@ -111,7 +131,10 @@ def whole(
 
 
 def of_parts(kind: UploadChecksum, parts: Sequence[Head]) -> Attributes:
-    """The attribute with which an object keeps the checksums that its composite one was made of, if they fit."""
+    """Return the attribute in which a completed object keeps the checksums of its parts.
+
+    The result is empty unless the object's checksum is composite and the values fit into OF_PARTS_BYTES_MAX.
+    """
     if kind.type is not ChecksumType.COMPOSITE:
         return ()
     joined = " ".join(known_of(part)[kind.algorithm].value for part in parts)
@@ -119,7 +142,7 @@ def of_parts(kind: UploadChecksum, parts: Sequence[Head]) -> Attributes:
 
 
 def parts_in(attributes: Attributes) -> dict[int, Checksum]:
-    """The checksums that an object has kept of its parts, counted from 1."""
+    """Return the part checksums in an object's attributes, by position from 1, or {} if none were kept."""
     if (of_all := metadata.checksum_in(attributes)) is None:
         return {}
     values = dict(attributes).get(PART_CHECKSUMS, "").split()
@@ -136,7 +159,7 @@ def _require_checksums(kind: UploadChecksum, listed: Sequence[CompletePart]) -> 
 
 
 def _joined(algorithm: Algorithm, checksum_type: ChecksumType, parts: Sequence[Head]) -> Checksum | None:
-    """The checksum of all parts, or None if one of them lacks a checksum of this algorithm."""
+    """Return the combined checksum of the parts, or None if one of them lacks a checksum of this algorithm."""
     known = [(known_of(part).get(algorithm), part.size_bytes) for part in parts]
     present = [(checksum, size_bytes) for checksum, size_bytes in known if checksum is not None]
     if len(present) < len(known):
@@ -147,7 +170,10 @@ def _joined(algorithm: Algorithm, checksum_type: ChecksumType, parts: Sequence[H
 
 
 def _check(expected: Checksum, kind: UploadChecksum, made: Checksum | None, parts: Sequence[Head]) -> None:
-    """Raises BadDigest unless the object has the expected checksum, whose suffix `-<parts>` is optional."""
+    """Raise BadDigest unless the object has the expected checksum, whose suffix `-<parts>` is optional.
+
+    Raise InvalidRequest if the expected algorithm cannot be checked for this upload.
+    """
     if expected.algorithm is not kind.algorithm:
         if kind.is_named:
             raise _mismatch(kind, expected.algorithm)

@@ -25,20 +25,27 @@ from impl.base.s3_errors import MalformedXML, MaxMessageLengthExceeded, NotImple
 
 NAMESPACE: Final = "http://s3.amazonaws.com/doc/2006-03-01/"
 XSI_TYPE: Final = "xsi:type"
-"""The name of the only field that is an attribute."""
+"""The name of the only struct field that is an XML attribute rather than an element."""
 _XSI: Final = "http://www.w3.org/2001/XMLSchema-instance"
 TAG_BYTES_MAX: Final = 16 * 1024
 ATTRIBUTES_MAX: Final = 4
-"""The most attributes of an element; S3's documents have at most one."""
+"""The maximum number of attributes of an XML element. The elements in S3's documents have at most one."""
 NAMESPACE_CHARS_MAX: Final = 200
 NAMES_MAX: Final = 200
-"""The most distinct names of elements and attributes. The parser keeps each, with a copy of its namespace."""
+"""The maximum number of distinct element and attribute names in a document.
+
+The parser keeps each name in memory, with a copy of its namespace.
+"""
 
 T = TypeVar("T", bound=msgspec.Struct)
 
 
 class Root(NamedTuple):
-    """The limits and the namespace of a document: its class variable `root`. A malformed one raises `error`."""
+    """The options of an XML document type, which its struct declares in the class variable `root`.
+
+    The limits apply when a document is read, and a malformed document raises `error`. `namespace` applies when a
+    document is written.
+    """
 
     bytes_max: int = 256 * 1024
     elements_max: int = 10_000
@@ -47,28 +54,37 @@ class Root(NamedTuple):
 
 
 class _Field(NamedTuple):
-    """A field of a struct. A declaration sets the options from `item` on, in `Annotated[..., Meta(extra={...})]`."""
+    """The XML mapping of one field of a struct.
+
+    A declaration can set `item` and the options after it, with `Annotated[..., Meta(extra={...})]`.
+    """
 
     attribute: str
     name: str
     is_repeated: bool
     struct: type[msgspec.Struct] | None
     item: str = ""
-    """For a sequence that is wrapped in one element: the name of each item."""
+    """The element name of each item if the field is a sequence wrapped in one element, or else ""."""
     read: Callable[[str], object] = str
-    """Converts the element's text. Raises ValueError."""
+    """The function that converts the element's text to a value, or raises ValueError."""
     write: Callable[[Any], str] = xml_text
-    """The element's text, escaped."""
+    """The function that converts a value to the element's escaped text."""
     markup: Callable[[Any], str] | None = None
-    """Writes the whole element, whose name depends on the value."""
+    """An optional function that writes the whole element, for example because its name depends on the value."""
     is_key: bool = False
-    """Whether it is percent-encoded in a document with an EncodingType."""
+    """Whether the value is percent-encoded in a document that has an EncodingType."""
 
 
 def read(body: bytes, kind: type[T], refused: Mapping[str, str] | None = None) -> T:
-    """The document as a struct. Raises MalformedXML, MaxMessageLengthExceeded, and the errors of its `__post_init__`.
+    """Parse an XML document into the struct `kind`, whose class name must be that of the root element.
 
-    Raises NotImplementedByS3 for an element whose path, such as `Rule/Name`, is in `refused` with the reason.
+    `refused` maps the paths of unsupported elements, such as `Rule/Name`, to the reason. S3 errors from a struct's
+    `__post_init__` are passed on.
+
+    Raises:
+        MalformedXML: The document is invalid or has an unknown element. The struct's `Root` may name another error.
+        MaxMessageLengthExceeded: The document is too large.
+        NotImplementedByS3: The document has a refused element.
     """
     options: Root = getattr(kind, "root", Root())
     try:
@@ -84,19 +100,22 @@ def read(body: bytes, kind: type[T], refused: Mapping[str, str] | None = None) -
 
 
 def write(document: msgspec.Struct) -> bytes:
-    """The struct as a document."""
+    """Serialize a struct as an XML document, whose root element is named after the struct's class."""
     content = _write_fields(document, encodes_keys=bool(getattr(document, "encoding_type", None)))
     return document_of(type(document).__name__, content, getattr(document, "root", Root()).namespace)
 
 
 def document_of(root: str, content: str, namespace: str = NAMESPACE) -> bytes:
-    """A document whose root has this content, which is escaped already."""
+    """Return an XML document with the root element `root` around `content`, which must already be escaped."""
     declared = f' xmlns="{namespace}"' if namespace else ""
     return f'<?xml version="1.0" encoding="UTF-8"?>\n<{root}{declared}>{content}</{root}>'.encode()
 
 
 def element(name: str, value: msgspec.Struct | str | None, encodes_keys: bool = False) -> str:
-    """One element; nothing for None."""
+    """Return an XML element that holds escaped text or the fields of a struct, or "" if `value` is None.
+
+    If `encodes_keys` is true, the struct's fields that hold object keys are percent-encoded.
+    """
     if value is None:
         return ""
     if isinstance(value, str):
@@ -107,7 +126,7 @@ def element(name: str, value: msgspec.Struct | str | None, encodes_keys: bool = 
 
 
 def paths_in(kind: type[msgspec.Struct]) -> Iterator[str]:
-    """The paths below the root of all elements that hold text."""
+    """Yield the path below the root, such as `Object/Key`, of each element of a document type that holds text."""
     for field in _fields(kind).values():
         path = f"{field.name}/{field.item}" if field.item else field.name
         yield from (f"{path}/{below}" for below in paths_in(field.struct)) if field.struct else (path,)
@@ -137,7 +156,10 @@ def _typed(field: _Field, schema: inspect.Type) -> _Field:
 
 
 def _write_fields(parent: msgspec.Struct, encodes_keys: bool) -> str:
-    """Builds text: a page of a listing has thousands of elements, and a tree of them costs several times as much."""
+    """Return the XML of those fields of a struct that are not None.
+
+    The text is built directly, because a tree of a listing's thousands of elements costs several times as much.
+    """
     pieces = []
     for attribute, start, write_value, end in _writers(type(parent), encodes_keys):
         if (value := getattr(parent, attribute)) is not None:
@@ -151,7 +173,7 @@ def _writers(kind: type, encodes_keys: bool) -> list[tuple[str, str, Callable[[A
 
 
 def _writer(field: _Field, encodes_keys: bool) -> tuple[str, Callable[[Any], str], str]:
-    """The text before a field's value, the function that writes the value, and the text after it."""
+    """Return the text before a field's value, the function that writes the value, and the text after it."""
     name = field.item or field.name
     if field.is_repeated:
         start, write_item, end = _writer(field._replace(is_repeated=False), encodes_keys)
@@ -222,7 +244,7 @@ _SCALARS: Final[dict[type, tuple[Callable[[str], object], Callable[[Any], str]]]
 
 
 class _Builder(TreeBuilder):
-    """Rejects input that needs far more memory than its size, before the rest of the document is read."""
+    """A tree builder that stops early at input which would need far more memory than its size."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -246,7 +268,10 @@ class _Builder(TreeBuilder):
 
 
 def _parse(body: bytes, bytes_max: int, elements_max: int) -> Element:
-    """The root. The encoding is fixed, whatever the body declares: so `<` can be counted before parsing."""
+    """Parse untrusted XML within the given limits, and return its root element.
+
+    The body is read as UTF-8 whatever it declares, so that `<` can be counted before parsing.
+    """
     if len(body) > bytes_max:
         raise MaxMessageLengthExceeded(MaxMessageLengthBytes=bytes_max)
     if body.count(b"<") > elements_max * 2 + 10:
@@ -264,5 +289,5 @@ def _parse(body: bytes, bytes_max: int, elements_max: int) -> Element:
 
 
 def _name_of(element: Element) -> str:
-    """The name without its namespace: clients send S3's, an older one, or none."""
+    """Return an element's name without its namespace. Clients send S3's namespace, an older one, or none."""
     return element.tag.rpartition("}")[2]

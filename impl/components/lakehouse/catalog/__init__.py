@@ -1,5 +1,5 @@
-"""What exists in a warehouse, and who may use it: registers, transactions, policies, files.
+"""The storage and access control of the Iceberg catalog: its entries, transactions, policies and files.
 
-`formats/` reads and writes Iceberg's files with pyiceberg, fastavro and pyarrow, in a worker process. Those are an
-extra, so only `commits.py` and `compaction.py` import it when they are loaded.
+`formats/` reads and writes Iceberg's files with pyiceberg, fastavro and pyarrow, in a worker process. These libraries
+are an optional extra, so only `commits.py` and `compaction.py` import `formats/` at load time.
 """

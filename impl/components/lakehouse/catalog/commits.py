@@ -1,6 +1,6 @@
-"""The metadata of tables and views: what a caller may read of it, and commits. It needs pyiceberg.
+"""Reads the metadata of tables and views on behalf of a caller, and commits changes to it. Requires pyiceberg.
 
-Metadata is in the bucket before a commit names it.
+A metadata file is always written to the bucket before a commit makes a catalog entry refer to it.
 """
 
 import hashlib
@@ -30,9 +30,10 @@ log = structlog.get_logger(__name__)
 
 
 class MetadataFile(NamedTuple):
-    """A metadata file. `totals` are for the metrics, where they are at hand.
+    """An Iceberg metadata file: its s3:// location and its JSON content.
 
-    `obsolete` are earlier metadata files, to be deleted once this one is committed.
+    `totals` holds the table's size for the metrics (see `tables.totals`), or None if the size is not known. `obsolete`
+    lists the earlier metadata files to delete once this one is committed.
     """
 
     location: str
@@ -42,12 +43,15 @@ class MetadataFile(NamedTuple):
 
     @property
     def fields(self) -> Json:
-        """Its part of a response; a staged table has no location yet."""
+        """The fields `metadata` and `metadata-location` of a REST response. A staged table has no location yet."""
         return ({"metadata-location": self.location} if self.location else {}) | {"metadata": msgspec.Raw(self.content)}
 
 
 async def after_commit(table: Resource, version: MetadataFile) -> None:
-    """Update the metrics, and delete the obsolete files. Never raises: the commit has succeeded."""
+    """Update a table's metrics after a commit, and delete the metadata files that the commit made obsolete.
+
+    A failed deletion is logged and not raised, because the commit has already succeeded.
+    """
     if version.totals is not None:
         table.warehouse.catalog.metrics.observe(table.label, version.totals)
     try:
@@ -58,12 +62,21 @@ async def after_commit(table: Resource, version: MetadataFile) -> None:
 
 
 async def current(resource: Resource) -> MetadataFile:
-    """The current metadata, unfiltered. Raises AccessDenied, Forbidden, NoSuchTable, NoSuchView."""
+    """Read the current metadata file of a table or view, without applying data filters.
+
+    Raises:
+        AccessDenied: The caller may not load the table or view.
+        Forbidden: A data filter applies to the caller, or the file may not be read.
+        NoSuchTable, NoSuchView: The table or view does not exist.
+    """
     return await read_version(await resource.metadata_file(), resource.entry.metadata_location)
 
 
 async def read_version(files: Files, location: str) -> MetadataFile:
-    """A metadata file. Writers can replace it, and it is pasted into answers, so it must be one JSON value."""
+    """Read the metadata file at `location`. Raises CatalogError unless the file is exactly one JSON value.
+
+    The check is needed because clients can overwrite the file, and its bytes are copied verbatim into responses.
+    """
     content = await files.read(location)
     with tables.refusing(f"{location} is not JSON"):
         msgspec.json.decode(content, type=msgspec.Raw)
@@ -71,7 +84,16 @@ async def read_version(files: Files, location: str) -> MetadataFile:
 
 
 async def apply(named: Resource, change: TableChange, transaction: Transaction[CatalogEntry]) -> MetadataFile:
-    """Add a commit to a transaction, and write its metadata. Raises CommitFailed if a requirement does not hold."""
+    """Write the metadata that results from an Iceberg commit, and add the update of the entry to a transaction.
+
+    Returns:
+        The new metadata file, or the current one if the commit has no updates or has already been applied.
+
+    Raises:
+        AccessDenied: The caller may not make this commit.
+        CommitFailed: A requirement of the commit does not hold.
+        CatalogError: The commit is not valid.
+    """
     resource = admitted(await named.within(transaction), change)
     catalog, action = resource.warehouse.catalog, f"Update{resource.kind.title()}"
     now_ms = catalog.clock.now_ms()
@@ -90,7 +112,11 @@ async def apply(named: Resource, change: TableChange, transaction: Transaction[C
 
 
 def relocated(resource: Resource, entry: CatalogEntry, location: str) -> CatalogEntry:
-    """An entry at a location that the caller has chosen. Another key's schedule does not follow it there."""
+    """Return a copy of a catalog entry with a location that the caller has chosen.
+
+    The maintenance schedule is removed, so that another user's key is never used at the new location. Raises Forbidden
+    or CatalogError if the caller may not choose that location.
+    """
     resource.check_choice(location, resource.name)
     resource.check_prefixes(location)
     return replace(entry, location=location, is_managed=resource.warehouse.is_owner, schedule=None)
@@ -103,9 +129,14 @@ async def publish(
     transaction: Transaction[CatalogEntry],
     source: Method | None = None,
 ) -> MetadataFile:
-    """Write a new metadata file, and have the entry name it. Spec: Begin, which must follow the entry's Read.
+    """Write a new metadata file, point the resource's entry at it within `transaction`, and return the file.
 
-    `source` is the encryption of the file that it replaces.
+    The transaction must have read the entry already (`Begin` follows `Read` in Catalog.tla). If the transaction
+    certainly fails, the file is deleted again.
+
+    Args:
+        action: The catalog action that authorizes the write, such as "UpdateTable".
+        source: The encryption of the metadata file that the new one replaces, if any.
     """
     files, entry = await resource.files(action), resource.entry
     number = int(found[1]) + 1 if (found := _VERSION.search(entry.metadata_location)) else 0
@@ -117,20 +148,33 @@ async def publish(
 
 
 async def take_name(resource: Resource, transaction: Transaction[CatalogEntry]) -> None:
-    """Take a free name, and count it in its namespace. Raises AlreadyExists, NoSuchNamespace, Forbidden."""
+    """Check within a transaction that the name of a new table or view is free, and count it in its namespace.
+
+    Raises:
+        AlreadyExists: A table or view has this name.
+        NoSuchNamespace: The namespace does not exist.
+        Forbidden: The namespace has reached its quota.
+    """
     check_free(await resource.within(transaction))
     await count(resource, 1, transaction)
 
 
 def check_free(resource: Resource) -> None:
-    """Raises AlreadyExists if a table or a view has this name."""
+    """Raise AlreadyExists if a table or a view already has the resource's name."""
     if (found := resource.found) is not None:
         other = "" if found.kind == resource.kind else " with same name"
         raise AlreadyExists(f"{found.kind.title()}{other} already exists: {dotted(resource.name)}")
 
 
 async def count(member: Resource, more: int, transaction: Transaction[CatalogEntry]) -> None:
-    """Count a member in or out. This makes quotas exact, and keeps a namespace from being dropped meanwhile."""
+    """Add `more` (1 or -1) to the number of tables and views in the namespace of `member`.
+
+    Counting within the transaction makes quotas exact, and keeps the namespace from being dropped concurrently.
+
+    Raises:
+        NoSuchNamespace: The namespace does not exist.
+        Forbidden: The count would exceed the namespace's quota.
+    """
     name = member.name[:-1]
     if not name or (entry := await transaction.get(member.parent_path)) is None:
         raise NoSuchNamespace(f"Namespace does not exist: {dotted(name)}")
@@ -140,6 +184,7 @@ async def count(member: Resource, more: int, transaction: Transaction[CatalogEnt
 
 
 def admitted(resource: Resource, change: TableChange) -> Resource:
+    """Return the resource if the caller may commit `change` to it, and raise AccessDenied otherwise."""
     return resource.require(("Create" if change.creates else "Update") + resource.kind.title())
 
 
@@ -161,15 +206,23 @@ async def _create_staged(
 
 
 def _rebases_by_default(table: Resource) -> bool:
-    """The nearest namespace that has the property decides."""
+    """Return `commit.rebase-appends` as set by the nearest namespace above a table, or False if none sets it."""
     values = [entry.properties[rebase.PROPERTY] for entry in table.ancestors if rebase.PROPERTY in entry.properties]
     return bool(values) and values[-1].lower() == "true"
 
 
 async def visible(resource: Resource, file: str = "") -> tuple[Files, str]:
-    """The directory that the caller may read, and the location of its metadata. Raises AccessDenied, Forbidden.
+    """Return the directory and the metadata location of a table or view, as the caller is allowed to see it.
 
-    If `file` is in an earlier copy with the caller's filters, it is that one: a scan outlasts later commits.
+    If data filters apply to the caller, both belong to a filtered copy of the table, which is written on demand.
+
+    Args:
+        file: The location of a file that the caller wants to read, or "". If the file is in an earlier copy with the
+            caller's filters, that copy is returned, so that a scan can continue after later commits.
+
+    Raises:
+        AccessDenied: The caller may not load the table or view.
+        Forbidden: A data filter applies, but the caller does not have access through the warehouse's storage key.
     """
     files, entry = await resource.files(f"Load{resource.kind.title()}"), resource.entry
     if not resource.filters:
@@ -193,10 +246,13 @@ async def visible(resource: Resource, file: str = "") -> tuple[Files, str]:
 
 
 def copies_of(table: Resource) -> str:
-    """The directory of a table's filtered copies. No namespace has this one (`slashed`)."""
+    """Return the s3:// URL of the directory that holds a table's filtered copies.
+
+    No namespace can have the same directory, because `slashed` escapes the name "_filtered".
+    """
     return f"{table.base_location}/_filtered/{digest(table.entry.location)}"
 
 
 def digest(*values: object) -> str:
-    """A name that changes with any of these values."""
+    """Return a hash of JSON-serializable values as 32 hexadecimal digits, for use in names."""
     return hashlib.sha256(msgspec.json.encode(values)).hexdigest()[:32]

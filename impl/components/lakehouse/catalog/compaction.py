@@ -17,7 +17,10 @@ ACTION: Final = "MaintainTable"
 
 
 async def maintain(table: Resource, plan: MaintenancePlan) -> dict[str, int]:
-    """Execute a plan, and return how much each step has done."""
+    """Run the steps of a maintenance plan on a table, and return a count for each step that the plan includes.
+
+    The keys of the result are "compacted-files", "expired-snapshots" and "removed-orphans".
+    """
     done = {}
     if plan.compact_below_bytes is not None:
         done["compacted_files"] = await _compact(table, plan.compact_below_bytes)
@@ -30,7 +33,14 @@ async def maintain(table: Resource, plan: MaintenancePlan) -> dict[str, int]:
 
 
 async def to_purge(resource: Resource, action: str) -> list[tuple[Files, str]]:
-    """Its files. Call this before the drop, after which another table may take the location. Raises CatalogError."""
+    """Return the files to delete when a table or view is purged, as pairs of directory and file location.
+
+    Call this function before the drop, because another table may take the location afterwards. `action` is the catalog
+    action that authorizes the purge.
+
+    Raises:
+        CatalogError: Other tables may use the files, or the caller may not delete them.
+    """
     directories, metadata = await _directories_of(resource, action), resource.entry.metadata_location
     with suppress(NoSuchFile):
         _check_collectable(resource, await summary_of(resource, directories[0].at(metadata)))
@@ -38,7 +48,11 @@ async def to_purge(resource: Resource, action: str) -> list[tuple[Files, str]]:
 
 
 async def _directories_of(resource: Resource, action: str) -> tuple[Files, ...]:
-    """Its directory and that of its filtered copies, to delete from. Raises CatalogError if they are not its alone."""
+    """Return the directories in which a table's files may be deleted: its own, then that of its filtered copies.
+
+    The second is omitted if the caller lacks the rights for it. Raises CatalogError if another table has files in the
+    table's directory.
+    """
     warehouse, files = resource.warehouse, await resource.files(action)
     for s3_action in ("s3:GetObject", "s3:DeleteObject"):
         files.require(s3_action, f"{files.directory}/")
@@ -52,11 +66,15 @@ async def _directories_of(resource: Resource, action: str) -> tuple[Files, ...]:
 
 
 async def summary_of(table: Resource, file: Files) -> jobs.TableSummary:
+    """Summarize a table's metadata file in a worker process. `file` must be narrowed to that file with `Files.at`."""
     return await table.warehouse.catalog.run(partial(jobs.summarize, file.directory), JobFiles(file))
 
 
 async def _metadata_file(table: Resource, transaction: Transaction[CatalogEntry]) -> Files:
-    """The table's metadata file now, if the table still is where it was."""
+    """Read a table's entry within a transaction, and return access to its current metadata file.
+
+    Raises CommitFailed if the table has been moved or replaced, and CatalogError if it has `gc.enabled=false`.
+    """
     now = (await table.within(transaction)).require(ACTION)
     summary = await summary_of(table, file := await now.metadata_file())
     if not table.entry.location == now.entry.location == summary.directory:
@@ -71,7 +89,10 @@ def _check_collectable(table: Resource, summary: jobs.TableSummary) -> None:
 
 
 async def _compact(table: Resource, below_bytes: int) -> int:
-    """Rows are rewritten once. Only the manifests are written again if others commit meanwhile."""
+    """Merge a table's data files that are smaller than `below_bytes`, and return how many files were replaced.
+
+    The rows are rewritten only once. If other clients commit meanwhile, only the manifests are written again.
+    """
     catalog, files = table.warehouse.catalog, await table.job_files(ACTION)
     merge = partial(jobs.merge_files, table.entry.metadata_location, below_bytes)
     added, removed = await catalog.run(merge, files, is_long=True)
@@ -107,7 +128,11 @@ async def _expire(table: Resource, after_s: int, keep: int) -> int:
 
 
 async def _remove_orphans(table: Resource, after_s: int) -> int:
-    """Spec: List, then Fence. That protects what the server writes for a commit; only age protects a client's files."""
+    """Delete unreferenced files and filtered copies older than `after_s` seconds, and return the number of files.
+
+    The files are listed before the entry is fenced (`List`, then `Fence` in Catalog.tla). This order protects the files
+    that the server writes for a commit. A client's uncommitted files are protected only by their age.
+    """
     catalog, (files, *copies) = table.warehouse.catalog, await _directories_of(table, ACTION)
     before_ms = catalog.clock.now_ms() - after_s * 1000
     old = [location for location, at_ms in (await files.times_ms()).items() if at_ms <= before_ms]
@@ -122,7 +147,10 @@ async def _remove_orphans(table: Resource, after_s: int) -> int:
 
 
 async def _remove_copies(files: Files, before_ms: int) -> int:
-    """A filtered copy goes as a whole, its metadata first: the next reader then makes it again."""
+    """Delete the filtered copies that have no file newer than `before_ms`, and return the number of deleted files.
+
+    A copy's metadata is deleted first, so that the next reader makes the copy again.
+    """
     times, length = await files.times_ms(), len(files.directory) + 1
     young = {location[length:].partition("/")[0] for location, at_ms in times.items() if at_ms > before_ms}
     old = [location for location in times if location[length:].partition("/")[0] not in young]

@@ -1,4 +1,4 @@
-"""What the catalog stores about a warehouse, a namespace, a table or a view, and how these are named. Pure."""
+"""The catalog's entries for warehouses, namespaces, tables and views, and the encodings of their names. No I/O."""
 
 import re
 from typing import Annotated, Final, Literal
@@ -17,20 +17,29 @@ ENCODED_CHARS_MAX: Final = 700
 _UNSAFE: Final = re.compile(r"[\x00-\x1f\x7f/\\*?$%#~]|^\.|^_(?=filtered$)")
 
 Name = tuple[str, ...]
-"""The levels of a namespace, followed by the name of a table or view if it means one. () is the warehouse."""
+"""A name within a warehouse: the levels of a namespace, optionally followed by the name of a table or view.
+
+An example is ("sales", "orders"). The empty tuple names the warehouse itself.
+"""
 EntryKind = Literal["namespace", "table", "view", "staged"]
 Count = Annotated[int, msgspec.Meta(ge=0, le=2**53)]
 
 
 class Document(msgspec.Struct, frozen=True, rename="kebab", forbid_unknown_fields=True):
-    """JSON of our own endpoints. A misspelt field is refused, as ignoring it could lift a restriction."""
+    """The base class of the JSON documents of Amberio's own catalog endpoints.
+
+    Unknown fields are refused, because ignoring a misspelt field could lift a restriction.
+    """
 
 
 class DataFilter(Document, frozen=True):
-    """These principals see only these `columns`, of the rows that match.
+    """A rule that restricts some principals to certain columns of a table, and to the rows that match a condition.
 
-    `field_ids` are those of all columns when the filter was made: a name must not come to mean another column.
-    `principal_ids` are the unique ids of the users that it names, so that a rename does not lift it.
+    Attributes:
+        row_filter: A condition such as "region = 'EU'", or "" for all rows.
+        field_ids: The field id of each column name when the filter was created. These ids reveal when a name has come
+            to mean another column.
+        principal_ids: The unique ids of the users in `principals`, so that renaming a user does not lift the filter.
     """
 
     id: str
@@ -42,7 +51,14 @@ class DataFilter(Document, frozen=True):
 
 
 class MaintenancePlan(Document, frozen=True):
-    """What maintenance does; a step is left out if its field is null."""
+    """The steps of a table's maintenance. A step is skipped if its field is None.
+
+    Attributes:
+        compact_below_bytes: Merge the data files that are smaller than this size.
+        expire_after_s: Expire the snapshots that are older than this age.
+        keep_snapshots: The number of latest snapshots of each branch that are kept regardless of age.
+        orphans_after_s: Delete the unreferenced files that are older than this age.
+    """
 
     compact_below_bytes: Count | None = None
     expire_after_s: Count | None = None
@@ -51,7 +67,10 @@ class MaintenancePlan(Document, frozen=True):
 
 
 class MaintenanceSchedule(Document, frozen=True):
-    """Maintenance that runs by itself, with the current rights of the `key` that asked for it."""
+    """A maintenance plan that runs every `every_s` seconds, next at the Unix time `due_ms`.
+
+    Each run has the current rights of `key`, the access key that set up the schedule.
+    """
 
     plan: MaintenancePlan
     every_s: int
@@ -60,14 +79,19 @@ class MaintenanceSchedule(Document, frozen=True):
 
 
 class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The content of one register.
+    """The stored state of one warehouse, namespace, table or view. Each entry is the value of one register.
 
-    Of a table or view: `location` is the directory of its files. It `is_managed` if the server or the bucket's owner
-    chose that; only then does a right to the table imply a right to what is there. A staged table has nothing else.
-    `creation_id` distinguishes it from earlier and later ones of the same name and location.
-    Of a namespace: `members` counts its tables and views. Of the warehouse: the catalog lends the rights of
-    `storage_key`. `roles` has the principals of each role, apart from `policy`, so that neither replaces the other.
-    `bindings` are those of each role, and under "" those of `policy`.
+    The entry of a staged table (one that awaits its first commit) only records the table's location.
+
+    Attributes:
+        location: The directory of the files of a table or view.
+        is_managed: Whether the server or the bucket's owner chose `location`. Only then does a right to the table imply
+            a right to the files there.
+        creation_id: Distinguishes a table or view from earlier and later ones with the same name and location.
+        members: The number of tables and views in a namespace.
+        storage_key: In the entry of a warehouse, the access key whose rights to files the catalog lends to callers.
+        roles: The principals of each role. They are kept apart from `policy`, so that neither replaces the other.
+        bindings: The bindings of each role's principals, keyed by role. Those of `policy` have the key "".
     """
 
     kind: EntryKind
@@ -91,17 +115,20 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def summary(self) -> Attributes:
-        """What a listing shows of it."""
+        """The attributes that listings show: kind, location, metadata location, and when any maintenance is due."""
         due = () if self.schedule is None else (("due-ms", str(self.schedule.due_ms)),)
         return (("kind", self.kind), ("location", self.location), ("metadata", self.metadata_location), *due)
 
 
 BLANK: Final = CatalogEntry("namespace")
-"""Stands for a level that has no register: namespaces need no parent."""
+"""An empty entry that stands for a level without a register, since a namespace's parent need not exist."""
 
 
 def checked(name: Name) -> Name:
-    """A name that a client gave. Raises CatalogError."""
+    """Validate a name from a client, and return it unchanged.
+
+    Raises CatalogError if the name or a level is empty, a level contains U+001F, or the name is too long.
+    """
     if not name or not all(name) or any(SEPARATOR in level for level in name):
         raise CatalogError(f"{dotted(name)[:200]!r} is not a name: no level may be empty or contain U+001F")
     if len(name) > LEVELS_MAX or len(encoded(name)) > ENCODED_CHARS_MAX:
@@ -110,25 +137,32 @@ def checked(name: Name) -> Name:
 
 
 def dotted(name: Name) -> str:
-    """A name as people write it."""
+    """Join the levels of a name with dots for display, as in "sales.orders"."""
     return ".".join(name)
 
 
 def encoded(name: Name) -> str:
-    """A name in a register's path. The separator sorts first, so descendants follow their ancestor directly."""
+    """Encode a name for a register's path, by percent-encoding its levels and joining them with "!".
+
+    The separator sorts before all other characters, so descendants directly follow their ancestor in a listing.
+    """
     return "!".join(quote(level, safe="") for level in name)
 
 
 def decoded(text: str) -> Name:
-    """The inverse of `encoded`."""
+    """Split a name from a register's path into its levels, which is the inverse of `encoded`."""
     return tuple(map(unquote, text.split("!")))
 
 
 def slashed(name: Name) -> str:
-    """A name in ARNs and object keys. What has a meaning there is escaped, so that no name can pass for another."""
+    """Join the levels of a name with slashes, for use in ARNs and object keys.
+
+    Characters with a special meaning there are escaped, so that no name can pass for another. For example, ("a/b", "c")
+    becomes "a~2fb/c".
+    """
     return "/".join(_UNSAFE.sub(lambda found: f"~{ord(found[0]):02x}", level) for level in name)
 
 
 def is_within(location: str, directory: str) -> bool:
-    """Is this the directory, or something below it?"""
+    """Return whether a location equals `directory` or lies below it. `directory` must not end with a slash."""
     return f"{location}/".startswith(f"{directory}/")

@@ -1,6 +1,7 @@
-"""The only way in which the catalog and Delta Sharing reach objects: with somebody's rights, below one directory.
+"""Access to objects with the rights of one identity, confined to one directory.
 
-Clients write the metadata, manifests and logs in which locations are found, so every location is checked when used.
+The catalog and Delta Sharing reach objects only through this module. Every location is checked when it is used, because
+locations come from metadata, manifests and logs that clients write.
 """
 
 from collections.abc import AsyncIterator, Callable
@@ -26,14 +27,15 @@ from impl.services.rules.bucket import Bucket
 SCHEME: Final = "s3://"
 METADATA_BYTES_MAX: Final = 32 * 1024 * 1024
 LISTED_BYTES: Final = 128
-"""The memory of an entry of a listing, excluding its location."""
+"""The estimated memory of one entry of a listing, excluding its location."""
 
 
 @dataclass(frozen=True)
 class Files:
-    """The objects below `directory`, an s3:// URL, as `identity` may use them. `may` takes an action and a key.
+    """Access to the objects below `directory`, an s3:// URL, with the rights of `identity`.
 
-    All methods raise Forbidden for any other object.
+    `may` takes an S3 action and an object key, and returns whether the action is allowed. The methods take locations as
+    s3:// URLs, and raise Forbidden if a location is outside the directory or the action is not allowed.
     """
 
     buckets: Buckets
@@ -43,15 +45,21 @@ class Files:
     may: Callable[[str, str], bool]
 
     def at(self, directory: str) -> "Files":
-        """The same rights, for another directory or a single file."""
+        """Return a copy with the same rights that is confined to another directory, or to a single file."""
         return replace(self, directory=directory)
 
     def may_all(self, action: str) -> bool:
-        """Is this allowed for the directory as such? A policy may still deny it for some objects."""
+        """Return whether an S3 action is allowed on the directory's prefix.
+
+        A policy may still deny it for an object.
+        """
         return self.may(action, key_of(self.bucket, f"{self.directory}/"))
 
     def require(self, action: str, location: str) -> str:
-        """The path of an object, if this may be done to it."""
+        """Check that an S3 action is allowed on a location, and return the object's path as "bucket/key".
+
+        Raises Forbidden if the location is outside the directory, or the action is not allowed.
+        """
         if not is_within(location, self.directory):
             raise Forbidden(f"{location[:200]} is outside {self.directory}, the only place that the server uses for it")
         key = key_of(self.bucket, location)
@@ -60,7 +68,7 @@ class Files:
         return f"{self.bucket.name}/{key}"
 
     async def open(self, location: str) -> tuple[Head, Content]:
-        """An object's head and plaintext. Raises NoSuchFile."""
+        """Return an object's head (its metadata) and a reader of its plaintext. Raises NoSuchFile if it is missing."""
         path = self.require("s3:GetObject", location)
         head = await self.buckets.node.head(path)
         if head is None or head.deleted:
@@ -69,31 +77,42 @@ class Files:
         return head, await self.buckets.encryption.content(path, head)
 
     async def read(self, location: str) -> bytes:
-        """A metadata file, as a document of the request. Raises NoSuchFile, and CatalogError if it is too large."""
+        """Read a whole metadata file, and charge its size to the current request's memory budget.
+
+        Raises:
+            NoSuchFile: The file does not exist.
+            CatalogError: The file is larger than METADATA_BYTES_MAX.
+        """
         head, content = await self.open(location)
         check_size(location, head.size_bytes, METADATA_BYTES_MAX)
         await reserve("result", head.size_bytes)
         return await content.read(0, head.size_bytes)
 
     async def write(self, location: str, body: bytes, source: Method | None) -> None:
-        """Write an object, unless there is one already. `source` is as for `Encryption.store_in`."""
+        """Create an object, unless one exists at that location already.
+
+        `source` is the encryption of the data from which the body derives, if any (see `Encryption.store_in`).
+        """
         path = self.require("s3:PutObject", location)
         content_type = "application/json" if location.endswith(".json") else "application/octet-stream"
         await self.buckets.create_object(self.bucket, self._origin, path, body, content_type, source=source)
 
     async def delete(self, location: str) -> None:
-        """Delete an object, as S3 would."""
+        """Delete an object, with the same effect as an S3 DeleteObject request without a version id."""
         path, node = self.require("s3:DeleteObject", location), self.buckets.writers.into(self.bucket, self._origin)
         await self.buckets.guard.require_same(self.bucket)
         await delete_current(node, self.bucket, path, condition=NO_CONDITION, write_id=None)
 
     async def listed(self) -> AsyncIterator[tuple[str, Head]]:
-        """The locations and heads of all objects in the directory."""
+        """Yield the s3:// location and the head (metadata) of every object below the directory."""
         async for path, head in walk(self.buckets.node, self.require("s3:GetObject", f"{self.directory}/")):
             yield SCHEME + path, head
 
     async def times_ms(self) -> dict[str, int]:
-        """When each object in the directory was written, by location. Raises DocumentTooLarge if there are too many."""
+        """Return the Unix time in milliseconds at which each object below the directory was written, by location.
+
+        Raises DocumentTooLarge if the listing exceeds the request's memory budget.
+        """
         times, size_bytes = {}, 0
         await reserve("listing", LISTING_BYTES)
         async for location, head in self.listed():
@@ -108,13 +127,13 @@ class Files:
 
 
 def check_size(location: str, size_bytes: int, bytes_max: int) -> None:
-    """Raises CatalogError if a file is too large to be read whole."""
+    """Raise CatalogError if the size of the file at `location` exceeds `bytes_max`."""
     if size_bytes > bytes_max:
         raise CatalogError(f"{location} has {size_bytes} bytes; the server reads at most {bytes_max}")
 
 
 def key_of(bucket: Bucket, location: str) -> str:
-    """The key of a location. Raises CatalogError unless it is in this bucket."""
+    """Return the object key of an s3:// location. Raises CatalogError unless it is a valid location in `bucket`."""
     start = f"{SCHEME}{bucket.name}/"
     if not location.startswith(start) or location == start:
         raise CatalogError(f"{location[:200]!r} is not in the bucket of this warehouse; use a location below {start}")
@@ -124,7 +143,7 @@ def key_of(bucket: Bucket, location: str) -> str:
 
 
 class Piece(NamedTuple):
-    """Part of a file, with the generation and the size of the whole."""
+    """A range of bytes from a file, with the generation (version number) and the size of the whole file."""
 
     content: bytes
     generation: int
@@ -132,9 +151,11 @@ class Piece(NamedTuple):
 
 
 class JobFiles:
-    """The host of a job. A location is used with the rights of the first of `directories` that contains it.
+    """The file access that the node provides to a job in a worker process. This object is the job's host.
 
-    What is written derives from what was read, so it gets the strongest `encryption` of any file that was read before.
+    Each location is accessed with the rights of the first of `directories` that contains it. A job's output derives
+    from its input, so each file is written with the strongest encryption of any file that was read before it. The
+    attribute `encryption` holds that method.
     """
 
     def __init__(self, *directories: Files) -> None:
@@ -143,7 +164,10 @@ class JobFiles:
         self._written: list[str] = []
 
     async def read(self, location: str, start: int, length: int = PART_BYTES) -> Piece:
-        """Up to `length` bytes from `start`. Raises Forbidden, NoSuchFile."""
+        """Read up to `length` bytes of a file, beginning at the offset `start`.
+
+        Raises Forbidden if the job may not read the file, and NoSuchFile if the file does not exist.
+        """
         head, content = await self._of(location).open(location)
         if content.key is not None and (self.encryption is None or self.encryption.mode != "aws:kms"):
             self.encryption = content.key.envelope.method
@@ -151,16 +175,19 @@ class JobFiles:
         return Piece(await content.read(start, end), head.generation, head.size_bytes)
 
     async def write(self, location: str, body: bytes) -> None:
-        """Write a file, unless it exists. Raises Forbidden, QuotaExceeded."""
+        """Create a file unless it exists, and remember its location for `discard`.
+
+        Raises Forbidden if the job may not write the file, and QuotaExceeded if a quota leaves no space for it.
+        """
         await self._of(location).write(location, body, self.encryption)
         self._written.append(location)
 
     async def times_ms(self, directory: str) -> dict[str, int]:
-        """See `Files.times_ms`."""
+        """Return the Unix time in milliseconds at which each file below `directory` was written, by location."""
         return await self._of(directory).at(directory).times_ms()
 
     async def discard(self) -> None:
-        """Delete the files that were written, as far as that is possible. Maintenance removes the rest."""
+        """Delete the files that this job has written, ignoring errors. Table maintenance removes any that remain."""
         while self._written:
             with suppress(AmberioError):
                 await self._of(location := self._written.pop()).delete(location)

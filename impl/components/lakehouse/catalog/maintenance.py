@@ -29,7 +29,10 @@ log = structlog.get_logger(__name__)
 
 
 async def run_pass(catalog: Catalog, documents: DocumentBudget) -> None:
-    """One pass over the registers that are assigned to this node. A table that fails does not hold up the others."""
+    """Visit the catalog registers assigned to this node: run the maintenance that is due, and remove leftovers.
+
+    A failure is logged and counted, and does not stop the work on other registers.
+    """
     async for path, head in walk(catalog.node, CATALOGS_START):
         if is_ours(catalog.node, path):
             is_account("")
@@ -60,7 +63,10 @@ async def _visit(catalog: Catalog, path: str, head: Head) -> None:
 
 
 async def _warehouse_of(catalog: Catalog, path: str) -> Warehouse | None:
-    """None if its bucket was deleted. Raises Conflict if it may only be hidden."""
+    """Return the warehouse to which a catalog register belongs, or None if its bucket has been deleted.
+
+    Raises Conflict if the bucket may only be hidden, not deleted.
+    """
     properties = RequestProperties(catalog.clock.now_ms(), catalog.region, BACKGROUND)
     bucket = path.removeprefix(CATALOGS_START).partition("/")[0]
     with suppress(NoSuchWarehouse):
@@ -72,7 +78,7 @@ async def _warehouse_of(catalog: Catalog, path: str) -> Warehouse | None:
 
 
 async def _maintain(warehouse: Warehouse, path: str, now_ms: int) -> None:
-    """The node that moves the due time does the work."""
+    """Run the scheduled maintenance of the table at `path`, unless another node advances its due time first."""
     from impl.components.lakehouse.catalog.compaction import maintain  # lazy import: it needs pyiceberg
 
     async def take(transaction: Transaction[CatalogEntry]) -> MaintenanceSchedule | None:

@@ -23,7 +23,7 @@ _BY_S3: Final = {
     "s3:PutBucketPolicy": "PutPolicy PutTags PutDataFilter PutLimits",
 }
 S3_ACTION: Final = {action: by for by, actions in _BY_S3.items() for action in actions.split()}
-"""Each action, without `iceberg:`, and the permission of S3 that stands for it where the catalog has no policy."""
+"""The S3 permission that stands for each catalog action (named without `iceberg:`) if the catalog has no policy."""
 READING: Final = ("ListNamespaces", *_BY_S3["s3:GetObject"].split())
 ROLES: Final = {
     "CatalogAdmin": tuple(S3_ACTION),
@@ -34,24 +34,31 @@ ROLES: Final = {
 
 
 def arn_of(warehouse: str, name: Name) -> str:
-    """The ARN of a warehouse, or of something in it."""
+    """Return the ARN of a namespace, table or view, or of the warehouse itself if `name` is empty."""
     return ARN + slashed((warehouse, *name))
 
 
 def parse(document: str, label: str, warehouse: str = "") -> Policy:
-    """Parse the policy of one level. Raises MalformedPolicy, also for an ARN that is not in the `warehouse`."""
+    """Parse the JSON policy of a warehouse, namespace, table or view. `label` names the policy in messages.
+
+    Raises MalformedPolicy if the document is not valid, or names an ARN outside `warehouse`.
+    """
     return parse_attached(document, label, ARN + warehouse, [f"iceberg:{action}" for action in S3_ACTION])
 
 
 def of_role(role: str, principals: Sequence[str], effect: str = "Allow") -> str:
-    """The policy that a role binding stands for."""
+    """Return the JSON policy document that applies `effect` to all actions of a role, for the given principals."""
     actions = [f"iceberg:{action}" for action in ROLES[role]]
     statement = {"Sid": role, "Effect": effect, "Principal": {"AWS": principals}, "Action": actions, "Resource": "*"}
     return msgspec.json.encode({"Statement": [statement]}).decode()
 
 
 def documents(name: Name, levels: Sequence[CatalogEntry]) -> Iterator[tuple[str, str, Bindings]]:
-    """The policies that apply to a name, from the warehouse down, each between its level and its bindings."""
+    """Yield the policies that apply to a name, including those that stand for roles, from the warehouse down.
+
+    `levels` holds the entries from the warehouse down to the name. Each result consists of the level's display name,
+    the JSON document, and the bindings of its principals.
+    """
     for depth, entry in enumerate(levels):
         level = dotted(name[:depth]) or "the warehouse"
         if entry.policy:
@@ -62,7 +69,10 @@ def documents(name: Name, levels: Sequence[CatalogEntry]) -> Iterator[tuple[str,
 
 @memoize()
 def combined(applying: tuple[tuple[str, str, Bindings], ...]) -> Policy | None:
-    """The `documents` as one policy, so a denial at any level decides. One that is unreadable denies everything."""
+    """Merge the policies that `documents` yields into one policy, or return None if they have no statements.
+
+    A denial at any level therefore decides. A policy that cannot be parsed denies everything.
+    """
     statements = [
         replace(statement, label=f"{statement.label} (on {level})")
         for level, document, bindings in applying

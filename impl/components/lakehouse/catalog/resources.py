@@ -34,7 +34,12 @@ from impl.components.lakehouse.catalog.warehouse import Warehouse
 
 @dataclass(frozen=True)
 class Resource:
-    """What a caller has named. `found` is in its register, and `ancestors` in those above, from the warehouse down."""
+    """A namespace, table or view that a caller has named, with the entries that decide the caller's access to it.
+
+    Attributes:
+        ancestors: The entries of the levels above the name, from the warehouse down.
+        found: The entry that is stored under the name, or None if there is none.
+    """
 
     warehouse: Warehouse
     kind: EntryKind
@@ -44,38 +49,41 @@ class Resource:
 
     @classmethod
     async def find(cls, warehouse: Warehouse, kind: EntryKind, name: Name) -> "Resource":
-        """Read what there is; this checks no right."""
+        """Read the entries of a name and of all levels above it. The name need not exist, and no right is checked."""
         store = warehouse.catalog.store
         above = [await store.get(warehouse.namespace_path(name[:depth])) or BLANK for depth in range(len(name))]
         resource = cls(warehouse, kind, name, tuple(above))
         return resource.having(await store.get(resource.path))
 
     def having(self, entry: CatalogEntry | None) -> "Resource":
-        """The same name with another entry."""
+        """Return a copy of this resource that has `entry` as its stored entry."""
         return replace(self, found=entry)
 
     async def within(self, transaction: Transaction[CatalogEntry]) -> "Resource":
-        """The same name as a transaction reads it. It may be another table by now, so check rights again."""
+        """Return a copy of this resource with its entry read again within a transaction.
+
+        The name may refer to another table by now, so the caller must check rights again.
+        """
         return self.having(await transaction.get(self.path))
 
     @property
     def path(self) -> str:
-        """The path of its register."""
+        """The path of the register that stores this resource's entry."""
         return (self.warehouse.namespace_path if self.kind == "namespace" else self.warehouse.member_path)(self.name)
 
     @property
     def parent_path(self) -> str:
-        """The path of its namespace's register."""
+        """The path of the register of the namespace that contains this resource."""
         return self.warehouse.namespace_path(self.name[:-1])
 
     @property
     def label(self) -> str:
-        """Its name with that of the warehouse."""
+        """The resource's full name, including the warehouse, as in "lake.sales.orders"."""
         return dotted((self.warehouse.bucket.name, *self.name))
 
     @property
     def entry(self) -> CatalogEntry:
-        """Its entry. Raises NoSuchNamespace, NoSuchTable or NoSuchView."""
+        """The resource's catalog entry. Raises NoSuchNamespace, NoSuchTable or NoSuchView if it does not exist."""
         if self.found is not None and self.found.kind == self.kind:
             return self.found
         if not self.name:
@@ -85,17 +93,20 @@ class Resource:
 
     @property
     def levels(self) -> tuple[CatalogEntry, ...]:
-        """The entries from the warehouse down to its own."""
+        """The entries from the warehouse down to the resource itself, with BLANK for each missing one."""
         return (*self.ancestors, self.found or BLANK)
 
     @property
     def tags(self) -> dict[str, str]:
-        """Its own tags and the inherited ones. Those win, or the owner of a table could shed a denial from above."""
+        """The resource's own tags merged with those inherited from the levels above, with keys in lower case.
+
+        An inherited tag takes precedence. Otherwise the owner of a table could escape a denial from above.
+        """
         return {key.lower(): value for entry in reversed(self.levels) for key, value in entry.tags.items()}
 
     @cached_property
     def filters(self) -> tuple[DataFilter, ...]:
-        """The data filters that name the caller."""
+        """The table's data filters that apply to the caller. No filter applies to the bucket's owner."""
         if self.found is None or self.warehouse.is_owner:
             return ()
         principal = self.warehouse.identity.principal
@@ -105,7 +116,11 @@ class Resource:
         )
 
     def decide(self, action: str) -> Evaluation:
-        """Rules 1 to 3. The owner can always replace a policy, so that none locks a warehouse forever."""
+        """Evaluate whether the caller may perform a catalog action, such as "LoadTable", on this resource.
+
+        Catalog policies, S3 permissions and data filters are combined by rules 1 to 3 of this module. The bucket's
+        owner may always read and replace a policy, so that no policy can lock a warehouse forever.
+        """
         warehouse, verdict, s3_action = self.warehouse, self._by_catalog(action), policies.S3_ACTION[action]
         if warehouse.authorizer.may_all or (warehouse.is_owner and action in ("GetPolicy", "PutPolicy")):
             return Evaluation("allowed", verdict.request, why="the warehouse is the caller's own")
@@ -117,7 +132,7 @@ class Resource:
         return verdict
 
     def require(self, *actions: str) -> "Resource":
-        """Itself, if the caller may do all these. Raises AccessDenied."""
+        """Return this resource if the caller may perform all the catalog actions, and raise AccessDenied otherwise."""
         warehouse = self.warehouse
         for action in actions:
             verdict = self.decide(action)
@@ -127,7 +142,14 @@ class Resource:
         return self
 
     async def files(self, action: str) -> Files:
-        """Its directory, for an action that the caller may do (rule 4). Raises AccessDenied, Forbidden."""
+        """Check that the caller may perform a catalog action, and return access to the resource's directory.
+
+        The access has the caller's own rights, or those of the warehouse's storage key (rule 4 of this module).
+
+        Raises:
+            AccessDenied: The caller may not perform the action.
+            Forbidden: The storage key has been revoked.
+        """
         warehouse, entry, key = self.warehouse, self.require(action).entry, self.levels[0].storage_key
         if key is None or warehouse.is_owner or not entry.is_managed or not self._by_catalog(action):
             return warehouse.own_files(entry.location)
@@ -139,34 +161,48 @@ class Resource:
         return replace(lent, may=may)
 
     async def metadata_file(self) -> Files:
-        """Its current metadata file, unfiltered. Raises AccessDenied, Forbidden, NoSuchTable, NoSuchView."""
+        """Return access to the current, unfiltered metadata file of this table or view, and to no other file.
+
+        Raises:
+            AccessDenied: The caller may not load the table or view.
+            Forbidden: A data filter applies to the caller, or the storage key has been revoked.
+            NoSuchTable, NoSuchView: The table or view does not exist.
+        """
         files = await self.files(f"Load{self.kind.title()}")
         if self.filters:
             raise Forbidden(f"a data filter applies to the caller in {self.label}")
         return files.at(self.entry.metadata_location)
 
     async def job_files(self, action: str) -> JobFiles:
-        """For a job: its metadata file, and its directory for an action. Raises as `metadata_file` does."""
+        """Return a worker job's access to the resource's metadata file and directory, for a catalog action.
+
+        Raises the errors of `metadata_file` and `files`.
+        """
         return JobFiles(await self.metadata_file(), await self.files(action))
 
     @property
     def base_location(self) -> str:
-        """The bucket, or the prefix that the encryption policies above it require."""
+        """The s3:// URL below which new tables go: the bucket, or the prefix that a namespace above requires."""
         return max([self.warehouse.location, *(entry.location_prefix for entry in self.ancestors)], key=len)
 
     def new_location(self) -> str:
-        """A directory that nothing else uses, not even a table that once had this name."""
+        """Return a new directory for this table or view, which not even an earlier one of the same name has used."""
         return f"{self.base_location}/{slashed(self.name)}/{self.warehouse.catalog.random.token()}"
 
     def check_choice(self, location: str, name: Name) -> None:
-        """Raises Forbidden if anybody but the bucket's owner chooses a location outside the directory of `name`."""
+        """Check that the caller may choose `location` as the place of a table's or view's files.
+
+        Raises:
+            CatalogError: The location is not in the warehouse's bucket.
+            Forbidden: The location is outside the directory of `name`, and the caller does not own the bucket.
+        """
         key_of(self.warehouse.bucket, location)
         directory = f"{self.base_location}/{slashed(name)}"
         if not self.warehouse.is_owner and not is_within(location, directory):
             raise Forbidden(f"only the owner of the bucket may use {location} here; use a location below {directory}/")
 
     def check_prefixes(self, location: str) -> None:
-        """Raises CatalogError unless a location obeys the encryption policies of all namespaces above."""
+        """Raise CatalogError unless a location is below the encryption prefix of every namespace above."""
         for prefix in (entry.location_prefix for entry in self.ancestors):
             if prefix and not is_within(location, prefix):
                 raise CatalogError(f"the encryption policy requires a location below {prefix}/, not {location[:200]}")

@@ -27,21 +27,21 @@ KEYS_MAX: Final = 512
 KEY_LIFETIME_MS: Final = 30 * 60_000
 VALUE_BYTES_MAX: Final = 1024 * 1024
 DECODED_FACTOR: Final = 12
-"""How many times its size a register takes in memory, if it is full of short strings."""
+"""The ratio of a register's decoded size in memory to its stored size, if it is full of short strings."""
 TIMEOUT_S: Final = 0.25
-"""How long a writer waits for a transaction before it aborts it, for each register of that transaction."""
+"""The time that a writer waits before it aborts a pending transaction, per register of that transaction."""
 PAUSE_S: Final = 0.02
 _PENDING, _COMMITTED = "pending", "committed"
-"""The etags of a record."""
+"""The two states of a transaction's record, which are stored as the record's etag."""
 _STATUS: Final = "status"
 
 
 class Value(Protocol):
-    """The content of a register: a struct."""
+    """The interface of the values in a `TransactionalStore`. An implementation must be a msgspec struct."""
 
     @property
     def summary(self) -> Attributes:
-        """What a listing shows of it."""
+        """The name-value pairs that are stored in the register's head, so that listings need not read the value."""
 
 
 V = TypeVar("V", bound=Value)
@@ -49,14 +49,17 @@ T = TypeVar("T")
 
 
 class IdempotencyKey(NamedTuple):
-    """An idempotency key, with the time at which its client made it."""
+    """The hash of a client's idempotency key, with the Unix time in milliseconds at which the client made the key."""
 
     made_ms: int
     digest: bytes
 
     @classmethod
     def of(cls, text: str, scope: str, now_ms: int) -> "IdempotencyKey":
-        """The key in a header. Keys of different scopes never collide. Raises CatalogError."""
+        """Parse the value of an `Idempotency-Key` header. Equal values in different scopes give different keys.
+
+        Raises CatalogError unless the value is a version 7 UUID whose time is at most KEY_LIFETIME_MS in the future.
+        """
         with suppress(ValueError):
             parsed = uuid.UUID(text)
             if parsed.version == 7 and (made_ms := parsed.int >> 80) <= now_ms + KEY_LIFETIME_MS:
@@ -65,7 +68,10 @@ class IdempotencyKey(NamedTuple):
 
 
 class _State(msgspec.Struct, Generic[V], frozen=True, omit_defaults=True):
-    """`keys` are those of the latest changes. No key that was made after `forgotten_ms` has been forgotten."""
+    """The value of a register, with the idempotency keys of its latest changes.
+
+    Every key that was made after `forgotten_ms` and has changed the register is still in `keys`.
+    """
 
     value: V | None = None
     keys: tuple[IdempotencyKey, ...] = ()
@@ -79,7 +85,7 @@ class _State(msgspec.Struct, Generic[V], frozen=True, omit_defaults=True):
 
 
 class _Cell(msgspec.Struct, Generic[V], frozen=True, omit_defaults=True):
-    """A register. It will have the state `intent` if the transaction with this `record` commits."""
+    """The stored content of a register. Its state becomes `intent` if the transaction at the path `record` commits."""
 
     state: _State[V]
     intent: _State[V] | None = None
@@ -91,9 +97,10 @@ class _Replayed(Exception):
 
 
 class Transaction(Generic[V]):
-    """One attempt at a change. It commits only if all that it has read is unchanged.
+    """An attempt to change some registers atomically, which commits only if every register it read is unchanged.
 
-    `undo` takes what is to be done if it has certainly failed, such as deleting a file that it wrote.
+    Callers may append clean-up functions to `undo`, for example to delete a file that they wrote. These run only if the
+    attempt has certainly failed.
     """
 
     def __init__(self, read: Callable[[str], Awaitable[tuple[str, _State[V]]]], key: IdempotencyKey | None) -> None:
@@ -104,7 +111,14 @@ class Transaction(Generic[V]):
         self._read = read
 
     async def get(self, path: str) -> V | None:
-        """The value of a register (spec: Read). Raises OutcomeUnknown if the key may have been forgotten."""
+        """Return a register's value, including this transaction's own writes, or None if it has no value.
+
+        This is `Read` in Catalog.tla. If the register shows that the idempotency key has already committed, an internal
+        exception ends the attempt, and `TransactionalStore.change` returns None.
+
+        Raises:
+            OutcomeUnknown: The idempotency key is so old that the register may have forgotten it.
+        """
         if path not in self.seen:
             _, state = self.seen[path] = await self._read(path)
             if self.key in state.keys:
@@ -115,7 +129,10 @@ class Transaction(Generic[V]):
         return self.values[path]
 
     def put(self, path: str, value: V | None) -> None:
-        """Replace a value that was read; None removes it. Raises TooLarge."""
+        """Set the value that a register will have after the commit. None removes the value.
+
+        The register must have been read with `get`. Raises TooLarge if the encoded value exceeds VALUE_BYTES_MAX.
+        """
         assert path in self.seen, "every write is conditional"
         if (size_bytes := len(msgspec.msgpack.encode(value))) > VALUE_BYTES_MAX:
             raise TooLarge(f"the entry would have {size_bytes} bytes; at most {VALUE_BYTES_MAX} are kept")
@@ -123,7 +140,10 @@ class Transaction(Generic[V]):
 
 
 class TransactionalStore(Generic[V]):
-    """Registers with values of one type. `counts` has the outcomes of attempts, for the metrics."""
+    """A key-value store with atomic changes of several keys, which keeps each value of type `kind` in a register.
+
+    `counts` holds the number of attempts with each outcome, for the metrics. The specification is Catalog.tla.
+    """
 
     def __init__(self, kind: type[V], node: ObjectNode, clock: Clock, random: Random) -> None:
         self.counts = Counter[str]()
@@ -134,11 +154,14 @@ class TransactionalStore(Generic[V]):
         self._queues = PathQueues()
 
     async def get(self, path: str) -> V | None:
-        """The current value of a register. Linearizable, and never waits for a transaction."""
+        """Return the committed value of a register, or None if it has no value.
+
+        The read is linearizable, and never waits for a pending transaction.
+        """
         return (await self._read(path, is_writer=False))[1].value
 
     async def summaries(self, prefix: str, after: str | None = None) -> AsyncIterator[tuple[str, dict[str, str]]]:
-        """The paths that have a value, in order, each with the summary of its value."""
+        """Yield the path and `Value.summary` of each value under `prefix`, in order, following the path `after`."""
         await reserve("listing", LISTING_BYTES)
         async for path, head in walk(self._node, prefix, after=after):
             status = attribute(head.attributes, _STATUS)
@@ -150,10 +173,22 @@ class TransactionalStore(Generic[V]):
     async def change(
         self, queue: str, decide: Callable[[Transaction[V]], Awaitable[T]], key: IdempotencyKey | None = None
     ) -> T | None:
-        """Commit what `decide` does, and return its result; None if the change with this key was made before.
+        """Run `decide` in a transaction and commit its writes, retrying with a new transaction after each conflict.
 
-        It is called again after each conflict. On one node, changes with the same `queue` take turns. Raises
-        CommitFailed, the errors of `decide` and those of the node. Only after OutcomeUnknown may it have committed.
+        The errors of `decide` and of the node are passed on. After any error other than OutcomeUnknown, the change has
+        not committed.
+
+        Args:
+            queue: A name, usually a path. On one node, changes with the same name run one at a time.
+            decide: Reads and writes registers through the transaction. It may be called several times.
+            key: An idempotency key, with which the change is applied at most once.
+
+        Returns:
+            The result of `decide`, or None if a change with the same key has committed before.
+
+        Raises:
+            CommitFailed: All ATTEMPTS_MAX attempts conflicted with other changes.
+            OutcomeUnknown: The change may or may not have committed.
         """
         async with self._queues.turn(queue):
             for _ in range(ATTEMPTS_MAX):
@@ -176,11 +211,18 @@ class TransactionalStore(Generic[V]):
         raise CommitFailed(f"the commit conflicted {ATTEMPTS_MAX} times; try again")
 
     async def resolve(self, path: str) -> None:
-        """Replace a register's intent by the outcome of its transaction, which is aborted if it has timed out."""
+        """Replace a register's intent (a tentative write) by the outcome of its transaction.
+
+        If the transaction is still pending, wait for it, and abort it after a timeout.
+        """
         await self._read(path)
 
     async def tidy(self, path: str, head: Head) -> None:
-        """Remove what a crash or a drop has left in a listed register, once no retry can need it."""
+        """Clean up a register that holds a leftover transaction record, an intent, or the keys of a removed value.
+
+        `head` is the register's head from a listing. Nothing is done until the head is twice KEY_LIFETIME_MS old, when
+        no retry can need it any more.
+        """
         if self._clock.now_ms() - head.updated_at_ms < 2 * KEY_LIFETIME_MS:
             return
         if path.startswith(TRANSACTIONS_START):
@@ -193,7 +235,11 @@ class TransactionalStore(Generic[V]):
             await self._read(path)
 
     async def _commit(self, transaction: Transaction[V]) -> bool:
-        """Spec: Swap; or Begin, Prepare and Commit. A common order keeps two transactions from failing each other."""
+        """Try to commit a transaction, and return False if it conflicted or was aborted.
+
+        In Catalog.tla, this is `Swap` for one register, and `Begin`, `Prepare` and `Commit` for several. Registers are
+        prepared in path order, so that two transactions cannot both make each other fail.
+        """
         seen, paths = transaction.seen, sorted(transaction.seen)
         wanted = {path: seen[path][1].after(transaction.values[path], transaction.key) for path in paths}
         if len(paths) == 1:
@@ -212,13 +258,16 @@ class TransactionalStore(Generic[V]):
         return True
 
     async def _complete(self, record: str, paths: list[str]) -> None:
-        """Spec: Resolve for each register, then Forget."""
+        """Apply a committed transaction's intents, then delete its record (`Resolve` and `Forget` in Catalog.tla)."""
         for path in paths:
             await self.get(path)
         await self._delete(record, _COMMITTED)
 
     async def _read(self, path: str, is_writer: bool = True) -> tuple[str, _State[V]]:
-        """The etag of a register ("" if it is absent) and its state. Spec: Notice and Resolve."""
+        """Return a register's etag ("" if it is absent) and committed state (`Notice` and `Resolve` in Catalog.tla).
+
+        If `is_writer` is true, first wait until any pending transaction on the register is decided.
+        """
         for _ in range(ATTEMPTS_MAX):
             if (head := await live_head(self._node, path)) is None:
                 return "", _State()
@@ -236,7 +285,7 @@ class TransactionalStore(Generic[V]):
         raise Overloaded("one transaction after another holds this table; try again")
 
     async def _await_decision(self, path: str, record: Head) -> None:
-        """Wait for a pending transaction to time out, and then abort it (spec: Abort)."""
+        """Wait until a pending transaction is decided, and abort it if it times out (`Abort` in Catalog.tla)."""
         deadline_s = self._clock.monotonic_s() + TIMEOUT_S * len(await self._paths_of(path, record))
         while self._clock.monotonic_s() < deadline_s:
             await self._clock.sleep(PAUSE_S)
@@ -275,7 +324,7 @@ class TransactionalStore(Generic[V]):
 
 
 def has_intent(head: Head) -> bool:
-    """Does the value of this register depend on the record of a transaction?"""
+    """Return whether a register holds a tentative write, so that its value depends on a transaction's record."""
     return attribute(head.attributes, _STATUS) == "intent"
 
 

@@ -32,14 +32,17 @@ from impl.services.registers import PathQueues
 from impl.services.rules.bucket import Bucket
 
 TABLES_MAX: Final = 200
-"""Only the tables that were changed last have series of their own."""
+"""The maximum number of tables with their own metric series. The most recently changed tables are kept."""
 
 Host = TypeVar("Host", bound=JobFiles)
 T = TypeVar("T")
 
 
 class LakehouseMetrics(Collector):
-    """Counters by the one label of each family. `changes` is the store's."""
+    """The collector of the metrics of the Iceberg catalog and Delta Sharing.
+
+    Each counter is keyed by the value of its family's only label. `changes` is `TransactionalStore.counts`.
+    """
 
     def __init__(self, changes: Counter[str]) -> None:
         changes.update(committed=0)
@@ -51,14 +54,14 @@ class LakehouseMetrics(Collector):
         self._tables: dict[str, dict[str, int]] = {}
 
     def observe(self, table: str, totals: dict[str, int]) -> None:
-        """Note the size of a table; without totals, that it is gone."""
+        """Record a table's size, keyed by unit, such as "rows". Empty `totals` mean that the table is gone."""
         self._tables.pop(table, None)
         self._tables[table] = totals
         if len(self._tables) > TABLES_MAX:
             del self._tables[next(iter(self._tables))]
 
     def collect(self) -> Iterator[Metric]:
-        """The families."""
+        """Yield the metric families of the catalog and of Delta Sharing."""
         for family, counts in (
             (metrics.ICEBERG_CHANGES, self.changes),
             (metrics.ICEBERG_DECISIONS, self.decisions),
@@ -73,7 +76,10 @@ class LakehouseMetrics(Collector):
 
 
 class Catalog:
-    """What all requests on one node share. If it `is_open`, everybody may do everything (`native.anonymous`)."""
+    """The Iceberg catalog of one node: the store, metrics and worker processes that all requests share.
+
+    If `is_open` is true (the setting `native.anonymous`), every caller may do everything.
+    """
 
     def __init__(self, buckets: Buckets, workers: Workers, is_open: bool) -> None:
         self.buckets = buckets
@@ -87,19 +93,28 @@ class Catalog:
         self._workers = workers
 
     async def open(self, name: str, identity: Identity, properties: RequestProperties) -> "Warehouse":
-        """The warehouse in a bucket; this checks no right. Raises NoSuchWarehouse."""
+        """Return the warehouse in the bucket `name`, for use by the caller `identity`. No permission is checked.
+
+        Raises NoSuchWarehouse if the bucket does not exist.
+        """
         if (bucket := await self.buckets.find(name)) is None:
             raise NoSuchWarehouse(f"Warehouse does not exist: {name[:100]}; create a bucket of that name")
         return Warehouse(self, bucket, identity, properties)
 
     async def reference_to(self, identity: Identity) -> IamSession:
-        """A reference to the caller's key, for work that is done later. It holds no secret. Raises Forbidden."""
+        """Return a reference to the caller's access key, so that work can later be done with that key's rights.
+
+        The reference holds no secret, and `holder_of` resolves it. Raises Forbidden for temporary credentials.
+        """
         if identity.token:
             raise Forbidden("this outlasts temporary credentials; sign the request with an access key")
         return IamSession() if identity.anonymous else await self.directory.session_of(identity)
 
     async def holder_of(self, key: IamSession) -> Identity:
-        """The holder of such a key, with the rights that it has now. Raises Forbidden if it was revoked."""
+        """Return the identity, with its current rights, behind a key reference that `reference_to` has made.
+
+        Raises Forbidden if the access key has been revoked.
+        """
         try:
             identity = (await self.directory.credential(key.origin)).identity if key.origin else ANONYMOUS
         except InvalidAccessKeyId:
@@ -109,7 +124,10 @@ class Catalog:
         return identity
 
     async def run(self, job: Callable[[Host], Awaitable[T]], files: Host, *, is_long: bool = False) -> T:
-        """Run a job of `formats/jobs.py` in a worker. If it fails, the files that it has written are deleted."""
+        """Run a job, such as one of `formats/jobs.py`, in a worker process, and return its result.
+
+        The job accesses objects through `files`. If the job fails, the files that it has written are deleted.
+        """
         from impl.components.lakehouse.catalog.formats.jobs import refusing_malformed  # lazy import: it needs pyiceberg
 
         try:
@@ -121,7 +139,7 @@ class Catalog:
 
 @dataclass(frozen=True)
 class Warehouse:
-    """A warehouse, and the caller of one request."""
+    """A warehouse (the Iceberg catalog of one bucket), together with the caller of the request that uses it."""
 
     catalog: Catalog
     bucket: Bucket
@@ -130,48 +148,51 @@ class Warehouse:
 
     @property
     def start(self) -> str:
-        """The prefix of its registers."""
+        """The common path prefix of all registers of this warehouse."""
         return start_of(self.bucket)
 
     @property
     def location(self) -> str:
-        """The URL of its bucket."""
+        """The s3:// URL of the warehouse's bucket."""
         return SCHEME + self.bucket.name
 
     @cached_property
     def authorizer(self) -> Authorizer[Bucket]:
-        """The caller's own rights in the bucket."""
+        """The evaluator of the caller's own S3 permissions in the warehouse's bucket."""
         return Authorizer(self.identity, self.bucket, self.properties, self.identity.root or self.catalog.is_open)
 
     @property
     def is_owner(self) -> bool:
-        """Does the caller have all rights of the bucket's account, or more? Its users and roles do not."""
+        """Whether the caller is the account that owns the bucket, or has unrestricted rights.
+
+        The users and roles of the owning account do not count as owners.
+        """
         is_account = self.identity.principal.is_account and self.identity.owner == self.bucket.owner != ""
         return is_account or self.authorizer.may_all
 
     def own_files(self, directory: str) -> Files:
-        """A directory, with the caller's own rights in the bucket."""
+        """Return access to the objects below an s3:// directory, with the caller's own S3 permissions."""
         return Files(self.catalog.buckets, self.bucket, directory, self.identity, self.authorizer.may)
 
     def namespace_path(self, name: Name) -> str:
-        """The register of a namespace; for (), of the warehouse."""
+        """Return the path of a namespace's register, or of the warehouse's own register if `name` is empty."""
         return f"{self.start}n/{encoded(name)}"
 
     def member_path(self, name: Name) -> str:
-        """The register of a table or a view, which share their names."""
+        """Return the path of the register of a table or view. A table and a view cannot have the same name."""
         return f"{self.start}t/{encoded(name[:-1])}/{encoded(name[-1:])}"
 
     def member_at(self, path: str) -> Name:
-        """The inverse of `member_path`."""
+        """Return the name of the table or view whose register is at `path`, which is the inverse of `member_path`."""
         return _member_at(self.bucket, path)
 
     def staged_path(self, name: Name, location: str) -> str:
-        """The register that shows that the server has chosen this location for a staged table of this name."""
+        """Return the path of the register that proves that the server chose `location` for the staged table `name`."""
         return f"{self.start}s/{hashlib.sha256(f'{encoded(name)} {location}'.encode()).hexdigest()}"
 
 
 def start_of(bucket: Bucket) -> str:
-    """The prefix of the registers of the warehouse in a bucket."""
+    """Return the common path prefix of the catalog registers of a bucket, which includes the bucket's creation id."""
     return f"{CATALOGS_START}{bucket.name}/{encoded((bucket.creation_id,))}/"
 
 

@@ -1,7 +1,8 @@
-"""What recipients ask of Delta Sharing.
+"""The HTTP API of Delta Sharing, through which recipients list and read shared tables.
 
-A file's URL is a sealed ticket, which this API serves itself. Unlike a presigned URL of S3, it therefore ends with the
-token, obeys the recipient's networks, and stops working when the table is no longer shared.
+A file's URL contains a sealed ticket, and this API serves the file itself. Unlike a presigned S3 URL, such a URL
+expires with the recipient's token, obeys the recipient's networks, and stops working when the table is no longer
+shared.
 """
 
 from dataclasses import dataclass
@@ -30,7 +31,10 @@ PAGE_MAX: Final = 1000
 URL_LIFETIME_MS: Final = 3_600_000
 BODY_BYTES_MAX: Final = 64 * 1024
 TICKET: Final = "X-Amz-Signature"
-"""Delta Kernel fetches a URL as it is only if it has an argument of this name."""
+"""The query parameter that carries the ticket in a file's URL.
+
+Delta Kernel fetches a URL unchanged only if the URL has a parameter of this name.
+"""
 _SHARE: Final = "/shares/{share}"
 _TABLE: Final = _SHARE + "/schemas/{schema}/tables/{table}"
 ROUTES: Final = (
@@ -74,26 +78,29 @@ class _Page(NamedTuple):
 
 @dataclass(frozen=True)
 class _Call:
-    """`names` are those in the URL, in lower case; `given` are the arguments in the query and the body."""
+    """A recipient's request, with the lower-case names from its URL, and the arguments `given` in query and body."""
 
     request: Request
     names: dict[str, str]
     given: Json
 
     def purpose(self, kind: type) -> str:
-        """What is sealed for one table is valid for no other."""
+        """Return the purpose under which a ticket or page token is sealed, which makes it valid for this table only."""
         return f"{kind.__name__} {_TABLE.format(**self.names)}"
 
 
 class SharingApi:
-    """The requests of recipients on one node."""
+    """The HTTP handler that serves the Delta Sharing Protocol to recipients on one node."""
 
     def __init__(self, registry: Registry) -> None:
         self._registry = registry
         self._catalog = registry.catalog
 
     async def handle(self, request: Request) -> Response:
-        """Answer a request for a URL with /v1/ in it. Errors have the protocol's format."""
+        """Serve a Delta Sharing request, whose path contains /v1/.
+
+        Errors are returned in the protocol's JSON format.
+        """
         try:
             return await self._respond(request)
         except AmberioError as error:
@@ -121,7 +128,10 @@ class SharingApi:
         return _contents(call, name, await self._share(call, recipient))
 
     async def _admit(self, request: Request, name: str, digest: str) -> tuple[Recipient, Token]:
-        """The identity serves the audit log, and has no rights."""
+        """Authenticate a recipient by the digest of its token, and return the recipient and the token.
+
+        The request gets an identity without any rights, which names the recipient in the audit log.
+        """
         recipient, token = await self._registry.admit(name, digest, request.source_ip)
         label = f"recipient/{recipient.name}"
         request.signed_by(Identity(label, label, issued=Principal("", label, frozenset(), {}, ())))
@@ -166,7 +176,10 @@ class SharingApi:
         return call.request.properties(self._catalog.clock.now_ms(), self._catalog.region)
 
     def _page_end_ms(self, call: _Call, expires_ms: int) -> int:
-        """Paging does not keep an old version readable forever."""
+        """Return the expiry time of the next page token: that of the request's page token, or else `expires_ms`.
+
+        The expiry is inherited so that paging cannot keep an old version readable forever.
+        """
         return self._open(call, "pageToken", _Page).expires_ms if call.given.get("pageToken") else expires_ms
 
     async def _file(self, call: _Call) -> Response:
@@ -229,7 +242,7 @@ def _contents(call: _Call, name: str, share: Share) -> Response:
 
 
 def _page(call: _Call, items: dict[str, dict[str, str]]) -> Response:
-    """A page's token is the key of its first item."""
+    """Return the requested page of `items`, in key order. A page's token is the key of its first item."""
     size = call.given.get("maxResults", str(PAGE_MAX))
     if not arguments.is_number(size):
         raise CatalogError(f"maxResults is {size[:20]!r}; use a number")

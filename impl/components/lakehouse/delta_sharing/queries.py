@@ -25,7 +25,7 @@ VERSIONS_MAX: Final = 1000
 
 
 class Query(msgspec.Struct, frozen=True, rename="camel"):
-    """The arguments of all queries, from the URL or the body. Timestamps are ISO 8601."""
+    """The arguments of a Delta Sharing query on a table, from the URL or the body. Timestamps are ISO 8601."""
 
     predicate_hints: Annotated[list[str], msgspec.Meta(max_length=100)] | None = None
     json_predicate_hints: str | None = None
@@ -41,7 +41,7 @@ class Query(msgspec.Struct, frozen=True, rename="camel"):
 
     @property
     def needs_history(self) -> bool:
-        """Does it ask for anything but the latest version?"""
+        """Whether the query names a version or a time, which requires that the table is shared with its history."""
         return any(
             each is not None for each in (self.version, self.timestamp, self.starting_version, self.starting_timestamp)
         )
@@ -49,10 +49,14 @@ class Query(msgspec.Struct, frozen=True, rename="camel"):
 
 @dataclass(frozen=True)
 class Question:
-    """A query on a table. `url_of` signs a file's location; such URLs last until `expires_ms`.
+    """A Delta Sharing query on one table, with a method that builds the response for each endpoint.
 
-    `pinned` is the latest version as of the first page, and `offset` the number of files on earlier pages.
-    `token_of` seals both for the next page.
+    Attributes:
+        capabilities: The values of each capability in the client's `delta-sharing-capabilities` header.
+        url_of: Turns a file's location into a signed URL, which is valid until the Unix time `expires_ms`.
+        token_of: Seals the values of `pinned` and `offset` for the next page into a page token.
+        pinned: The table's latest version when the first page was served, or None on the first page.
+        offset: The number of files on earlier pages.
     """
 
     history: History
@@ -65,19 +69,23 @@ class Question:
     offset: int = 0
 
     def version(self) -> Response:
-        """The latest version, or the first one at or after a time."""
+        """Respond with the table's latest version, or with the first version at or after `startingTimestamp`."""
         since = self.asked.starting_timestamp
         return Response(
             200, (("delta-table-version", str(self._latest if since is None else self._first_since(since))),)
         )
 
     def metadata(self) -> Response:
-        """The schema."""
+        """Respond with the table's protocol and metadata, including its schema, at the requested version or time."""
         version = self._as_of(self.asked.version, self.asked.timestamp)
         return self._response(version, version, [])
 
     def query(self) -> Response:
-        """The files of a version; for a stream, those added and removed since one."""
+        """Respond with the data files of the requested version, omitting files that the query's hints rule out.
+
+        If the query has a `startingVersion`, as in streaming, respond with the files added and removed from that
+        version on instead.
+        """
         asked = self.asked
         if asked.starting_version is not None:
             return self._range(with_rows=False)
@@ -92,7 +100,7 @@ class Question:
         return self._response(version, version, [("file", version, FileAction("add", each)) for each in files])
 
     def changes(self) -> Response:
-        """The change data feed."""
+        """Respond with the table's change data feed for the requested range of versions."""
         return self._range(with_rows=True)
 
     @property
@@ -100,7 +108,11 @@ class Question:
         return max(self.history.times_ms) if self.pinned is None else self.pinned
 
     def _as_of(self, version: int | None, timestamp: str | None) -> int:
-        """Versions have gaps where other branches have committed; the table was then as before."""
+        """Return the newest version at or before `version` or `timestamp`, or the latest if both are None.
+
+        Version numbers have gaps where other branches have committed. Raises CatalogError if there is no such version,
+        or if both arguments are given.
+        """
         times, until_ms = self.history.times_ms, None if timestamp is None else _ms(timestamp)
         last = self._latest if version is None else version
         found = [each for each, at_ms in times.items() if each <= last and (until_ms is None or at_ms <= until_ms)]
@@ -202,7 +214,10 @@ def _ms(timestamp: str) -> int:
 
 
 class SharedFiles(JobFiles):
-    """The host of the job. It also seals URLs and page tokens (see `Question`), as a worker has no keys."""
+    """The file access of a `SharingJob`, which also seals URLs and page tokens, because a worker has no keys.
+
+    `Question` describes `url_of` and `token_of`.
+    """
 
     def __init__(
         self,
@@ -217,7 +232,11 @@ class SharedFiles(JobFiles):
 
 @dataclass(frozen=True)
 class SharingJob:
-    """Calls a `method` of `Question` for the table in `directory`. A Delta table has no `metadata_file`."""
+    """A worker job that answers a Delta Sharing query, by calling `method` for the table in `directory`.
+
+    `metadata_file` is the location of an Iceberg table's metadata, or "" for a Delta table. `page` holds the values of
+    `Question.pinned` and `Question.offset`.
+    """
 
     method: Callable[[Question], Response]
     directory: str

@@ -1,4 +1,7 @@
-"""The Iceberg REST catalog: finds the operation and the warehouse of a request. A URL's prefix is a bucket's name."""
+"""Routes each request of the Iceberg REST catalog to its operation and warehouse.
+
+The `{prefix}` in a URL is the name of the warehouse's bucket.
+"""
 
 from contextlib import suppress
 from inspect import isfunction
@@ -27,7 +30,7 @@ from impl.components.lakehouse.iceberg.operations.call import IcebergCall, Icebe
 DEFAULT_WAREHOUSE: Final = "warehouse"
 BODY_BYTES_MAX: Final = 4 * 1024 * 1024
 SMALL_BODY_BYTES_MAX: Final = 64 * 1024
-"""For clients without a key, and for methods that need no body."""
+"""The maximum body size for clients without an access key, and for methods that need no body."""
 RETRIES_MAX: Final = 3
 
 
@@ -42,7 +45,7 @@ OPERATIONS: Final = SPECIFIED + _rows_of(governance)
 
 
 class IcebergApi:
-    """The catalog's requests on one node."""
+    """The HTTP handler that serves the Iceberg REST catalog on one node."""
 
     def __init__(self, catalog: Catalog, verifier: Verifier) -> None:
         self._catalog = catalog
@@ -50,7 +53,7 @@ class IcebergApi:
         self._authentication = Authentication(catalog, verifier)
 
     async def handle(self, request: Request) -> Response:
-        """Answer a request for a URL with /v1/ in it. Errors have the specification's format."""
+        """Serve a catalog request, whose path contains /v1/. Errors are returned in Iceberg's JSON format."""
         try:
             return await self._respond(request, request.path.partition("/v1/")[2].split("/"))
         except AmberioError as error:
@@ -75,7 +78,11 @@ class IcebergApi:
         return await row.handle(call)
 
     async def _admit_body(self, request: Request, name: str, segments: dict[str, str]) -> int:
-        """Check what can be checked before the body is read, and return its limit. Only it may name the action."""
+        """Authenticate a request before its body is read, and return the maximum size of the body in bytes.
+
+        The exact action may be known only from the body. A caller is therefore denied here only if it has no right at
+        all on the table or view.
+        """
         call = await self._call(request, name, segments)
         request.admit = None  # the rate limits have counted the request
         if "table" in segments or "view" in segments:
@@ -94,7 +101,10 @@ class IcebergApi:
 
 
 async def get_config(call: IcebergCall) -> Response:
-    """A client's configuration. It shows no more than S3 does to anybody: that the bucket exists, and its region."""
+    """Serve GET /v1/config: respond with the settings and endpoints that a client uses for the warehouse.
+
+    No permission is required. The response reveals only that the bucket exists and its region, as S3 does to anybody.
+    """
     config = {
         "defaults": call.s3_settings,
         "overrides": {"prefix": call.warehouse.bucket.name},
@@ -105,7 +115,10 @@ async def get_config(call: IcebergCall) -> Response:
 
 
 def _route(request: Request, path: list[str]) -> tuple[IcebergOperation, str, dict[str, str]]:
-    """Without a prefix, the warehouse is that in the query, or the default."""
+    """Return a request's operation, warehouse name and URL variables. Raises NoSuchRoute if no operation matches.
+
+    If the URL has no prefix, the warehouse is the one in the query, or else DEFAULT_WAREHOUSE.
+    """
     default = arguments.query_arguments(request.query).get("warehouse", "").removeprefix(SCHEME).rstrip("/")
     if (request.method, path) == ("GET", ["config"]):
         return IcebergOperation("GET", "/config", get_config), default or DEFAULT_WAREHOUSE, {}

@@ -1,7 +1,7 @@
-"""Who sent a request to the catalog: by SigV4, by the bearer token of a key, or by a token of OAuth2.
+"""Authenticates requests to the catalog by SigV4, by the bearer token of an access key, or by an OAuth2 token.
 
-OAuth2's client credentials (RFC 6749 section 4.4) are an access key and its secret. Its token is a sealed session of
-that key: it is good for the catalog only, and ends immediately when the key is revoked.
+The OAuth2 client credentials (RFC 6749 section 4.4) are an access key and its secret. An OAuth2 token is a sealed
+session of that key. It is valid only for the catalog, and stops working as soon as the key is revoked.
 """
 
 import base64
@@ -27,7 +27,7 @@ _MARK: Final = "catalog-"
 
 
 class Authentication:
-    """Verifies requests, and issues tokens."""
+    """Verifies the credentials of catalog requests, and issues OAuth2 tokens."""
 
     def __init__(self, catalog: Catalog, verifier: Verifier) -> None:
         self._catalog = catalog
@@ -35,7 +35,12 @@ class Authentication:
         self._verifier = verifier
 
     async def verify(self, request: Request) -> RequestProperties:
-        """Set the request's identity, and return what policies may know of it. Raises NotAuthorized, Overloaded."""
+        """Authenticate a request and set its identity. Return the properties that policy conditions can test.
+
+        Raises:
+            NotAuthorized: The credentials are not valid. An open catalog treats such a request as anonymous instead.
+            Overloaded: The caller has exceeded a limit on its requests.
+        """
         now_s = self._catalog.clock.now_ms() // 1000
         try:
             verified = await self._sender(request, now_s)
@@ -48,7 +53,11 @@ class Authentication:
         return request.properties(now_s * 1000, self._catalog.region, verified.signature)
 
     async def issue_token(self, request: Request, content: bytes) -> Response:
-        """The token endpoint. Java's client renews a token by an exchange; that, too, needs the secret."""
+        """Serve the OAuth2 token endpoint, which exchanges an access key and its secret for a bearer token.
+
+        `content` is the form-encoded body. The token exchange, with which the Java client renews a token, also requires
+        the secret. An unsupported grant type gets a 400 response, and wrong credentials get 401.
+        """
         form = await parsed(content, lambda text: dict(parse_qsl(text.decode("latin-1"))))
         if form.get("grant_type") not in ("client_credentials", "urn:ietf:params:oauth:grant-type:token-exchange"):
             return json_response(
@@ -85,7 +94,10 @@ class Authentication:
 
 
 def signs_body(request: Request) -> bool:
-    """Can the signature be verified only once the body has been read? Unlike S3's, it does not declare the digest."""
+    """Return whether a request's signature can be verified only after its body has been read.
+
+    This is true of SigV4 for any service other than S3, because no header declares the body's digest.
+    """
     proof = request.header(b"authorization") or ""
     return "/aws4_request" in proof and "/s3/aws4_request" not in proof
 

@@ -1,4 +1,4 @@
-"""Errors in the format of the REST catalog. Unlike the API, this needs no extra."""
+"""Formats errors as responses of the Iceberg REST catalog. Unlike the API, this module needs no optional package."""
 
 import msgspec
 
@@ -15,7 +15,10 @@ class _Error(msgspec.Struct, frozen=True):
 
 
 def error_response(error: AmberioError) -> Response:
-    """The response for an error. An unknown outcome is a 500: the client must check if its commit was applied."""
+    """Convert an error to an HTTP response in the JSON format of the Iceberg REST specification.
+
+    OutcomeUnknown gets the status 500, which tells the client to check whether its commit was applied.
+    """
     if isinstance(error, OutcomeUnknown):
         return json_response(500, {"error": _Error(str(error), "CommitStateUnknownException", 500)})
     by_status = {400: CatalogError.type, 403: Forbidden.type, 503: "ServiceUnavailableException"}

@@ -1,1 +1,1 @@
-"""What Delta Sharing serves: shares, recipients, and the history of a shared table."""
+"""The data behind Delta Sharing: shares, recipients, and the version history of a shared table."""

@@ -24,38 +24,45 @@ _SHOWN: Final = ("partitionValues", "size", "modificationTime", "deletionTimesta
 
 
 class FileAction(NamedTuple):
-    """An action on a data file. In its `fields`, the `path` is an s3:// URL, and not percent-encoded."""
+    """A Delta log action on a data file. `fields["path"]` is an s3:// URL without percent-encoding."""
 
     kind: Literal["add", "remove", "cdc"]
     fields: Json
 
 
 class Description(NamedTuple):
-    """The actions `protocol` and `metaData` of a version."""
+    """The Delta `protocol` and `metaData` actions that are in effect at one version of a table."""
 
     protocol: Json
     metadata: Json
 
 
 class History(Protocol):
-    """The versions of a table. Methods raise CatalogError if recipients could not read one correctly."""
+    """The versions of a shared table, presented as a Delta log regardless of the table's own format.
+
+    Callers pass only versions that are keys of `times_ms`, and the methods may block. An implementation must raise
+    CatalogError for a version that recipients could not read correctly.
+    """
 
     @property
     def times_ms(self) -> dict[int, int]:
-        """When each version was committed, in order, as far as they are kept. Never empty."""
+        """The commit time in Unix milliseconds of each retained version, in version order. Never empty."""
 
     def describe(self, version: int) -> Description:
-        """The schema of a version, and what its readers need."""
+        """Return the protocol (the features that readers need) and the metadata, with the schema, of a version."""
 
     def files(self, version: int) -> list[FileAction]:
-        """The data files of a version."""
+        """Return an `add` action for each data file that belongs to the table at a version."""
 
     def changes(self, version: int) -> list[FileAction]:
-        """The actions with which a version has changed rows."""
+        """Return the file actions by which one version changed the table's rows, which excludes compaction."""
 
 
 class DeltaLog:
-    """The `History` of the table in a directory."""
+    """The version history of the Delta table in `directory`, read from its `_delta_log`. Implements `History`.
+
+    The constructor raises NoSuchTable if the log has no commits.
+    """
 
     def __init__(self, io: BucketIO, directory: str) -> None:
         self._directory = directory
@@ -69,18 +76,18 @@ class DeltaLog:
         self.times_ms = dict(zip(times, accumulate(times.values(), lambda last, at: max(last + 1, at)), strict=True))
 
     def describe(self, version: int) -> Description:
-        """See `History`."""
+        """Return the protocol and metadata of a version. Raises CatalogError for an unsupported reader feature."""
         latest = self._replay(version)[0]
         if unknown := set(latest["protocol"].get("readerFeatures") or ()) - _FEATURES:
             raise CatalogError(f"the table uses {', '.join(sorted(unknown))}, which cannot be shared")
         return Description(_without_nulls(latest["protocol"]), _without_nulls(latest["metaData"]))
 
     def files(self, version: int) -> list[FileAction]:
-        """See `History`."""
+        """Return an `add` action for each data file of a version. Raises CatalogError for deletion vectors."""
         return [self._action("add", fields) for fields in self._replay(version)[1].values()]
 
     def changes(self, version: int) -> list[FileAction]:
-        """See `History`."""
+        """Return the `cdc` actions of one commit, and its `add` and `remove` actions that change data."""
         return [
             self._action(kind, fields)
             for kind, fields in self._actions(f"{version:020}.json")
@@ -99,7 +106,10 @@ class DeltaLog:
         return times
 
     def _replay(self, version: int) -> tuple[Json, dict[str, Json]]:
-        """The latest action of each kind, and the live files. Continues from the last call where that is shorter."""
+        """Replay the log up to a version. Return the latest action of each kind, and the live files by path.
+
+        The replay starts from a checkpoint or from the previous call's result, whichever is closer.
+        """
         at, latest, live = self._replayed if self._replayed[0] <= version else (-1, {}, {})
         whole = {start: names for (start, count), names in self._checkpoints.items() if len(names) == count}
         names = []

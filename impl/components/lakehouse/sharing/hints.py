@@ -1,4 +1,7 @@
-"""Skips files by a query's hints. Clients filter again, so what is not understood must keep the file. Pure."""
+"""Uses the hints of a Delta Sharing query to skip data files. No I/O.
+
+Clients filter the rows again, so a hint that is not understood must keep the file.
+"""
 
 import re
 from collections.abc import Callable, Iterator, Sequence
@@ -15,7 +18,10 @@ _VALUES: Final[dict[str, Callable[[Any], Any]]] = {
     "string": str,
     "date": date.fromisoformat,
 }
-"""Floats are left out, as their bounds ignore NaN; and timestamps, as theirs are rounded."""
+"""The parser of values for each Spark type whose file statistics are used to skip files.
+
+Floats are excluded because their bounds ignore NaN, and timestamps because their bounds are rounded.
+"""
 _POSSIBLE: Final[dict[str, Callable[[Any, Any, Any], bool]]] = {
     "equal": lambda low, high, value: low <= value <= high,
     "lessThan": lambda low, high, value: low < value,
@@ -29,7 +35,7 @@ _NOT_UNDERSTOOD: Final = (LookupError, TypeError, ValueError, RecursionError)
 
 
 def predicate_of(json_hint: str | None, sql_hints: Sequence[str]) -> Json:
-    """All hints as one JSON predicate."""
+    """Combine a query's JSON and SQL predicate hints into one JSON `and` predicate, ignoring unparsable hints."""
     children = []
     with suppress(*_NOT_UNDERSTOOD):
         children.append(msgspec.json.decode(json_hint or ""))
@@ -41,7 +47,12 @@ def predicate_of(json_hint: str | None, sql_hints: Sequence[str]) -> Json:
 
 
 def may_match(predicate: Json, file: Json, types: Json) -> bool:
-    """Could a row of the file in this `add` action satisfy the predicate? `types` are Spark's, by column."""
+    """Return whether a data file may contain a row that satisfies the predicate. If in doubt, return True.
+
+    Args:
+        file: The fields of the file's `add` action, with its partition values and statistics.
+        types: The Spark type of each column, by column name.
+    """
     with suppress(*_NOT_UNDERSTOOD):
         if predicate["op"] in ("and", "or"):
             return (all if predicate["op"] == "and" else any)(
@@ -56,7 +67,7 @@ def may_match(predicate: Json, file: Json, types: Json) -> bool:
 
 
 def up_to(rows: int, files: Sequence[Json]) -> Iterator[Json]:
-    """The first files that are sure to have this many rows together."""
+    """Yield files in order until their statistics show that together they have at least `rows` rows."""
     for file in files:
         if rows <= 0:
             return

@@ -40,7 +40,10 @@ _WITH_BOUNDS: Final = (IntegerType, LongType, StringType, DateType)
 
 
 class IcebergLog:
-    """The `History` of an Iceberg table."""
+    """The main branch of an Iceberg table, presented as a Delta log whose versions are the sequence numbers.
+
+    This class implements `History`. The constructor raises CatalogError unless the table has format version 2.
+    """
 
     def __init__(self, table: Table) -> None:
         if table.model.format_version != 2:
@@ -52,7 +55,10 @@ class IcebergLog:
         self.times_ms: dict[int, int] = times if min(times, default=1) != 1 else {0: times.get(1, 1) - 1} | times
 
     def describe(self, version: int) -> Description:
-        """See `History`. Partitions are hidden, as in Iceberg: the files have all columns."""
+        """Return the Delta protocol and metadata of a version.
+
+        No partition columns are reported, because Iceberg's data files contain all columns.
+        """
         metadata = {
             "id": str(self._table.model.table_uuid),
             "format": {"provider": "parquet", "options": {}},
@@ -63,12 +69,15 @@ class IcebergLog:
         return Description({"minReaderVersion": 1, "minWriterVersion": 4}, metadata)
 
     def files(self, version: int) -> list[FileAction]:
-        """See `History`."""
+        """Return an `add` action for each data file of a version. Raises CatalogError if clients would misread one."""
         manifests = self._table.manifests(self._snapshots.get(version, {}).get("snapshot-id"))
         return self._actions((each for one in manifests for each in one.fetch_manifest_entry(self._table.io)), version)
 
     def changes(self, version: int) -> list[FileAction]:
-        """See `History`. The rows that a rewritten file has kept are removed and added again."""
+        """Return the `add` and `remove` actions of one version's snapshot. A compaction has none.
+
+        When a file is rewritten, the rows that it keeps appear as removed and added again.
+        """
         snapshot = self._snapshots.get(version)
         if snapshot is None or snapshot["summary"]["operation"] == "replace":
             return []
@@ -99,7 +108,7 @@ class IcebergLog:
 
 
 def spark_type(kind: IcebergType) -> Json | str:
-    """A type in Spark's JSON, which Delta uses. Raises CatalogError if Spark has no such type."""
+    """Convert an Iceberg type to Spark's JSON form, which Delta uses. Raises CatalogError if it has no equivalent."""
     if isinstance(kind, StructType):
         fields = [
             {"name": f.name, "type": spark_type(f.field_type), "nullable": f.optional, "metadata": {}}

@@ -24,11 +24,16 @@ NAME_CHARS_MAX: Final = 255
 
 
 class SharedTable(msgspec.Struct, frozen=True):
-    """The Iceberg table `iceberg` of a bucket's catalog; or, if that is (), the Delta table at `location`.
+    """An Iceberg or Delta table in a share, which recipients see as `schema`.`name`.
 
-    It is read with the current rights of the `key` that shared it, and only at the location and in the bucket that it
-    had then: a user who can replace the table must not be able to redirect the share. `creation_id` covers the bucket
-    and, for Iceberg, the table.
+    The table is served only while it has the location and the creation id that it had when it was shared. Thus a user
+    who can replace the table cannot redirect the share.
+
+    Attributes:
+        creation_id: The creation id of the bucket, followed by that of the table if it is an Iceberg table.
+        iceberg: The table's name in the bucket's catalog, or an empty tuple for the Delta table at `location`.
+        has_history: Whether recipients may read earlier versions and changes.
+        key: The access key that shared the table. The table is read with that key's current rights.
     """
 
     schema: str
@@ -42,7 +47,7 @@ class SharedTable(msgspec.Struct, frozen=True):
 
 
 class _Named(msgspec.Struct, frozen=True):
-    """`id` distinguishes it from earlier ones of its name."""
+    """The base class of shares and recipients. `id` distinguishes a record from earlier ones of the same name."""
 
     name: str
     id: str
@@ -53,20 +58,29 @@ class _Named(msgspec.Struct, frozen=True):
 
 
 class Share(_Named, frozen=True):
-    """`tables` are by `schema.name`."""
+    """A named set of tables that recipients can be allowed to read. `tables` is keyed by "schema.name"."""
 
     tables: dict[str, SharedTable] = {}
 
 
 class Token(msgspec.Struct, frozen=True):
-    """The SHA-256 of a bearer token, which has too much entropy to need a salt."""
+    """The stored form of a recipient's bearer token: its SHA-256, and its expiry in Unix milliseconds.
+
+    The token has enough entropy that the hash needs no salt.
+    """
 
     digest: str
     expires_ms: int
 
 
 class Recipient(_Named, frozen=True):
-    """`shares` has the id of each by its name. If there are `networks`, requests must come from one."""
+    """A consumer of Delta Sharing, with its rights and its bearer tokens.
+
+    Attributes:
+        shares: The id of each share that the recipient may read, by the share's name.
+        networks: The CIDR networks from which requests are accepted. If there are none, any address is accepted.
+        tokens: The recipient's tokens, newest last.
+    """
 
     shares: dict[str, str] = {}
     networks: tuple[str, ...] = ()
@@ -77,28 +91,31 @@ R = TypeVar("R", bound=_Named)
 
 
 class Records(Generic[R]):
-    """All shares, or all recipients. Names are case-insensitive, as the protocol demands."""
+    """The stored collection of all shares, or of all recipients.
+
+    Names are case-insensitive, as the protocol demands.
+    """
 
     def __init__(self, kind: type[R], catalog: Catalog) -> None:
         self._what = kind.__name__.lower()
         self._store = TransactionalStore(kind, catalog.node, catalog.clock, catalog.random)
 
     async def find(self, name: str) -> R | None:
-        """The one of this name, if any."""
+        """Return the share or recipient with this name, or None if there is none."""
         return await self._store.get(self._path(name))
 
     async def get(self, name: str) -> R:
-        """The one of this name. Raises NeverWritten."""
+        """Return the share or recipient with this name. Raises NeverWritten if there is none."""
         return self._there(name, await self.find(name))
 
     async def all(self) -> list[R]:
-        """All, by name."""
+        """Return all records of this collection, sorted by name."""
         return [
             each async for path, _ in self._store.summaries(self._path("")) if (each := await self._store.get(path))
         ]
 
     async def create(self, new: R) -> None:
-        """Raises AlreadyExists."""
+        """Store a new share or recipient. Raises AlreadyExists if its name is taken."""
 
         async def decide(transaction: Transaction[R]) -> None:
             if await transaction.get(self._path(new.name)) is not None:
@@ -108,7 +125,10 @@ class Records(Generic[R]):
         await self._store.change(self._path(new.name), decide)
 
     async def edit(self, name: str, edited: Callable[[R], R | None]) -> R:
-        """Change one, or remove it. Returns its last state. Raises NeverWritten."""
+        """Atomically replace a record by `edited(record)`, or delete the record if that result is None.
+
+        Returns the new record, or the deleted one. Raises NeverWritten if no record has this name.
+        """
 
         async def decide(transaction: Transaction[R]) -> R:
             old = self._there(name, await transaction.get(self._path(name)))
@@ -135,7 +155,12 @@ class Registry:
         self.recipients = Records(Recipient, catalog)
 
     async def admit(self, name: str, digest: str, source_ip: str) -> tuple[Recipient, Token]:
-        """The recipient that has a valid token with this digest. Raises NotAuthorized, Forbidden."""
+        """Authenticate the recipient `name` by the SHA-256 of a bearer token, and return it with the matching token.
+
+        Raises:
+            NotAuthorized: The recipient or the token is unknown, or the token has expired.
+            Forbidden: `source_ip` is outside the recipient's networks.
+        """
         recipient, now_ms = await self.recipients.find(name), self.catalog.clock.now_ms()
         tokens = () if recipient is None else recipient.tokens
         token = next((each for each in tokens if hmac.compare_digest(each.digest, digest)), None)
@@ -146,16 +171,24 @@ class Registry:
         return recipient, token
 
     async def granted(self, recipient: Recipient, name: str) -> Share | None:
-        """A share, if the recipient was given this very one."""
+        """Return the share `name` if it exists and the recipient may read it, and None otherwise.
+
+        A grant does not carry over to a later share of the same name.
+        """
         share = await self.shares.find(name)
         return share if share is not None and recipient.shares.get(share.name) == share.id else None
 
     async def warehouse(self, bucket: str, key: IamSession, properties: RequestProperties) -> Warehouse:
-        """A bucket as a key's holder may use it from where the request comes."""
+        """Open a bucket's warehouse with the current rights of `key`, for a request with the given properties."""
         return await self.catalog.open(bucket, await self.catalog.holder_of(key), properties)
 
     async def open(self, table: SharedTable, properties: RequestProperties) -> tuple[Files, str]:
-        """A table's directory, and the location of its metadata if it is Iceberg's. Raises AccessDenied, Forbidden."""
+        """Return access to a shared table's directory, and its Iceberg metadata location ("" for a Delta table).
+
+        Raises:
+            AccessDenied: The key that shared the table may no longer load it.
+            Forbidden: The table was moved or replaced, or that key is revoked or subject to a data filter.
+        """
         warehouse = await self.warehouse(table.bucket, table.key, properties)
         files, metadata, creation_id = await source(warehouse, table.iceberg, table.location)
         if (creation_id, files.directory) != (table.creation_id, table.location):
@@ -164,7 +197,12 @@ class Registry:
 
 
 async def source(warehouse: Warehouse, iceberg: Name, location: str) -> tuple[Files, str, str]:
-    """Like `Registry.open`, for a table that need not be shared yet. Also returns its creation id."""
+    """Open a table for sharing, and return access to its directory, its metadata location and its creation id.
+
+    `iceberg` names a table in the catalog. If it is empty, the table is the Delta table at `location`, and the metadata
+    location is "". Raises AccessDenied if the caller may not load the Iceberg table, and Forbidden if a data filter
+    applies.
+    """
     if not iceberg:
         return warehouse.own_files(location), "", warehouse.bucket.creation_id
     table = await Resource.find(warehouse, "table", iceberg)
@@ -175,7 +213,7 @@ async def source(warehouse: Warehouse, iceberg: Name, location: str) -> tuple[Fi
 
 
 def digest_of(token: str) -> str:
-    """What is stored of a token."""
+    """Return the SHA-256 of a bearer token in hexadecimal, which is stored instead of the token."""
     return hashlib.sha256(token.encode()).hexdigest()
 
 

@@ -1,1 +1,1 @@
-"""The tier in the origin: immutable runs of versions, and the manifest that lists the live ones."""
+"""The cold tier, which is stored at the origin: immutable sorted runs of log entries, and their manifest."""

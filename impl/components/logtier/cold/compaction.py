@@ -15,11 +15,17 @@ from impl.components.logtier.hot.engine import LogRow
 BASE_LEVEL: Final = 9
 BATCH_BYTES: Final = 1024 * 1024
 BASE_SHARE: Final = 4
-"""The base is rewritten only once a fourth of its size has expired, which bounds the cost for each byte."""
+"""The base run is rewritten only when the expired runs amount to at least 1/BASE_SHARE of its size.
+
+This rule bounds the cost of compaction per byte.
+"""
 
 
 def to_merge(manifest: LogManifest, fanout: int, run_bytes_max: int) -> Sequence[SortedRun]:
-    """The oldest `fanout` adjacent runs of one level, if they are not too large together; otherwise none."""
+    """Return the sorted runs to merge next, or an empty sequence if no merge is due.
+
+    These are the oldest `fanout` adjacent runs of one level that together have at most `run_bytes_max` bytes.
+    """
     for level, adjacent in groupby(manifest.runs, key=lambda run: run.level):
         runs = list(adjacent)
         for first in range(len(runs) - fanout + 1 if level + 1 < BASE_LEVEL else 0):
@@ -29,7 +35,10 @@ def to_merge(manifest: LogManifest, fanout: int, run_bytes_max: int) -> Sequence
 
 
 def to_expire(manifest: LogManifest, before_ms: int) -> Sequence[SortedRun]:
-    """The base and the runs after it that were sealed before this time, if they are worth a new base."""
+    """Return the oldest runs, sealed before `before_ms`, that should be merged into a new base run without history.
+
+    The result includes the current base run. It is empty if too little has expired to justify rewriting the base.
+    """
     old = list(takewhile(lambda run: run.sealed_ms < before_ms, manifest.runs))
     base_bytes = sum(run.size_bytes for run in old if run.last <= manifest.floor)
     expired = [run for run in old if run.last > manifest.floor]
@@ -37,7 +46,7 @@ def to_expire(manifest: LogManifest, before_ms: int) -> Sequence[SortedRun]:
 
 
 async def newest(rows: AsyncIterator[LogRow], at: int) -> AsyncIterator[LogRow]:
-    """Of rows in order, the newest of each key up to this sequence number."""
+    """Yield each key's newest row whose sequence number is at most `at`, from rows sorted by key and number."""
     held: LogRow | None = None
     async for row in rows:
         if held is not None and held.key != row.key:
@@ -50,7 +59,7 @@ async def newest(rows: AsyncIterator[LogRow], at: int) -> AsyncIterator[LogRow]:
 
 
 async def batched(rows: AsyncIterator[LogRow], keeps: Callable[[LogRow], bool]) -> AsyncIterator[list[LogRow]]:
-    """The rows to keep, in batches of about BATCH_BYTES."""
+    """Yield the rows for which `keeps` returns true, in batches of about BATCH_BYTES."""
     batch, size_bytes = [], 0
     async for row in rows:
         if keeps(row):

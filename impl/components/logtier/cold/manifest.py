@@ -1,4 +1,7 @@
-"""The manifest: the one object in the origin that changes, and the only authority on which others count. Pure."""
+"""The manifest of the cold tier, and its encoding. No I/O.
+
+The manifest is the only object of the tier that changes at the origin, and it alone decides which runs are live.
+"""
 
 import re
 from collections.abc import Sequence
@@ -15,11 +18,15 @@ _NAME: Final = re.compile(r"(?:wal/segment|data/level-\d+)-\d+-\d+-term-(\d+)-(\
 
 
 class SortedRun(msgspec.Struct, frozen=True):
-    """An immutable object with the entries from `first` to `last`, sorted by key. Level 0 is a shipped segment.
+    """The description of an immutable origin object that holds the log entries `first` to `last`, sorted by key.
 
-    The shipper of `term` gave it the `number`, so no name is used twice. Its index is its last `index_bytes`.
-    `sealed_ms` is a time at which all its entries existed. `skipped` counts its numbers that were skipped after a lost
-    log.
+    Attributes:
+        level: 0 for a shipped segment of the log, and higher for the result of a compaction.
+        term: The election term of the shipper (the node that uploads the log) that wrote the run.
+        number: A counter within that term, so that no object name is used twice.
+        index_bytes: The size of the index, which is at the end of the object.
+        sealed_ms: A Unix time by which all entries of the run existed.
+        skipped: The number of sequence numbers in the run's range that were skipped after the loss of a log.
     """
 
     level: int
@@ -40,15 +47,18 @@ class SortedRun(msgspec.Struct, frozen=True):
 
     @property
     def traced(self) -> dict[str, int]:
-        """The run as the spec has it."""
+        """The fields that identify this run in trace events and in LogTiering.tla."""
         return {"first": self.first, "last": self.last, "term": self.term, "number": self.number}
 
 
 class LogManifest(msgspec.Struct, frozen=True):
-    """The runs, oldest first, as the shipper `owner` of `term` wrote them. No two manifests have the same `version`.
+    """The list of the sorted runs, oldest first, that make up the log's copy at the origin.
 
-    Reads below `floor` are refused: of the entries up to it, only the newest of each key is left. `token` is that of
-    the entry at the high-water mark.
+    Attributes:
+        version: A number that increases with each change. No two manifests have the same version.
+        term: The election term in which the shipper `owner` wrote the manifest.
+        floor: The lowest sequence number that can be read. Up to it, only the newest entry of each key is left.
+        token: The random id of the last shipped entry, which is at the high-water mark.
     """
 
     version: int = 0
@@ -60,11 +70,14 @@ class LogManifest(msgspec.Struct, frozen=True):
 
     @property
     def hwm(self) -> int:
-        """The high-water mark: the origin has the state at every sequence number from `floor` to this."""
+        """The high-water mark: the last sequence number that the origin has, or 0 if nothing has been shipped.
+
+        The origin has the state at every sequence number from `floor` to this one.
+        """
         return self.runs[-1].last if self.runs else 0
 
     def replacing(self, old: Sequence[SortedRun], new: SortedRun, floor: int) -> "LogManifest":
-        """The manifest with adjacent runs replaced by the one that they were merged into."""
+        """Return a copy in which `new` replaces the adjacent runs `old`, and whose floor is at least `floor`."""
         at = self.runs.index(old[0])
         assert self.runs[at : at + len(old)] == tuple(old), "only one compaction runs at a time"
         runs = (*self.runs[:at], new, *self.runs[at + len(old) :])
@@ -78,7 +91,7 @@ class _Stored(msgspec.Struct):
 
 
 def breaks(runs: Sequence[SortedRun]) -> list[str]:
-    """The gaps and overlaps in a chain of runs, which must begin with entry 1."""
+    """Return a message for each gap or overlap in a sequence of runs, which should cover the log from entry 1."""
     return [
         f"{'a gap' if run.first > last + 1 else 'an overlap'}: {run.name} follows entry {last}"
         for last, run in zip((0, *(run.last for run in runs)), runs, strict=False)
@@ -87,19 +100,19 @@ def breaks(runs: Sequence[SortedRun]) -> list[str]:
 
 
 def maker_of(name: str) -> tuple[int, int] | None:
-    """The term and number in the name of a run; None for any other name."""
+    """Parse the term and the number from the object name of a run. Return None if the name is not that of a run."""
     match = _NAME.fullmatch(name)
     return None if match is None else (int(match[1]), int(match[2]))
 
 
 def encode(manifest: LogManifest) -> bytes:
-    """JSON, so that an operator can read it."""
+    """Encode a manifest with its format number and checksum, as JSON so that an operator can read it."""
     encoded = msgspec.json.encode(manifest)
     return msgspec.json.encode(_Stored(FORMAT, crc32c(encoded), msgspec.Raw(encoded)))
 
 
 def decode(content: bytes) -> LogManifest:
-    """Raises OriginCorrupted."""
+    """Decode a stored manifest. Raises OriginCorrupted for bad JSON, a wrong checksum or an unknown format."""
     try:
         stored = msgspec.json.decode(content, type=_Stored)
         if stored.format != FORMAT:

@@ -24,9 +24,10 @@ T = TypeVar("T")
 
 
 class ColdTier:
-    """The objects below `prefix` of an origin. Methods raise what the origin raises.
+    """A reader of the log's shipped entries, which are stored as sorted runs below `prefix` at an origin.
 
-    `manifest` is the newest that this node has seen. The indexes of its runs stay in memory once they were read.
+    `manifest` is the newest list of runs that this node has seen. The index of each run stays in memory once it has
+    been read, and up to `cache_bytes` of blocks are cached. The methods pass on the errors of the origin.
     """
 
     def __init__(
@@ -42,7 +43,11 @@ class ColdTier:
         self._free_bytes = cache_bytes
 
     async def refresh(self) -> tuple[LogManifest, str | None]:
-        """Read the manifest; returns it with its etag, which is None if there is none yet."""
+        """Read the manifest from the origin, update `self.manifest`, and return the manifest with its ETag.
+
+        If the origin has no manifest yet, the result is an empty manifest and None. Raises LogGap if the manifest is
+        older than one that this node has already seen.
+        """
         known = self.manifest.version
         try:
             fetched = await self.origin_bucket.get(self.prefix + manifests.KEY)
@@ -56,7 +61,10 @@ class ColdTier:
         return found, etag
 
     def advance(self, manifest: LogManifest) -> None:
-        """Learn of a manifest that is or was in the origin (spec: Advance)."""
+        """Adopt a manifest if it is newer than the known one (`Advance` in LogTiering.tla).
+
+        The manifest must be, or have been, stored at the origin.
+        """
         if manifest.version > self.manifest.version:
             self.manifest = manifest
             self._indexes = {run: self._indexes[run] for run in manifest.runs if run in self._indexes}
@@ -65,9 +73,16 @@ class ColdTier:
                 self._trace.emit("Advance", version=manifest.version)
 
     async def consult(self, purged: int, at: int, query: Callable[[Sequence[SortedRun]], Awaitable[T]]) -> T:
-        """Apply `query` to the runs that have the entries up to `purged`, for a read at `at`.
+        """Call `query` with the runs that a read at the sequence number `at` needs, and return its result.
 
-        It is repeated if a compaction replaces them meanwhile. Raises HistoryExpired, LogGap.
+        `purged` is the last entry that the hot tier has dropped; runs that begin after it are not needed. The query is
+        repeated if a compaction deletes a run meanwhile.
+
+        Raises:
+            HistoryExpired: `at` is below the manifest's floor.
+            LogGap: The origin ends before `purged`.
+            OriginCorrupted: A run that the manifest names is missing.
+            NotReady: Compactions interrupted every attempt.
         """
         if self.manifest.hwm < purged:
             await self.refresh()
@@ -85,7 +100,7 @@ class ColdTier:
         raise NotReady("the origin is compacted faster than it can be read; try again")
 
     async def find(self, runs: Sequence[SortedRun], key: str, at: int) -> LogRow | None:
-        """The newest version of a key up to `at` in these runs."""
+        """Return a key's newest row with a sequence number up to `at`, or None. `runs` must be oldest first."""
         for run in reversed(runs):
             block = (await self.index(run)).block_of(key, at)
             if block is not None:
@@ -98,9 +113,10 @@ class ColdTier:
     async def merged(
         self, runs: Sequence[SortedRun], start: str = "", end: str | None = None, at: int | None = None
     ) -> AsyncIterator[LogRow]:
-        """The rows of these runs with keys from `start` to just below `end`, by key and sequence number.
+        """Yield the rows of several runs whose keys are in [start, end), ordered by key and sequence number.
 
-        With `at`, any but the newest of each key up to that number may be left out.
+        An `end` of None means no upper bound. If `at` is given, only each key's newest row up to that sequence number
+        is certain to be included.
         """
         sources = [self.rows(run, start, end, at) for run in runs]
         heap = [(row.key, row.seq, row, source) for source in sources if (row := await anext(source, None))]
@@ -116,7 +132,10 @@ class ColdTier:
     async def rows(
         self, run: SortedRun, start: str = "", end: str | None = None, at: int | None = None
     ) -> AsyncIterator[LogRow]:
-        """As `merged`, of one run. It reads further ahead the longer it runs, and bypasses the cache."""
+        """Yield the rows of one run whose keys are in [start, end), in order. The arguments are as in `merged`.
+
+        The read-ahead grows as the iteration continues, and the block cache is bypassed.
+        """
         index, done, ahead_bytes = await self.index(run), 0, 0
         blocks = index.blocks_of(start, end) if at is None else index.blocks_at(start, end, at)
         while done < len(blocks):
@@ -131,12 +150,12 @@ class ColdTier:
             done, ahead_bytes = stop, min(4 * len(content), READ_AHEAD_BYTES_MAX)
 
     async def load_indexes(self, runs: Sequence[SortedRun]) -> None:
-        """Read the indexes that are not in memory yet."""
+        """Read the index of each given run from the origin, unless that index is already in memory."""
         for run in runs:
             await self.index(run)
 
     async def index(self, run: SortedRun) -> RunIndex:
-        """The index of a run."""
+        """Return the index of a run, which is read from the origin at its first use and then kept in memory."""
         index = self._indexes.get(run)
         if index is None:
             content = await self._bytes(run, run.size_bytes - run.index_bytes, run.size_bytes)
@@ -164,6 +183,6 @@ class ColdTier:
 
 
 def traced(manifest: LogManifest) -> dict[str, object]:
-    """The fields of an event that describe a manifest."""
+    """Return the fields that describe a manifest in a trace event."""
     runs = [run.traced for run in manifest.runs]
     return {"version": manifest.version, "term": manifest.term, "floor": manifest.floor, "runs": runs}

@@ -28,7 +28,10 @@ Decoded = TypeVar("Decoded")
 
 
 class Block(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """Where a block is in its run, the key and sequence number of its first row, and the key of its last."""
+    """The index entry of a block of rows, which occupies the bytes [start, end) of its run.
+
+    `key` and `seq` belong to the block's first row, and `last_key` to its last row.
+    """
 
     key: str
     seq: int
@@ -38,14 +41,17 @@ class Block(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class RunIndex(msgspec.Struct, frozen=True, array_like=True):
-    """`hashes` are those of all keys, four bytes each, sorted."""
+    """The index of a sorted run: the position of each block, and the sorted four-byte hashes of all keys."""
 
     format: int
     blocks: list[Block]
     hashes: bytes
 
     def block_of(self, key: str, at: int) -> Block | None:
-        """The block with the newest version of a key up to `at`, if there may be one."""
+        """Return the only block that can hold a key's newest row up to the sequence number `at`.
+
+        None means that the run has no such row. A returned block may still lack the row.
+        """
         wanted, count = _hash(key), len(self.hashes) // _HASH_BYTES
         if self._hash_at(bisect_left(range(count), wanted, key=self._hash_at)) != wanted:
             return None
@@ -53,12 +59,15 @@ class RunIndex(msgspec.Struct, frozen=True, array_like=True):
         return self.blocks[before - 1] if before else None
 
     def blocks_of(self, start: str, end: str | None) -> Sequence[Block]:
-        """The blocks that may have keys from `start` to just below `end`."""
+        """Return the blocks that may hold keys in [start, end). An `end` of None means no upper bound."""
         first = bisect_left(self.blocks, start, key=lambda block: block.last_key)
         return self.blocks[first : None if end is None else bisect_left(self.blocks, end, key=lambda block: block.key)]
 
     def blocks_at(self, start: str, end: str | None, at: int) -> Sequence[Block]:
-        """Those of them that may have the newest version of a key up to `at`: not most of a long history."""
+        """Return the blocks that may hold the newest row up to the sequence number `at` of any key in [start, end).
+
+        Unlike `blocks_of`, this method skips most blocks of a key that has a long history.
+        """
         blocks, needed, place = self.blocks_of(start, end), [], 0
         while place < len(blocks):
             if (key := blocks[place].key) != blocks[place].last_key:
@@ -76,7 +85,10 @@ class RunIndex(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Builder:
-    """Encodes a run, from rows in order. Its calls take time: run them on a thread, one at a time."""
+    """An encoder of a sorted run. The run consists of the results of all `add` calls, followed by that of `finish`.
+
+    The calls are slow, so run them on a thread, one at a time.
+    """
 
     def __init__(self, block_bytes: int) -> None:
         self.size_bytes = self.rows = self.index_bytes = 0
@@ -85,7 +97,7 @@ class Builder:
         self._hashes: set[bytes] = set()
 
     def add(self, rows: Sequence[LogRow]) -> bytes:
-        """The blocks of the next rows."""
+        """Encode the next rows, sorted by key and sequence number, and return the bytes of their blocks."""
         pieces, first, size_bytes = [], 0, 0
         for end, row in enumerate(rows, 1):
             size_bytes += size_of(row)
@@ -99,7 +111,7 @@ class Builder:
         return b"".join(pieces)
 
     def finish(self) -> bytes:
-        """The index."""
+        """Return the encoded index of all added rows, which forms the end of the run."""
         index = _pack(RunIndex(FORMAT, self._blocks, b"".join(sorted(self._hashes))))
         self.index_bytes = len(index)
         self.size_bytes += len(index)
@@ -107,17 +119,17 @@ class Builder:
 
 
 def size_of(row: LogRow) -> int:
-    """About how many bytes a row takes."""
+    """Return the approximate uncompressed size of a row in bytes."""
     return ROW_OVERHEAD_BYTES + len(row.key) + len(row.value)
 
 
 def rows_of(block: bytes, name: str) -> list[LogRow]:
-    """Raises OriginCorrupted."""
+    """Decode a block of the run `name` into rows. Raises OriginCorrupted if the block is damaged."""
     return _unpack(block, list[LogRow], name)
 
 
 def index_of(content: bytes, name: str) -> RunIndex:
-    """Raises OriginCorrupted."""
+    """Decode the index of the run `name`. Raises OriginCorrupted if the index is damaged or has an unknown format."""
     index = _unpack(content, RunIndex, name)
     if index.format != FORMAT:
         raise OriginCorrupted(f"{name} has format {index.format}, and this version reads {FORMAT}; upgrade")

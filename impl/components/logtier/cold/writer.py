@@ -20,11 +20,14 @@ from impl.tracing.tracer import SharedTrace
 
 
 class Deposed(NotReady):
-    """Another shipper has fenced the origin."""
+    """Another node has taken over the shipping of the log to the origin."""
 
 
 class ColdWriter:
-    """The origin as `owner` may change it in `term`. Methods raise Deposed, and what the origin raises."""
+    """The writer through which the elected node `owner` uploads, commits and deletes runs during one term.
+
+    The methods raise Deposed when they find that another node has taken over, and pass on the errors of the origin.
+    """
 
     def __init__(self, cold: ColdTier, term: int, owner: str, block_bytes: int, trace: SharedTrace) -> None:
         self.term = term
@@ -38,13 +41,20 @@ class ColdWriter:
         self._pending: set[int] = set()
 
     async def fenced(self) -> LogManifest:
-        """The current manifest, unless there is a newer term; no earlier request can still change it."""
+        """Write this writer's term into the origin's manifest if that is not done yet, and return the manifest.
+
+        Afterwards, no earlier request can still change the manifest. The result is current unless a newer term has
+        begun. Raises Deposed if a newer term is found.
+        """
         async with self._turn:
             return (await self._fence())[0]
 
     @contextmanager
     def planning(self, level: int, first: int, last: int, sealed_ms: int) -> Iterator[SortedRun]:
-        """A new run (spec: Seal). It is safe from `collect` within the block, and may be committed only there."""
+        """Reserve a name for a new run of the entries `first` to `last`, and yield the run (`Seal` in LogTiering.tla).
+
+        The run must be uploaded and committed within the `with` block, during which `collect` does not delete it.
+        """
         self._numbered += 1
         run = SortedRun(level, first, last, self.term, self._numbered, sealed_ms=sealed_ms)
         self._pending.add(run.number)
@@ -56,7 +66,10 @@ class ColdWriter:
             self._trace.emit("Drop", run=run.traced)
 
     async def upload(self, run: SortedRun, batches: AsyncIterable[Sequence[LogRow]]) -> SortedRun:
-        """Store a planned run, from batches of rows in order; returns it with its sizes (spec: Upload)."""
+        """Upload a run from `planning`, and return it with its sizes filled in (`Upload` in LogTiering.tla).
+
+        The rows must be sorted by key and sequence number. Readers do not see the run until it is committed.
+        """
         builder = Builder(self._block_bytes)
 
         async def body() -> AsyncIterator[bytes]:
@@ -69,13 +82,19 @@ class ColdWriter:
         return replace(run, size_bytes=builder.size_bytes, index_bytes=builder.index_bytes, rows=builder.rows)
 
     async def commit(self, change: Callable[[LogManifest], LogManifest]) -> LogManifest:
-        """Replace the manifest by what `change` makes of it (spec: Ship, Compact)."""
+        """Replace the origin's manifest by `change(manifest)` with a conditional write, and return the new manifest.
+
+        This is `Ship` or `Compact` in LogTiering.tla.
+        """
         async with self._turn:
             manifest, etag = await self._fence()
             return (await self._swap("Propose", change(manifest), etag))[0]
 
     async def collect(self) -> int:
-        """Delete the runs that no manifest names or ever will; returns how many (spec: Collect)."""
+        """Delete the runs that neither the current manifest nor any later one can name, and return their number.
+
+        This is `Collect` in LogTiering.tla.
+        """
         origin_bucket, prefix, token, count = self._cold.origin_bucket, self._cold.prefix, None, 0
         while True:
             page = await origin_bucket.list(prefix, token)
@@ -98,7 +117,10 @@ class ColdWriter:
         return term < self.term or (term == self.term and number not in self._pending)
 
     async def _fence(self) -> tuple[LogManifest, str]:
-        """Also after a write whose answer was lost: once this one has succeeded, that one cannot (spec: Fence)."""
+        """Return the manifest and its ETag, first writing this term into it if necessary (`Fence` in LogTiering.tla).
+
+        The fence is written again after a write whose response was lost, so that the lost write can no longer succeed.
+        """
         if self._held is not None:
             return self._held
         found, etag = await self._cold.refresh()

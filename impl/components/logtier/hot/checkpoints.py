@@ -1,4 +1,4 @@
-"""Checkpoints, in two slots that are written in turn: a crash can tear only the one that is not needed."""
+"""The hot tier's checkpoints. Two files are written alternately, so a crash always leaves one checkpoint intact."""
 
 import struct
 from typing import Final
@@ -14,14 +14,19 @@ _HEADER: Final = struct.Struct("<8sII")
 
 
 class Active(msgspec.Struct, array_like=True):
-    """A transaction that has not ended: the LSN of its first update, and of the next one to undo (0: none)."""
+    """An open transaction: the WAL positions of its first update, and of the next update to undo (0 if none)."""
 
     first: int
     undo_next: int
 
 
 class Checkpoint(msgspec.Struct, frozen=True):
-    """The tables of ARIES when the WAL ended at `lsn`. It is fuzzy: pages stay dirty, and transactions stay open."""
+    """A fuzzy ARIES checkpoint, taken when the WAL ended at `lsn`. Pages may stay dirty, and transactions open.
+
+    Attributes:
+        dirty: The WAL position from which each dirty page must be redone, by page number.
+        active: The open transactions, by id.
+    """
 
     number: int
     lsn: int
@@ -32,12 +37,12 @@ class Checkpoint(msgspec.Struct, frozen=True):
 
     @property
     def needs(self) -> int:
-        """The oldest LSN that a recovery from here may read."""
+        """The oldest WAL position (LSN) that a recovery from this checkpoint may read."""
         return min((self.lsn, *self.dirty.values(), *(each.first for each in self.active.values())))
 
 
 def save(files: LogFiles, checkpoint: Checkpoint) -> None:
-    """Write a checkpoint durably, over the one before the last."""
+    """Write and sync a checkpoint, overwriting the older of the two checkpoint files."""
     name, encoded = SLOTS[checkpoint.number % 2], msgspec.msgpack.encode(checkpoint)
     files.write(name, 0, _HEADER.pack(MAGIC, len(encoded), crc32c(encoded)) + encoded)
     files.sync(name)
@@ -45,7 +50,10 @@ def save(files: LogFiles, checkpoint: Checkpoint) -> None:
 
 
 def load(files: LogFiles) -> Checkpoint | None:
-    """The newest intact checkpoint; None if the first was never completed. Raises Corrupt."""
+    """Return the newest intact checkpoint, or None if no checkpoint was ever completed.
+
+    Raises Corrupt if both checkpoint files exist and neither is intact.
+    """
     present = [name for name in files.names() if name in SLOTS]
     intact = [each for name in present if (each := _read(files, name)) is not None]
     if len(present) == len(SLOTS) and not intact:

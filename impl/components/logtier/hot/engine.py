@@ -1,10 +1,11 @@
-"""The versions of keys that a node holds: it applies log entries, and reads a key as of any sequence number.
+"""A node's local store of log entries, which applies new entries and reads a key as of any sequence number.
 
-Versions are appended to a heap that runs through the pages, and are purged from its other end. Page 0 says where the
-heap begins and ends; the index is in memory, and is rebuilt from the heap at the start.
+Versions are appended to a heap that runs through the pages, and are purged from its other end. Page 0 records where the
+heap begins and ends. The index is in memory, and is rebuilt from the heap at start-up.
 
-The invariant: what is here of a key is a *suffix* of its history. So the newest version here up to a sequence number is
-the exact answer, and if there is none, the answer is in what was purged. Spec: `hot` in LogTiering.tla.
+The invariant is that the engine holds a *suffix* of each key's history. Therefore the newest stored version up to a
+sequence number is the exact answer to a read. If there is no such version, the answer is among the purged entries. This
+is the variable `hot` in LogTiering.tla.
 """
 
 import struct
@@ -22,7 +23,7 @@ from impl.components.logtier.hot.pager import PageLayout, Pager
 from impl.components.logtier.hot.wal import MAGIC
 
 CHECKPOINT_SEGMENTS: Final = 2
-"""A checkpoint is taken after this many segments of WAL. That bounds the WAL, and the time of redo."""
+"""The number of WAL segments after which a checkpoint is due. It bounds the WAL's size and the time of redo."""
 _STATE: Final = struct.Struct("<5Q")
 _ROW: Final = struct.Struct("<QQHI")
 _SEQ: Final = attrgetter("seq")
@@ -38,7 +39,10 @@ class LogRow(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class HotState(NamedTuple):
-    """All entries above `purged` and up to `applied` are in the heap, which has the bytes from `start` to `end`."""
+    """The range of log entries that a node's hot tier holds: all above `purged`, up to and including `applied`.
+
+    `token` is the random id of the entry `applied`. The entries occupy the bytes [start, end) of the engine's heap.
+    """
 
     applied: int
     token: int
@@ -60,7 +64,11 @@ class _Place(msgspec.Struct, frozen=True, gc=False):
 
 
 class HotEngine:
-    """Opens the engine in `files`, and recovers it. Raises Corrupt, OSError; after either, it must be opened again."""
+    """A node's on-disk store of recent log entries, which reads a key as of any sequence number.
+
+    The constructor opens `files` and recovers from any crash. All calls block, and may raise Corrupt or OSError. After
+    either error, the engine must be opened again.
+    """
 
     def __init__(self, files: LogFiles, layout: PageLayout) -> None:
         self.pager = Pager(files, layout)
@@ -78,14 +86,17 @@ class HotEngine:
             raise Corrupt(f"the heap has {len(self._by_seq)} entries, which does not fit {self.state}")
 
     def begin_at(self, seq: int, token: int) -> None:
-        """Let an empty engine continue after this entry; all up to it count as purged (spec: Rehydrate)."""
+        """Make an empty engine continue after the log entry `seq`, whose random id is `token`.
+
+        All entries up to `seq` count as purged (`Rehydrate` in LogTiering.tla).
+        """
         assert not self._heap and seq >= self.state.applied
         self._append([], self.state._replace(applied=seq, token=token, purged=seq))
 
     def apply(self, rows: Sequence[LogRow]) -> None:
-        """Apply consecutive entries in one transaction, skipping those that were applied before (spec: Apply).
+        """Store consecutive log entries in one transaction, skipping those that were applied before.
 
-        Raises ValueError for a gap.
+        This is `Apply` in LogTiering.tla. Raises ValueError if the rows would leave a gap in the sequence numbers.
         """
         rows = [row for row in rows if row.seq > self.state.applied]
         for expected, row in enumerate(rows, self.state.applied + 1):
@@ -95,9 +106,14 @@ class HotEngine:
             self._append(rows, self.state._replace(applied=rows[-1].seq, token=rows[-1].token))
 
     def keep(self, rows: Sequence[LogRow], purged: int) -> list[LogRow]:
-        """Take back the newest purged versions of keys, as looked up while `purged` was the watermark (spec: Keep).
+        """Cache rows that were read back from the origin, and return those that were stored.
 
-        Returns those taken: none of a key that has a version here, nor if a newer one may have come and gone.
+        A row is skipped if the engine already has a version of its key. This is `Keep` in LogTiering.tla.
+
+        Args:
+            rows: The newest purged version of each key.
+            purged: The value of `state.purged` when the rows were looked up. If it has changed, nothing is stored,
+                because a newer version may have been purged since.
         """
         taken = [row for row in rows if row.key not in self._versions and row.seq <= purged == self.state.purged]
         if taken:
@@ -105,13 +121,13 @@ class HotEngine:
         return taken
 
     def read(self, key: str, at: int) -> LogRow | None:
-        """The newest version up to this sequence number; None if that was purged, or there is none."""
+        """Return a key's newest version up to the sequence number `at`, or None if it was purged or never existed."""
         places = self._versions.get(key, ())
         count = bisect_right(places, at, key=_SEQ)
         return self._row(places[count - 1]) if count else None
 
     def scan(self, prefix: str, after: str, at: int) -> Iterator[LogRow]:
-        """What `read` finds for each key that begins with `prefix` and follows `after`, in order."""
+        """Yield, in key order, the newest stored version up to `at` of each key with `prefix` that follows `after`."""
         for key in self._versions.irange(max(prefix, after), inclusive=(prefix > after, True)):
             if not key.startswith(prefix):
                 return
@@ -119,19 +135,23 @@ class HotEngine:
                 yield row
 
     def entries(self, after: int, last: int) -> Iterator[LogRow]:
-        """The entries above `after` and up to `last`, which must be applied and not purged."""
+        """Yield the log entries above `after` and up to `last`. All of them must be applied and not yet purged."""
         return (self._row(self._by_seq[seq]) for seq in range(after + 1, last + 1))
 
     def bytes_above(self, seq: int) -> int:
-        """The size of the heap from the entry after this one."""
+        """Return the approximate number of stored bytes that follow the log entry `seq`."""
         place = self._by_seq.get(max(seq, self.state.purged) + 1)
         return 0 if place is None else self.state.end - place.start
 
     def purge(self, archived: int, bytes_max: int, stays: Callable[[str], bool]) -> bool:
-        """Drop the oldest versions until `bytes_max` are left, but none above `archived` (spec: Purge).
+        """Drop the oldest versions until the engine's size is down to `bytes_max` (`Purge` in LogTiering.tla).
 
-        The last version of a key that `stays` moves to the other end of the heap instead. Returns whether a file was
-        freed, which takes a checkpoint.
+        Args:
+            archived: The last sequence number that the origin has. No later entry is dropped.
+            stays: Returns whether a key's last version must be kept. Such a version is moved to the end of the heap.
+
+        Returns:
+            Whether a page file was freed, in which case a checkpoint was taken.
         """
         purged, start, kept = self.state.purged, self.state.start, []
         while self._heap and self.state.end - start > bytes_max and self._heap[0].seq <= archived:
@@ -155,7 +175,7 @@ class HotEngine:
         return self.pager.since_checkpoint_bytes >= self._checkpoint_bytes
 
     def _append(self, rows: Sequence[LogRow], state: HotState) -> None:
-        """One transaction: these rows at the end of the heap, and the new state."""
+        """Append rows to the heap and store the new state, in one transaction."""
         pieces, places, end = [], [], state.end
         for row in rows:
             key = row.key.encode()
@@ -184,7 +204,7 @@ class HotEngine:
         self._heap.extend(places)
 
     def _walk(self) -> Iterator[_Place]:
-        """The places of all versions. It reads a page's worth at a time, and skips the rest of large values."""
+        """Yield the position of every version in the heap, reading a page at a time and skipping large values."""
         position, end = self.state.start, self.state.end
         window, window_start = b"", position
         while position < end:
@@ -211,7 +231,7 @@ class HotEngine:
         return b"".join([self.pager.read(*span) for span in self._spans(start, end)])
 
     def _spans(self, start: int, end: int) -> Iterator[tuple[int, int, int]]:
-        """The page, offset and size of each piece of this range of the heap."""
+        """Yield the page, the offset and the size of each piece of the heap's byte range [start, end)."""
         while start < end:
             page, offset = divmod(start, self._page_bytes)
             size_bytes = min(end - start, self._page_bytes - offset)
@@ -220,7 +240,10 @@ class HotEngine:
 
 
 def erase(files: LogFiles) -> None:
-    """Delete an engine. If this is interrupted, what is left either opens as it was, or is found corrupt."""
+    """Delete all files of a hot-tier engine.
+
+    If the deletion is interrupted, the remaining files either open as the old engine or are detected as corrupt.
+    """
     for name in files.names():
         if name.startswith(("checkpoint-", "pages-", "wal-")):
             files.remove(name)

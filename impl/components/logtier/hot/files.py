@@ -1,4 +1,7 @@
-"""The files of one directory, written in place. The simulator and the crash-point enumerator replace them."""
+"""The file interface of the log tier, and its implementation on a real directory.
+
+The simulator and the crash-point enumerator substitute their own implementations.
+"""
 
 import fcntl
 import os
@@ -13,36 +16,50 @@ OPEN_FILES_MAX: Final = 64
 
 
 class Corrupt(Exception):
-    """Stored bytes are not what was written, and no crash explains it."""
+    """Stored bytes differ from those that were written, in a way that a crash cannot explain."""
 
 
 class LogFiles(Protocol):
-    """Nothing is durable before it is synced: a file's bytes by `sync`, its name by `sync_names`. Raises OSError."""
+    """The interface to the files of one directory, which are read and written in place.
+
+    A change is durable only after it is synced: a file's content by `sync`, and its creation or removal by
+    `sync_names`. All methods block, and raise OSError if the disk fails.
+    """
 
     def names(self) -> list[str]:
-        """The names of all files, sorted."""
+        """Return the names of all files in the directory, sorted."""
         ...
 
     def size_bytes(self, name: str) -> int: ...
     def read(self, name: str, offset: int, size_bytes: int) -> bytes:
-        """Fewer bytes at the end of the file, and none if it is missing."""
+        """Read `size_bytes` from `offset`.
+
+        The result is shorter at the file's end, and empty if the file is missing.
+        """
         ...
 
     def write(self, name: str, offset: int, content: bytes) -> None:
-        """Creates the file if it is missing."""
+        """Write `content` at `offset`, creating the file if it is missing. The write is not durable until `sync`."""
         ...
 
     def truncate(self, name: str, size_bytes: int) -> None: ...
-    def sync(self, name: str) -> None: ...
-    def sync_names(self) -> None: ...
+    def sync(self, name: str) -> None:
+        """Make the content of one file durable."""
+
+    def sync_names(self) -> None:
+        """Make all earlier creations and removals of files durable, by syncing the directory."""
+
     def remove(self, name: str) -> None: ...
     def close(self) -> None:
-        """Release the descriptors; a later call opens them again."""
+        """Close all file descriptors. The object stays usable, because later calls open the files again."""
         ...
 
 
 class RealFiles:
-    """See `LogFiles`. With `is_data_only`, a sync is an fdatasync where the system has it."""
+    """The implementation of `LogFiles` on a directory of the local file system.
+
+    If `is_data_only` is true, `sync` uses fdatasync instead of fsync where the system has it.
+    """
 
     def __init__(self, directory: Path, is_data_only: bool = True) -> None:
         self._directory = directory
@@ -91,7 +108,7 @@ class RealFiles:
 
     @contextmanager
     def locked(self) -> Iterator[None]:
-        """Lock out other processes. Raises BlockingIOError if one holds the lock."""
+        """Hold an exclusive lock on the directory. Raises BlockingIOError if another process holds the lock."""
         make_directory_durably(self._directory)
         with (self._directory / "lock").open("ab") as file:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -20,7 +20,10 @@ from impl.components.logtier.hot.wal import Wal
 
 
 class PageLayout(msgspec.Struct, frozen=True):
-    """Sizes of the engine's files and memory. With `syncs_commits`, a commit waits for the disk."""
+    """The sizes of the hot tier's pages, files, buffer pool and WAL segments, and the options of its WAL.
+
+    If `syncs_commits` is true, each commit waits until the WAL is synced.
+    """
 
     page_bytes: int = 16 * 1024
     file_pages: int = 512
@@ -31,14 +34,18 @@ class PageLayout(msgspec.Struct, frozen=True):
 
 
 class Image(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """All of a page, without the zeros at its end."""
+    """A WAL record with the full content of a page, without its trailing zeros."""
 
     page: int
     content: bytes
 
 
 class Update(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Bytes of a page are replaced. `before` lacks the zeros at its end; `previous` is the transaction's last LSN."""
+    """A WAL record of a transaction's change to a byte range of a page.
+
+    `before` holds the old bytes without trailing zeros. `previous` is the LSN of the transaction's previous update, or
+    0 if there is none.
+    """
 
     transaction: int
     previous: int
@@ -49,7 +56,7 @@ class Update(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
 
 class Compensation(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """An update was undone; `undo_next` is the one before it."""
+    """A WAL record of the undoing of an update. `undo_next` is the LSN of the next update to undo, or 0."""
 
     transaction: int
     undo_next: int
@@ -59,7 +66,7 @@ class Compensation(msgspec.Struct, frozen=True, array_like=True, tag=3):
 
 
 class End(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """The transaction has committed, or all its updates are compensated."""
+    """A WAL record that ends a transaction, which has either committed or been rolled back completely."""
 
     transaction: int
 
@@ -70,9 +77,10 @@ _decoder: Final[msgspec.msgpack.Decoder[Record]] = msgspec.msgpack.Decoder(Recor
 
 
 class Pager:
-    """Opens the pages in `files`, and recovers them. Raises Corrupt, OSError; after either, it must be opened again.
+    """A store of fixed-size pages with atomic transactions, which recovers by ARIES when it is opened.
 
-    Open transactions must not change the same bytes. Pages keep the size that they were created with.
+    Open transactions must not change the same bytes. Existing files keep the page size with which they were created,
+    whatever `layout` says. Any call may raise Corrupt or OSError, after which the pager must be opened again.
     """
 
     def __init__(self, files: LogFiles, layout: PageLayout) -> None:
@@ -96,22 +104,22 @@ class Pager:
         return self.wal.end - self._last.lsn
 
     def read(self, page: int, offset: int, size_bytes: int) -> bytes:
-        """Bytes of a page, or as many as it has from this offset."""
+        """Return `size_bytes` of a page from `offset`, or fewer if the page ends first."""
         return bytes(memoryview(self.pool.frame(page).content)[offset : offset + size_bytes])
 
     def allocate(self, page: int) -> None:
-        """Begin a page, with zeros. This is not undone."""
+        """Initialize a page with zeros. This change belongs to no transaction, and is never undone."""
         image = Image(page, b"")
         frame = self.pool.blank(page)
         self._change(frame, image, self.wal.append(_encode(image)))
 
     def begin(self) -> int:
-        """The id of a new transaction."""
+        """Start a transaction, and return its id for `write` and `commit`."""
         self._last_transaction += 1
         return self._last_transaction
 
     def write(self, transaction: int, page: int, offset: int, content: bytes) -> None:
-        """Replace bytes of a page (spec: Update)."""
+        """Overwrite bytes of a page within a transaction (`Update` in Recovery.tla). The bytes must fit in the page."""
         assert offset + len(content) <= self.pool.content_bytes, "an update stays within its page"
         frame, active = self._changeable(page), self._active.get(transaction)
         before = _trimmed(frame.content[offset : offset + len(content)])
@@ -121,7 +129,10 @@ class Pager:
         self._change(frame, update, lsn)
 
     def commit(self, transaction: int) -> None:
-        """From now on, a recovery has all of the transaction or none; all, once the WAL is forced (spec: Commit)."""
+        """Commit a transaction, so that a recovery restores all of it or none of it (`Commit` in Recovery.tla).
+
+        The commit is durable once the WAL is synced. This call syncs it only if `PageLayout.syncs_commits` is true.
+        """
         self.wal.append(_encode(End(transaction)))
         self._active.pop(transaction, None)
         if self._syncs_commits:
@@ -130,9 +141,10 @@ class Pager:
             self.wal.write()
 
     def checkpoint(self) -> None:
-        """Make all commits durable, and delete the WAL that neither slot needs (spec: Checkpoint).
+        """Take a checkpoint, which makes all commits durable (`Checkpoint` in Recovery.tla).
 
-        Only those pages are written that have been dirty since before the last checkpoint.
+        Only the pages that have been dirty since before the previous checkpoint are written. WAL segments that neither
+        of the last two checkpoints needs are deleted.
         """
         self.wal.force()
         for page in sorted(page for page, lsn in self.pool.dirty.items() if lsn < self._last.lsn):
@@ -150,7 +162,10 @@ class Pager:
         self._needed = self._last.needs
 
     def drop(self, below: int) -> None:
-        """Give up the pages from 1 to just below this one, which no committed or open transaction needs any more."""
+        """Discard the pages from 1 to `below` - 1, take a checkpoint, and delete the files that hold only such pages.
+
+        No committed or open transaction may still need those pages.
+        """
         self.pool.forget(below)
         self.checkpoint()  # first, or a recovery might return to a state that needs them
         self.pool.remove_files(below)
@@ -170,7 +185,10 @@ class Pager:
         self.pool.dirty.setdefault(record.page, lsn)
 
     def _analyse(self) -> dict[int, int]:
-        """Find the losers; returns the pages that may have been dirty, each with the LSN of its image."""
+        """Run the analysis pass of ARIES, which finds the transactions that were open at the crash.
+
+        Returns the LSN of the image of each page that may have been dirty, by page number.
+        """
         dirty = dict(self._last.dirty)
         for lsn, encoded in self.wal.records(self._last.lsn):
             record = _decoder.decode(encoded)

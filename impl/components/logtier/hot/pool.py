@@ -21,7 +21,7 @@ FRAMES_MIN: Final = 2
 
 @dataclass(slots=True)
 class PoolFrame:
-    """A page in memory. `lsn` is that of the last record that changed it."""
+    """A page in the buffer pool. `lsn` is the position of the last WAL record that changed the page."""
 
     content: bytearray
     lsn: int = 0
@@ -30,9 +30,11 @@ class PoolFrame:
 
 
 class Pool:
-    """Page 0 has a file of its own, and the others share files of `file_pages`. Raises Corrupt, OSError.
+    """The buffer pool, which caches up to `budget_bytes` of pages and writes them back to their files.
 
-    `dirty` is the dirty page table: for each page that differs from the disk, the LSN from which to redo it.
+    Page 0 has a file of its own, and the other pages are stored `file_pages` to a file. `dirty` maps each page that
+    differs from the disk to the LSN from which it must be redone. The methods raise Corrupt for a damaged page, and
+    OSError.
     """
 
     def __init__(self, files: LogFiles, wal: Wal, page_bytes: int, file_pages: int, budget_bytes: int) -> None:
@@ -52,7 +54,7 @@ class Pool:
         return len(self._frames) * self._page_bytes
 
     def frame(self, page: int) -> PoolFrame:
-        """The page, read from the disk if necessary. Unless it is pinned, the next call may evict it."""
+        """Return the frame of a page, reading it from disk if necessary. The next call may evict an unpinned frame."""
         frame = self._frames.get(page)
         if frame is None:
             self.misses += 1
@@ -62,11 +64,14 @@ class Pool:
         return frame
 
     def blank(self, page: int) -> PoolFrame:
-        """A frame for a page whose bytes on the disk do not matter."""
+        """Return a frame for a page without reading the disk: the cached frame, or else a new one full of zeros."""
         return self._frames.get(page) or self._admit(page, PoolFrame(bytearray(self.content_bytes)))
 
     def flush(self, page: int) -> None:
-        """Write a dirty page; it is durable after the next `sync`."""
+        """Write a dirty page to its file, first syncing the WAL if needed.
+
+        The page is durable after the next `sync`.
+        """
         frame = self._frames[page]
         if frame.lsn >= self._wal.durable:
             self._wal.force()
@@ -77,7 +82,7 @@ class Pool:
         del self.dirty[page]
 
     def sync(self) -> None:
-        """Make all pages durable that are not dirty."""
+        """Sync the page files, so that every page that has been flushed is durable."""
         for name in sorted(self._unsynced):
             self._files.sync(name)
         if self._unsynced:
@@ -85,13 +90,13 @@ class Pool:
         self._unsynced.clear()
 
     def forget(self, below: int) -> None:
-        """Drop the pages from 1 to just below this one from memory, dirty or not."""
+        """Drop the pages from 1 to `below` - 1 from memory, without writing the dirty ones."""
         for page in [page for page in self._frames if 0 < page < below]:
             del self._frames[page]
             self.dirty.pop(page, None)
 
     def remove_files(self, below: int) -> None:
-        """Delete the files that hold only pages from 1 to just below this one."""
+        """Delete the files that hold only pages from 1 to `below` - 1."""
         for name in self._names():
             if self._place(0)[0] < name < self._place(below)[0]:
                 self._files.remove(name)

@@ -19,16 +19,23 @@ MAGIC: Final = b"AMBWAL01"
 COMPRESSED_BYTES_MIN: Final = 512
 BUFFER_BYTES_MAX: Final = 1024 * 1024
 CANDIDATES_MAX: Final = 1024
-"""The most candidate offsets checked for the last record: client data can make every offset look like one."""
+"""The maximum number of offsets tried in the search for a segment's last record.
+
+A limit is needed because client data can make every offset look like the start of a record.
+"""
 _HEADER: Final = struct.Struct("<I?I")
 _COVERED: Final = struct.Struct("<QI?")
 
 
 class Wal:
-    """Opens the log and cuts off a torn end. Raises Corrupt, OSError; after either, it must be opened again.
+    """A write-ahead log in segment files. Each record is identified by its byte position, the LSN.
 
-    `end` is the LSN of the next record, and all records below `durable` are synced. If the caller syncs each record
-    before the next (`is_each_synced`), a bad record in front of a good one is corrupt, and is not taken for the end.
+    Opening the log truncates a torn end. `end` is the LSN of the next record, and all records below `durable` are
+    synced. Any call may raise Corrupt or OSError, after which the log must be opened again.
+
+    Args:
+        is_each_synced: Whether the caller syncs each record before it appends the next. If so, a bad record that is
+            followed by a good one is reported as corruption, instead of being taken for a torn end.
     """
 
     def __init__(
@@ -56,11 +63,11 @@ class Wal:
         return len(self._bases)
 
     def missing_files(self) -> list[str]:
-        """The segments that are no longer in the directory."""
+        """Return the names of the log's segment files that have disappeared from the directory."""
         return sorted(set(map(_name, self._bases)).difference(self._files.names()))
 
     def append(self, record: bytes) -> int:
-        """Add a record, in memory at first; returns its LSN."""
+        """Add a record to the log's buffer, and return its LSN. Call `force` to make the record durable."""
         if self.end - self._bases[-1] >= self._segment_bytes:
             self._seal()
         is_compressed = False
@@ -77,7 +84,7 @@ class Wal:
         return lsn
 
     def write(self) -> None:
-        """Hand all records to the system, in one call: they then survive a kill, but not a power cut."""
+        """Write the buffered records without syncing. They then survive a killed process, but not a power cut."""
         if self._buffer:
             base = self._bases[-1]
             self._files.write(_name(base), self.end - len(self._buffer) - base, bytes(self._buffer))
@@ -91,11 +98,14 @@ class Wal:
             self.durable = self.end
 
     def read(self, lsn: int) -> bytes:
-        """The record at this LSN."""
+        """Return the record that begins at `lsn`. Raises Corrupt if the record is damaged or no longer kept."""
         return next(self.records(lsn))[1]
 
     def records(self, lsn: int) -> Iterator[tuple[int, bytes]]:
-        """The records from this LSN to the current end, each with its LSN."""
+        """Yield the LSN and the content of each record from `lsn` to the current end of the log.
+
+        Raises Corrupt if `lsn` is outside the log, or a record is damaged.
+        """
         self.write()
         end = self.end
         if not self._bases[0] <= lsn <= end:
@@ -143,7 +153,10 @@ class Wal:
         return lsn
 
     def _ends_with_a_record(self, base: int, bad: int) -> bool:
-        """Does a good record end the segment, after this bad one? Its length may be corrupt, and so lead nowhere."""
+        """Return whether the segment ends with a valid record that lies after the bad record at the LSN `bad`.
+
+        The search runs backwards from the end, because the bad record's length may itself be corrupt.
+        """
         name = _name(base)
         rest = self._files.read(name, bad - base, self._files.size_bytes(name) - (bad - base))
         last = len(rest) - _HEADER.size
@@ -151,7 +164,7 @@ class Wal:
         return any(self._at(base, bad + at)[0] is not None for at in islice(starts, CANDIDATES_MAX))
 
     def _at(self, base: int, lsn: int) -> tuple[bytes | None, int]:
-        """The record, or None if it is bad; and where it claims to end."""
+        """Return the record at `lsn` (None if it is invalid), and the LSN at which its header says that it ends."""
         name, offset = _name(base), lsn - base + _HEADER.size
         header = self._files.read(name, lsn - base, _HEADER.size)
         if len(header) < _HEADER.size:

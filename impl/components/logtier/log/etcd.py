@@ -31,11 +31,14 @@ from impl.etcd.client import EtcdClient, EtcdError, EtcdFull, KeyValue, Message,
 
 FORMAT: Final = 1
 INLINE_BYTES_MAX: Final = 64 * KIB
-"""Larger payloads are uploaded first, so that a transaction that loses to another node's is cheap to repeat."""
+"""The maximum size of a batch's payloads that is stored within the batch itself.
+
+Larger payloads are uploaded first, so that a transaction that loses to another node's is cheap to repeat.
+"""
 CHUNK_BYTES: Final = 1280 * KIB
-"""etcd takes requests of up to 1.5 MiB."""
+"""The size of the chunks in which large payloads are uploaded. etcd accepts requests of up to 1.5 MiB."""
 PAGE_BATCHES: Final = 32
-"""So many are read at a time: less than the 4 MiB that a response may have."""
+"""The number of batches that one request reads, chosen to keep the response below its limit of 4 MiB."""
 _NO_SPACE: Final = (
     "run `etcdctl compact`, `defrag` and `alarm disarm`, or set log.etcd.maintain (docs/operate/log-tier.md#etcd)"
 )
@@ -46,9 +49,10 @@ log = structlog.get_logger(__name__)
 
 
 class _State(msgspec.Struct, frozen=True, array_like=True):
-    """`token` is that of the last entry, and `total_bytes` the size of all payloads ever.
+    """The value of the log's state key in etcd.
 
-    `holder` has the lease until `renewals` has not changed for `lease_s`.
+    `token` is the id of the last entry, and `total_bytes` is the size of all payloads ever appended. `holder` keeps the
+    lease until `renewals` has not changed for `lease_s` seconds.
     """
 
     marks: LogWatermarks = LogWatermarks()
@@ -60,7 +64,7 @@ class _State(msgspec.Struct, frozen=True, array_like=True):
 
 
 class _Entry(msgspec.Struct, frozen=True, array_like=True):
-    """`stripe` is BLIND if it was appended without a condition. Its payload is at `offset` in its batch's body."""
+    """An entry in a batch, with its payload at `offset` in the batch's body. `stripe` is BLIND if unconditional."""
 
     token: int
     stripe: int
@@ -69,7 +73,10 @@ class _Entry(msgspec.Struct, frozen=True, array_like=True):
 
 
 class _Body(msgspec.Struct, frozen=True, array_like=True):
-    """The payloads of a batch: `inline`, or in so many `chunks`, which were uploaded when the log ended at `base`."""
+    """The payloads of a batch, stored either in `inline` or under `chunks` separate keys.
+
+    `base` is the log's last sequence number when the chunks were uploaded.
+    """
 
     id: str
     base: int
@@ -78,7 +85,10 @@ class _Body(msgspec.Struct, frozen=True, array_like=True):
 
 
 class _Batch(msgspec.Struct, frozen=True, array_like=True):
-    """The entries of one append, which follow the entry `after`. `previous` and `before_bytes` are as of that one."""
+    """The entries of one append, which follow the entry with the sequence number `after`.
+
+    `previous` is the token of that entry, and `before_bytes` is the size of all payloads up to and including it.
+    """
 
     after: int
     previous: int
@@ -100,9 +110,10 @@ class _View(NamedTuple):
 
 
 class EtcdLog:
-    """See `OrderedLog`. Its keys begin with `/NAME/log/`. Raises ConfigError.
+    """An `OrderedLog` that is stored in etcd, under keys that begin with `/NAME/log/`.
 
-    It notices if etcd has lost an entry that this client has seen, or if a key that it reads is missing or corrupt.
+    The constructor raises ConfigError for unusable settings. The methods raise LogGap if etcd has lost an entry that
+    this client has seen, or if a key that they read is missing or corrupt.
     """
 
     def __init__(self, settings: LogEtcdSettings, name: str, timeout_s: float, clock: Clock) -> None:
@@ -113,9 +124,9 @@ class EtcdLog:
         self._timeout_s = timeout_s
         self._clock = clock
         self._seen = _State()
-        """The state with the most entries so far. Every later one must continue it."""
+        """The state with the most entries that this client has seen. Every later state must continue it."""
         self._lease_seen = (("", 0), 0.0)
-        """The holder and its renewals, and since when this client knows of them."""
+        """The lease's holder and renewal count, with the monotonic time at which this client first saw that pair."""
         self._announced = 0
         self._grown = asyncio.Event()
         self._watch: tuple[str, asyncio.Task[None]] | None = None
@@ -154,7 +165,10 @@ class EtcdLog:
                     await self._grown.wait()
 
     async def elect(self, candidate: str, lease_s: float) -> int:
-        """A lease is timed by each candidate's own clock, from when it has learned of the last renewal."""
+        """Take or renew the lease to ship the log, and return its term, or 0 if another candidate holds the lease.
+
+        Each candidate times the lease with its own clock, from the moment when it learned of the last renewal.
+        """
 
         def decide(state: _State) -> _State:
             lease, now_s = (state.holder, state.renewals), self._clock.monotonic_s()
@@ -215,7 +229,10 @@ class EtcdLog:
         return []  # etcd does not report it
 
     async def identity(self) -> str:
-        """A random id that this log gets at the first call. Those of etcd's clusters depend only on their settings."""
+        """Return the log's random id, which the first call creates and stores in etcd.
+
+        etcd's cluster id cannot serve this purpose, because it depends only on the cluster's settings.
+        """
         key, new = f"{self._prefix}id".encode(), secrets.token_hex(16)
         with self._translated(is_write=False):
             result = await self._client.transact([put(key, _sealed(new))], has_value(key, None), [get(key)])
@@ -228,7 +245,11 @@ class EtcdLog:
     # -- appends
 
     async def _append(self, proposals: Sequence[AppendRequest], bytes_max: int, end_s: float) -> list[int] | None:
-        """None if nothing was appended, and the body must be made again: it lacks a payload, or may be swept."""
+        """Try to append the proposals with one uploaded body, and return the result of `append`.
+
+        Returns None if nothing was appended and the caller must try again with a new body, because this body lacks a
+        payload that is now needed, or its chunks may be swept.
+        """
         cursor = min((each.read_at for each in proposals if each.read_at != BLIND), default=None)
         view, written = await self._read(cursor), dict[int, int]()
         view, offsets = await self._catch_up(view, written), dict[int, int]()
@@ -252,7 +273,10 @@ class EtcdLog:
         raise LogUnavailable(_TOO_SLOW)
 
     async def _commit(self, view: _View, batch: _Batch) -> _View | None:
-        """None if the batch is in the log. Otherwise it never will be; returns the log as it is now."""
+        """Append a batch if the log still matches `view`, and return None if the batch is now in the log.
+
+        Otherwise return the current view of the log. In that case, this batch can never be appended.
+        """
         state, size_bytes = view.state, sum(each.size_bytes for each in batch.entries)
         marks = replace(state.marks, last=batch.last, size_bytes=state.marks.size_bytes + size_bytes)
         state = replace(state, marks=marks, token=batch.entries[-1].token, total_bytes=state.total_bytes + size_bytes)
@@ -278,7 +302,7 @@ class EtcdLog:
         return None if view.batches and view.batches[0].body.id == batch.body.id else view
 
     async def _catch_up(self, view: _View, written: dict[int, int]) -> _View:
-        """Read on to the end of the log, and note in `written` the last entry of each stripe."""
+        """Read to the end of the log and return the last view, recording each stripe's last entry in `written`."""
         while view.batches:
             for batch in view.batches:
                 written |= {each.stripe: seq for seq, each in enumerate(batch.entries, batch.after + 1)}
@@ -297,7 +321,7 @@ class EtcdLog:
         return replace(body, chunks=len(starts))
 
     async def _download(self, batch: _Batch) -> bytes | None:
-        """The body of a batch; None if that has been trimmed."""
+        """Return the concatenated payloads of a batch, or None if the batch has been trimmed meanwhile."""
         body = batch.body
         pieces = [body.inline]
         for number in range(body.chunks):
@@ -310,9 +334,10 @@ class EtcdLog:
         return b"".join(pieces)
 
     async def _sweep(self, trimmed: int) -> None:
-        """Delete the chunks of trimmed batches, and of appends that have failed.
+        """Delete the chunks of trimmed batches and of failed appends.
 
-        No batch is appended once the log is trimmed past its base, so those that can still need such chunks have pins.
+        A batch with chunks is never appended once the log is trimmed past its base. Therefore every batch that still
+        needs such chunks already has a pin key.
         """
         (pins,) = (await self._client.transact([get(self._key("pins", 0), self._key("pins", trimmed))])).found
         needed = (base for base, last in (_unsealed(pin, tuple[int, int]) for pin in pins) if last > trimmed)
@@ -330,7 +355,7 @@ class EtcdLog:
         return self._view((await self._client.transact(reads)).found, seen, after)
 
     def _reads(self, after: int | None, limit: int) -> tuple[_State, list[Message]]:
-        """The state that a response must continue, and the operations that `_view` needs."""
+        """Return the state that a response must continue, and the etcd reads whose results `_view` needs."""
         seen, end = self._seen, f"{self._prefix}batches0".encode()
         limits = {seen.marks.last: 1} | ({} if after is None else {after: limit})
         pages = (get(self._key("batches", seq + 1), end, count) for seq, count in limits.items())
@@ -349,7 +374,10 @@ class EtcdLog:
         return _View(state, found[0][0].value if found[0] else None, batches)
 
     async def _update(self, decide: Callable[[_State], _State], *operations: Message) -> _State:
-        """Change the state, together with these operations. `decide` must be idempotent. Returns the new state."""
+        """Replace the log's state by `decide(state)` in one transaction with `operations`, and return the new state.
+
+        `decide` must be idempotent, because it is called again after each conflict.
+        """
         view, end_s = await self._read(), self._clock.monotonic_s() + self._timeout_s
         while (state := decide(view.state)) != view.state:
             if self._clock.monotonic_s() > end_s:
@@ -374,7 +402,10 @@ class EtcdLog:
             self._grown = asyncio.Event()
 
     async def _follow(self) -> None:
-        """Wake those who `wait`. If this fails, they wake when their time is up, and their next `fetch` says why."""
+        """Watch the log's state key, and wake the callers of `wait` when the log grows.
+
+        If the watch fails, those callers wake at their timeout, and their next `fetch` reports the error.
+        """
         with contextlib.suppress(AmberioError, EtcdError):
             async with contextlib.aclosing(self._client.watch(self._state_key)) as changes:
                 async for values in changes:
@@ -403,7 +434,7 @@ class EtcdLog:
 def _responses(
     proposals: Sequence[AppendRequest], marks: LogWatermarks, written: dict[int, int], bytes_max: int
 ) -> list[int]:
-    """The result of `OrderedLog.append`, if these are the log's marks and the last entries of its stripes."""
+    """Compute the result of `OrderedLog.append`. `written` maps each stripe to the number of its last entry."""
     if marks.size_bytes >= bytes_max:
         return [FULL] * len(proposals)
     responses, last, taken = [], marks.last, set[int]()
@@ -424,7 +455,7 @@ def _entry(proposal: AppendRequest, offset: int) -> _Entry:
 
 
 def _position(state: _State, following: Sequence[_Batch], seq: int) -> tuple[int, int]:
-    """The token of an entry, and the size of all payloads up to it, given the batches with the entries after it."""
+    """Return the token of the entry `seq` and the size of all payloads up to it, given the batches that follow it."""
     _check_dense(following, seq, state.marks.last)
     if seq == state.marks.last:
         return state.token, state.total_bytes
@@ -434,7 +465,7 @@ def _position(state: _State, following: Sequence[_Batch], seq: int) -> tuple[int
 
 
 def _check_dense(batches: Sequence[_Batch], after: int, last: int) -> None:
-    """Raises LogGap unless these batches continue from the entry `after`, in a log that ends at `last`."""
+    """Raise LogGap unless the batches follow the entry `after` without a gap, in a log that ends at `last`."""
     ends = [after, *(batch.last for batch in batches)]
     gaps = [end for end, batch in zip(ends, batches, strict=False) if batch.after > end]
     if gaps or (after < last and not batches):
@@ -442,7 +473,7 @@ def _check_dense(batches: Sequence[_Batch], after: int, last: int) -> None:
 
 
 def _sealed(value: object) -> bytes:
-    """etcd does not verify the values that it reads from its disk."""
+    """Encode a value with a checksum and a format number, since etcd does not verify what it reads from its disk."""
     encoded = bytes([FORMAT]) + msgspec.msgpack.encode(value)
     return int(crc32c(encoded)).to_bytes(4, "little") + encoded
 

@@ -27,7 +27,7 @@ class _Batch(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
 
 class _Marked(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """The watermarks have changed; `token` is that of the last trimmed entry."""
+    """A record of new watermarks, with the token of the last trimmed entry."""
 
     marks: LogWatermarks
     token: int
@@ -45,7 +45,10 @@ _decoder: Final[msgspec.msgpack.Decoder[_Batch | _Marked]] = msgspec.msgpack.Dec
 
 
 class LogContents:
-    """The log itself. Each call blocks, and makes at most one record durable. Raises Corrupt, OSError."""
+    """The blocking core of `FileLog`, which keeps an ordered log in WAL files. Its methods mirror `OrderedLog`.
+
+    Each call syncs at most one record, and may raise Corrupt or OSError.
+    """
 
     def __init__(self, files: LogFiles, segment_bytes: int) -> None:
         self.marks = LogWatermarks()
@@ -147,7 +150,10 @@ class LogContents:
 
 
 class FileLog:
-    """See `OrderedLog`. Only one process may use the files. After a disk error, the next call reads it again."""
+    """An `OrderedLog` in local files, which is not replicated and which only one process may use.
+
+    After a disk error, the next call loads the log from its files again.
+    """
 
     def __init__(self, files: LogFiles, clock: Clock, segment_bytes: int = SEGMENT_BYTES) -> None:
         self._files = files

@@ -22,7 +22,10 @@ local function set(name, number) redis.call('HSET', state, name, text(number)) e
 local function marks() return {get('last'), get('lwm'), get('trimmed'), get('term'), get('total') - get('freed')} end
 local function fields(seq) return redis.call('XRANGE', stream, text(seq), text(seq))[1][2] end
 """
-"""An entry's fields are its token, the size of all payloads up to and including its own, and its payload."""
+"""The Lua definitions with which every script begins.
+
+The fields of a stream entry are its token, the size of all payloads up to and including its own, and its payload.
+"""
 _SCRIPTS: Final = {
     "append": """
         local before, trimmed, total, answers = get('last'), get('trimmed'), get('total'), {}
@@ -81,7 +84,7 @@ _DURABLE: Final = {"appendonly": "yes", "appendfsync": "always", "maxmemory-poli
 
 
 class RedisLog:
-    """See `interface.OrderedLog`. Its keys begin with `{name}:`. It needs Redis 6.2 or later."""
+    """An `OrderedLog` in a Redis stream, under keys that begin with `{name}:`. It needs Redis 6.2 or later."""
 
     def __init__(self, url: str, password: str, name: str, timeout_s: float) -> None:
         self._client = redis.asyncio.Redis.from_url(
@@ -141,7 +144,7 @@ class RedisLog:
             raise OutcomeUnknown(f"Redis did not answer: {error}") from None
 
     async def _check(self) -> None:
-        """Raises LogUnavailable unless Redis can be reached, and keeps what it acknowledges, as far as it says."""
+        """Raise LogUnavailable if Redis cannot be reached, or reports settings that could lose acknowledged entries."""
         for name, needed in _DURABLE.items():
             try:
                 found = (await self._client.config_get(name)).get(name, needed)

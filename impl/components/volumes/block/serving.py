@@ -1,6 +1,6 @@
-"""What the block protocols share: a listening port, connections with a bounded number of requests, and transfers.
+"""The networking that the block protocols share: listening ports, connections and data transfers.
 
-A transfer is the data of a write that a target has asked for with "ready to transfer" (R2T), in iSCSI and NVMe/TCP.
+A transfer is the data of a write that a target has requested with "ready to transfer" (R2T), in iSCSI and NVMe/TCP.
 """
 
 import asyncio
@@ -22,21 +22,24 @@ from impl.base.requester import Client
 from impl.config.schema import Address
 
 CONNECTIONS_MAX: Final = 512
-"""Of each port, once they have logged in."""
+"""The maximum number of logged-in connections at each port."""
 LOGINS_MAX: Final = 128
 LOGINS_PER_ADDRESS_MAX: Final = 32
-"""Connections that have not logged in to a volume, discovery included. Beyond either limit, the oldest is closed."""
+"""The maximum number of connections from one address that have not logged in to a volume, including discovery.
+
+LOGINS_MAX is the limit for all addresses together. Beyond either limit, the oldest such connection is closed.
+"""
 MEMORY_WAIT_S: Final = 60.0
-"""How long a request waits for memory before its connection is closed."""
+"""The longest time that a request waits for memory before its connection is closed."""
 SMALL_BYTES: Final = 16 * 1024
-"""Requests up to this size do not count against the budget."""
+"""The size up to which a request does not count against the memory budget."""
 HANDSHAKE_S: Final = 30.0
-"""How long a client may take to authenticate and to choose a volume."""
+"""The time within which a client must authenticate and choose a volume."""
 READ_BUFFER_BYTES: Final = 512 * 1024
 KEEPALIVE: Final = {"TCP_KEEPIDLE": 10, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 4}
-"""A host that has lost power would otherwise keep its volume attached permanently."""
+"""The TCP keepalive options, without which a host that has lost power would keep its volume attached forever."""
 ANONYMOUS: Final = "anonymous"
-"""The name of a client that has none."""
+"""The client name of a host that has not authenticated."""
 
 log = structlog.get_logger(__name__)
 
@@ -48,7 +51,7 @@ class ProtocolViolation(Exception):
 
 
 def digest(*pieces: bytes) -> bytes:
-    """The CRC32C of iSCSI's and NVMe's digests, as it is sent."""
+    """Return the CRC32C of the concatenated pieces as four little-endian bytes, as iSCSI and NVMe/TCP send it."""
     crc = 0
     for piece in pieces:
         crc = checksums.crc32c(piece, crc)
@@ -56,9 +59,10 @@ def digest(*pieces: bytes) -> bytes:
 
 
 class Connection:
-    """A client's connection, which belongs to the current task. `requests` are those in progress, by their tags.
+    """A block client's TCP connection, with its requests in progress, which `requests` holds by their tags.
 
-    `logged_in` must be called once the client has a volume. It raises Overloaded if the port has too many such clients.
+    The connection belongs to the task that creates it, and `close` cancels that task. The protocol must call
+    `logged_in` once the client has chosen a volume. That call raises Overloaded if the port has too many sessions.
     """
 
     def __init__(
@@ -82,9 +86,10 @@ class Connection:
 
     @asynccontextmanager
     async def reserved(self, size_bytes: int) -> AsyncIterator[None]:
-        """Hold memory of the volumes' budget for a request's data, until its reply has been sent. Raises Overloaded.
+        """Reserve memory for a request's data, until the context has ended and the reply has been sent.
 
-        All hosts at one address have one share. A host that keeps memory for long while others wait is disconnected.
+        All hosts at one address have one share of the budget. A host that keeps memory for long while others wait is
+        disconnected. Raises Overloaded if the memory does not become available in time.
         """
         loan: Loan = Loan(self._budget, self._client, lambda: self._recall(loan))
         if size_bytes > SMALL_BYTES:
@@ -116,12 +121,15 @@ class Connection:
         return is_overdue
 
     def send(self, *pieces: bytes) -> None:
-        """Queue bytes, which stay together. Await `writer.drain` before taking the next request."""
+        """Queue the pieces for sending, with nothing in between. Await `writer.drain` before the next request."""
         if not self.writer.is_closing():
             self.writer.writelines([piece for piece in pieces if piece])
 
     def start(self, tag: int, request: Coroutine[Any, Any, None]) -> None:
-        """Run a request concurrently. If it raises, the connection ends. Raises Violation if the tag is in use."""
+        """Run a request in a task of its own. If the request raises an exception, the connection is closed.
+
+        Raises ProtocolViolation if `tag` belongs to a request that is still in progress.
+        """
         if tag in self.requests and not self.requests[tag].done():
             request.close()
             raise ProtocolViolation(f"the tag {tag:#x} belongs to a request in progress")
@@ -143,7 +151,7 @@ class Connection:
         self.requests.clear()
 
     def close(self) -> None:
-        """End the connection, from any task."""
+        """Cancel all requests and the task that serves the connection. Any task may call this method."""
         self.abort()
         if self._task is not None:
             self._task.cancel()
@@ -161,7 +169,7 @@ class _Login(NamedTuple):
 
 
 class Port:
-    """Accepts connections, and has `serve` handle each until it returns or raises."""
+    """A TCP listener for one block protocol, which calls `serve` for each connection and closes it afterwards."""
 
     def __init__(self, serve: Callable[[Connection], Awaitable[None]], budget: DocumentBudget) -> None:
         self._serve = serve
@@ -172,7 +180,7 @@ class Port:
         self._server: asyncio.Server | None = None
 
     async def listen(self, address: Address) -> Address:
-        """Start listening, and return where. Raises ConfigError."""
+        """Start listening, and return the address that was bound. Raises ConfigError if the address cannot be used."""
         try:
             self._server = await asyncio.start_server(self._accept, address.host, address.port, limit=READ_BUFFER_BYTES)
         except OSError as error:
@@ -236,7 +244,7 @@ def _report(error: BaseException) -> None:
 
 
 class Misnumbered(Exception):
-    """All bytes of a transfer have come, but the numbers of its pieces are not 0, 1, 2…"""
+    """All data of a transfer has arrived, but the sequence numbers of its pieces were not 0, 1, 2 and so on."""
 
 
 @dataclass
@@ -250,7 +258,7 @@ class _Transfer:
 
 
 class Transfers:
-    """The open transfers of one connection, by their tags."""
+    """Reassembles the write data that the target has requested by R2T on one iSCSI or NVMe/TCP connection."""
 
     def __init__(self) -> None:
         self._open: dict[int, _Transfer] = {}
@@ -258,7 +266,10 @@ class Transfers:
 
     @contextmanager
     def expect(self, offset: int, size_bytes: int) -> Iterator[tuple[int, Awaitable[bytes]]]:
-        """Open a transfer of a command's data. Yields its tag, and its bytes once all have come, or Misnumbered."""
+        """Prepare to receive `size_bytes` of a command's data, from `offset` within that data.
+
+        Yields the tag to send in the R2T, and an awaitable of the complete bytes, which may raise Misnumbered.
+        """
         later = ((self._last_tag + step) % TAGS for step in range(1, TAGS))
         tag = self._last_tag = next(each for each in later if each not in self._open)
         self._open[tag] = _Transfer(offset, offset + size_bytes)
@@ -268,7 +279,11 @@ class Transfers:
             del self._open[tag]
 
     def arrived(self, tag: int, offset: int, piece: bytes, number: int | None = None) -> None:
-        """Take a piece, unless its command was aborted. Raises Violation if it is not the next one."""
+        """Add a received piece to the transfer with this tag. A piece of an unknown or aborted transfer is ignored.
+
+        `number` is the piece's sequence number, if the protocol has one. Raises ProtocolViolation if the piece is not
+        at the next offset, or exceeds the transfer.
+        """
         transfer = self._open.get(tag)
         if transfer is None or transfer.whole.done():
             return

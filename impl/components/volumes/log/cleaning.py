@@ -10,14 +10,15 @@ from impl.components.volumes.log.runs import BlockRun
 from impl.components.volumes.log.writer import VolumeWriter
 
 BATCH_BYTES: Final = 16 * MIB
-"""How much one checkpoint moves."""
+"""The approximate amount of data that one checkpoint moves to new extents."""
 FLATTEN_BYTES_MAX: Final = 1024 * MIB
 
 
 async def compact(writer: VolumeWriter, shared_seq: int) -> int:
-    """Empty the extents of which at most half is in use. Returns the number of bytes moved.
+    """Move a volume's live data out of the extents that are at most half in use, and return the bytes moved.
 
-    Those of other journals, and those up to record `shared_seq`, stay: a snapshot may keep them anyway.
+    Extents of other journals, and extents written up to the journal record `shared_seq`, are left alone, because a
+    snapshot may keep them anyway.
     """
     await writer.checkpoint()
     live = Counter[str]()
@@ -32,7 +33,10 @@ async def compact(writer: VolumeWriter, shared_seq: int) -> int:
 
 
 async def flatten(writer: VolumeWriter) -> int:
-    """Copy up to FLATTEN_BYTES_MAX that a clone still shares with its origin. Returns their number, 0 at the end."""
+    """Copy the data that a clone still shares with its source, stopping after about FLATTEN_BYTES_MAX.
+
+    Returns the number of bytes copied. Call this function repeatedly until it returns 0.
+    """
     await writer.checkpoint()
     return await _move(
         writer, lambda extent: origin_of(extent).journal != writer.journal.home.journal, FLATTEN_BYTES_MAX

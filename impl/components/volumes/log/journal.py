@@ -22,7 +22,10 @@ LOADS_MAX: Final = 10
 
 
 class JournalRecord(msgspec.Struct, frozen=True):
-    """One atomic batch of changes, by the writer of `epoch`. `root` is the map of the volume after record `base`."""
+    """An atomic batch of changes to a volume (`runs`), which the writer of `epoch` appended as record `seq`.
+
+    The record also names its checkpoint: `root` is the volume's extent map after the record `base`.
+    """
 
     seq: int
     epoch: int
@@ -32,7 +35,11 @@ class JournalRecord(msgspec.Struct, frozen=True):
 
 
 class Journal:
-    """A volume as of record `seq`: the map `root`, which is as of record `base`, overlaid with `tail`."""
+    """Reads and appends a volume's journal of writes, and holds the volume's state as of the record `seq`.
+
+    That state is the extent map `root`, a checkpoint as of the record `base`, overlaid with `tail`, the changes of all
+    later records. Call `load` to read the state.
+    """
 
     def __init__(self, backing: Backing, home: Home, root: Ref = EMPTY) -> None:
         self.home = home
@@ -46,9 +53,9 @@ class Journal:
         self._records: list[JournalRecord] = []
 
     async def last(self) -> JournalRecord:
-        """A record that is no older than any that had landed before this call.
+        """Return the latest record, which is at least as new as any record that was stored before this call.
 
-        Raises ChecksumMismatch if there is none.
+        Raises ChecksumMismatch if the journal has no records, as after the deletion of its volume.
         """
         seq = max([tag async for _, tag in self._store.tags(self._prefix)], default=1)
         record = await self._in_slot_of(seq)
@@ -57,7 +64,10 @@ class Journal:
         return record
 
     async def load(self) -> None:
-        """Read the volume's latest state. Raises Overloaded if its writer keeps overtaking the reads."""
+        """Load the volume's latest checkpoint and all later records into this object.
+
+        Raises Overloaded if the volume's writer keeps replacing records faster than they can be read.
+        """
         for _ in range(LOADS_MAX):
             last = await self.last()
             wanted = range(last.base + 1, last.seq)
@@ -71,7 +81,7 @@ class Journal:
         raise Overloaded(f"records of the journal {self.home.journal} are replaced faster than they can be read")
 
     async def catch_up(self) -> None:
-        """Follow another's writes, at least to all records that had landed before this call."""
+        """Apply the records that the volume's writer has added, including all that were stored before this call."""
         for _ in range(LOADS_MAX):
             record = await self._in_slot_of(self.seq + 1)
             if record is None or record.seq <= self.seq:
@@ -82,7 +92,10 @@ class Journal:
         await self.load()
 
     async def append(self, record: JournalRecord) -> bool:
-        """Make the next record durable at a quorum. False if another record has got its number."""
+        """Store the next record durably at a quorum, apply it to this object, and return True.
+
+        Returns False if another writer has already stored a record with that number.
+        """
         replaced = max(record.seq - self.home.layout.slots, 0)
         assert record.seq == self.seq + 1, "records have no gaps"
         assert replaced <= record.base, "a record is replaced only once a checkpoint has its changes"
@@ -93,17 +106,23 @@ class Journal:
         return True
 
     async def prepare(self, numbers: range) -> None:
-        """Prepare the slots of these future records, so that `append` takes one round trip. Raises AmberioError."""
+        """Prepare the registers of the records with these numbers, so that each `append` takes only one round trip.
+
+        Raises AmberioError if the cluster is unavailable.
+        """
         await each(self._store.prepare, [self._slot(seq) for seq in numbers])
 
     def ring(self) -> dict[str, TaggedValue]:
-        """Registers, by path, from which this state is loaded and continued. Records before `base` are left empty."""
+        """Return the values of the journal's registers, by path, from which this state can be loaded and continued.
+
+        Records up to `base` are returned empty, because the checkpoint contains their changes.
+        """
         numbers = range(max(self.seq - self.home.layout.slots, 0) + 1, self.seq + 1)
         records = {seq: JournalRecord(seq, 0, 0, EMPTY) for seq in numbers} | {one.seq: one for one in self._records}
         return {self._slot(seq): TaggedValue(seq, msgspec.msgpack.encode(records[seq])) for seq in numbers}
 
     def rebase(self, base: int, root: Ref) -> None:
-        """Switch to another checkpoint; the image stays the same."""
+        """Adopt the extent map `root` as the checkpoint after the record `base`. The volume's content is unchanged."""
         self.base, self.root = base, root
         self._records = [record for record in self._records if record.seq > base]
         self.tail = BlockRuns().overlay(run for record in self._records for run in record.runs)
@@ -128,13 +147,14 @@ SECTOR_BYTES: Final = 512
 BLOCK_BYTES: Final = 4096
 SAMPLED_BYTES: Final = 16 * BLOCK_BYTES
 KEEP: Final = -1
-"""In place of the value of a sector that a request does not touch."""
+"""The value in a trace event for a sampled sector that the request does not touch."""
 
 
 def sampled(trace: SharedTrace, start: int, end: int, content: bytes = b"") -> list[int]:
-    """The value of each sampled sector, if the range has this content; no content means zeros.
+    """Return, for a trace event, a checksum of each sampled sector if the bytes [start, end) hold `content`.
 
-    The sectors of Volume.tla are a sample: the first of each of a volume's first blocks, with a checksum as its value.
+    The sectors of Volume.tla are a sample: the first sector of each of a volume's first 16 blocks. A sector outside the
+    range has the value KEEP. Empty `content` means zeros. The result is empty if tracing is off.
     """
     if not trace.is_on:
         return []

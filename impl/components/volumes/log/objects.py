@@ -22,36 +22,45 @@ from impl.tracing.tracer import SharedTrace
 
 
 class TaggedValue(NamedTuple):
-    """A register's value. The tag is a positive number that its writer chose."""
+    """A value in a `VolumeStore`. `tag` is a positive number, chosen by the writer, that compare-and-set tests."""
 
     tag: int
     body: bytes
 
 
 class VolumeStore(Protocol):
-    """All methods raise AmberioError if the cluster stays unavailable; a write may then still take effect."""
+    """The linearizable key-value store, with compare-and-set by tag, in which volumes keep all their data.
+
+    Every method raises AmberioError if the cluster stays unavailable. A write may then still take effect.
+    """
 
     async def get(self, path: str, known: TaggedValue | None = None) -> TaggedValue | None:
-        """The value, or None if there is none; `known` itself if the tag is still the same."""
+        """Return the current value of a path, or None if it has none.
+
+        If the value still has the tag of `known`, return the object `known` itself.
+        """
 
     async def put(self, path: str, value: TaggedValue, expected: int | None = None) -> bool:
-        """Write durably. Returns False instead, unless the tag is `expected`: 0 for no value, None for any."""
+        """Write a value durably if the path's current tag is `expected`, and return whether the value was written.
+
+        An `expected` of 0 requires that the path has no value. None makes the write unconditional.
+        """
 
     async def prepare(self, path: str) -> None:
-        """Do now what would make this node's next `put` to the path take a second round trip. Changes no value."""
+        """Prepare a path in advance, so that this node's next `put` to it needs one round trip. No value is changed."""
 
     async def delete(self, path: str) -> None:
-        """Remove the value, if there is one."""
+        """Delete the value of a path. A path without a value is not an error."""
 
     def tags(self, prefix: str) -> AsyncIterator[tuple[str, int]]:
-        """The paths with this prefix and their tags, in order; at least as of every write that has taken effect."""
+        """Yield each path with this prefix and its tag, in order, reflecting at least every write that took effect."""
 
 
 Value = TypeVar("Value")
 
 
 class ReadCache(Generic[Value]):
-    """Keeps the most recently used values. `weigh` estimates the memory of one, in bytes."""
+    """An LRU cache of immutable values, limited to `bytes_max`. `weigh` estimates a value's memory in bytes."""
 
     def __init__(self, bytes_max: int, weigh: Callable[[Value], int]) -> None:
         self._bytes_max = bytes_max
@@ -61,7 +70,10 @@ class ReadCache(Generic[Value]):
         self.size_bytes = self.hits = self.misses = 0
 
     async def get(self, name: str, load: Callable[[str], Coroutine[Any, Any, Value]]) -> Value:
-        """The value of a name. All who miss it at the same time share one call of `load`, and its error."""
+        """Return the cached value of a name, or else load it with `load(name)` and cache it.
+
+        Concurrent misses of one name share a single call of `load`, including any error that it raises.
+        """
         if name in self._values:
             self.hits += 1
             self._values.move_to_end(name)
@@ -73,7 +85,7 @@ class ReadCache(Generic[Value]):
         return await asyncio.shield(self._loading[name])
 
     def add(self, name: str, value: Value) -> None:
-        """Keep a value that is not in the cache yet."""
+        """Add a value whose name is not in the cache yet, evicting the least recently used values as needed."""
         self._values[name] = value
         self.size_bytes += self._weigh(value)
         while self.size_bytes > self._bytes_max:
@@ -94,23 +106,27 @@ class VolumeLayout(msgspec.Struct, frozen=True, omit_defaults=True):
     """The sizes with which a volume is stored. The defaults are part of the format; only tests use smaller ones."""
 
     slots: int = 256
-    """The journal is a ring of this many registers."""
+    """The number of registers in the ring that holds the journal's records."""
     inline_bytes: int = 64 * 1024
-    """A record holds up to this much content itself, and then takes one round trip."""
+    """The maximum amount of data that a journal record holds inline. Such a record is written in one round trip."""
     extent_bytes: int = MIB
     chunk_bytes: int = 4 * MIB
-    """The range of one leaf of the map."""
+    """The size of the range of the volume that one leaf of the extent map covers."""
     fanout: int = 256
     height: int = 3
-    """The number of levels above the leaves."""
+    """The number of levels of the extent map above its leaves."""
 
     def span_bytes(self, level: int) -> int:
-        """The range of one page of the map; leaves are level 0."""
+        """Return how many bytes of the volume one page of the extent map covers at a level. Leaves are level 0."""
         return int(self.chunk_bytes * self.fanout**level)
 
 
 class Home(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Where a volume is stored. It shares objects with its clones, as one `family`, and has its own `journal`."""
+    """The ids under which a volume's data is stored, and its layout.
+
+    `family` identifies the set of objects that a volume shares with its clones. `journal` identifies the volume's own
+    journal of writes.
+    """
 
     family: str
     journal: str
@@ -118,7 +134,7 @@ class Home(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Ref(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A page of a map, and the number of bytes that are mapped below it."""
+    """A reference to a page of an extent map: its object name ("" if empty), and the bytes mapped below it."""
 
     name: str = ""
     used_bytes: int = 0
@@ -128,14 +144,18 @@ EMPTY: Final = Ref()
 
 
 class MapPage(msgspec.Struct, frozen=True, array_like=True):
-    """A leaf has `runs`, all of them in extents. Other pages have `children`, by the start of their ranges."""
+    """A node of the radix tree that maps a volume's byte ranges to extents (immutable data objects).
+
+    A leaf has `runs`, all of which point into extents. An inner page has `children`, keyed by the volume offset at
+    which each child's range starts.
+    """
 
     runs: list[BlockRun] = []
     children: dict[int, Ref] = {}
 
 
 class ObjectOrigin(NamedTuple):
-    """What an object's name says: it was made for the state after record `seq` of `journal`."""
+    """The facts in a volume object's name: its size, and the journal and record number for which it was written."""
 
     journal: str
     seq: int
@@ -143,13 +163,16 @@ class ObjectOrigin(NamedTuple):
 
 
 def origin_of(name: str) -> ObjectOrigin:
-    """Parse the name of an object."""
+    """Parse the name of a volume object, which has the form JOURNAL.SEQ.SIZE.RANDOM."""
     journal, seq, size_bytes, _ = name.split(".")
     return ObjectOrigin(journal, int(seq), int(size_bytes))
 
 
 class Backing:
-    """What all volumes of one node share. The two read caches hold `cache_bytes` together."""
+    """The store, read caches, trace and random source that all volumes of one node share.
+
+    The cache of extents and the cache of map pages together hold at most `cache_bytes`.
+    """
 
     def __init__(self, store: VolumeStore, random: Random, cache_bytes: int, trace: SharedTrace | None = None) -> None:
         self.store = store
@@ -161,14 +184,15 @@ class Backing:
         self.random = random
 
     def new_id(self) -> str:
-        """64 random bits, in hex."""
+        """Return a random 64-bit id as 16 hexadecimal digits."""
         return self.random.token()[:16]
 
 
 class VolumeObjects:
-    """Reads the objects of a family, and writes those of one journal.
+    """Reads and writes the immutable objects of a volume: extents, which hold its data, and the pages of its map.
 
-    Reads raise ChecksumMismatch if an object is gone.
+    Reads can reach all objects that the volume shares with its clones, and raise ChecksumMismatch if an object is
+    missing. New objects are named after the volume's own journal.
     """
 
     def __init__(self, backing: Backing, home: Home) -> None:
@@ -177,24 +201,27 @@ class VolumeObjects:
         self._prefix = f"{VOLUME_OBJECTS_START}{home.family}/"
 
     async def get(self, name: str) -> bytes:
-        """An object's body, from the cluster."""
+        """Read an object from the cluster, bypassing the cache. Raises ChecksumMismatch if the object is missing."""
         found = await self.backing.store.get(self._prefix + name)
         if found is None:
             raise ChecksumMismatch(f"the object {name} of a volume is gone; was the volume or its snapshot deleted?")
         return found.body
 
     async def put(self, seq: int, body: bytes) -> str:
-        """Store an object for the state after this record, and return its name, which is never used again."""
+        """Store a new object for the volume's state after the journal record `seq`, and return its unique name."""
         name = f"{self.home.journal}.{seq}.{len(body)}.{self.backing.new_id()}"
         await self.backing.store.put(self._prefix + name, TaggedValue(1, body))
         return name
 
     async def page(self, ref: Ref) -> MapPage:
-        """A page of a map."""
+        """Return a page of an extent map, from the cache if possible. The reference EMPTY gives an empty page."""
         return await self.backing.pages.get(ref.name, self._load_page) if ref.name else MapPage()
 
     async def put_page(self, seq: int, page: MapPage) -> Ref:
-        """Store a page, unless nothing is mapped below it."""
+        """Store a map page for the state after the journal record `seq`, and return a reference to it.
+
+        If the page maps no bytes, nothing is stored and the result is EMPTY.
+        """
         used_bytes = sum(run.size_bytes for run in page.runs) + sum(ref.used_bytes for ref in page.children.values())
         if not used_bytes:
             return EMPTY
@@ -203,11 +230,11 @@ class VolumeObjects:
         return Ref(name, used_bytes)
 
     async def extent(self, name: str) -> bytes:
-        """All bytes of an extent."""
+        """Return the whole content of an extent (an immutable data object), from the cache if possible."""
         return await self.backing.extents.get(name, self.get)
 
     async def unpack(self, runs: Sequence[BlockRun]) -> list[BlockRun]:
-        """The same runs in any order, each with its content instead of an extent."""
+        """Return the runs with their bytes read from their extents into `content`. The order is not preserved."""
         by_extent: dict[str, list[BlockRun]] = {}
         for run in runs:
             by_extent.setdefault(run.extent, []).append(run)
@@ -222,7 +249,10 @@ class VolumeObjects:
         return by_extent.pop("", []) + [run for some in await each(of, list(by_extent)) for run in some]
 
     async def pack(self, seq: int, runs: Sequence[BlockRun]) -> list[BlockRun]:
-        """The same ascending runs, with all content moved to new extents."""
+        """Store the inline content of ascending runs in new extents, and return ascending runs that point to those.
+
+        Runs without inline content are returned unchanged. The extents are named after the journal record `seq`.
+        """
 
         async def store(group: list[BlockRun]) -> list[BlockRun]:
             extent = b"".join(run.content for run in group)
@@ -255,7 +285,10 @@ def _groups(runs: Iterable[BlockRun], extent_bytes: int) -> Iterator[list[BlockR
 
 
 def _placed(group: Sequence[BlockRun], extent: str) -> list[BlockRun]:
-    """The runs of an extent that holds these contents in order. Neighbours from the same record become one."""
+    """Return runs that point into `extent`, which holds the contents of `group` in order.
+
+    Adjacent runs from the same journal record are merged.
+    """
     placed: list[BlockRun] = []
     offset = 0
     for run in group:

@@ -15,9 +15,10 @@ _END: Final = attrgetter("end")
 
 
 class BlockRun(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The bytes [start, end): they are `content`, or at `offset` in `extent`; with neither, they are zeros.
+    """The byte range [start, end) of a volume, together with its data or the location of its data.
 
-    `stamp` identifies the journal record that wrote them, and stays when they are moved to another extent.
+    The data is either inline in `content`, or at `offset` in the object `extent`. If both are empty, the range is
+    zeros. `stamp` identifies the journal record that wrote the data, and is kept when the data moves to another extent.
     """
 
     start: int
@@ -36,7 +37,7 @@ class BlockRun(msgspec.Struct, frozen=True, array_like=True, gc=False):
         return not self.content and not self.extent
 
     def cut(self, start: int, end: int) -> "BlockRun":
-        """The part of the run that lies in a range, which must overlap it."""
+        """Return the part of this run that lies within the volume's bytes [start, end), which must overlap the run."""
         if start <= self.start and self.end <= end:
             return self
         start, end = max(start, self.start), min(end, self.end)
@@ -46,7 +47,10 @@ class BlockRun(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class BlockRuns:
-    """Runs in ascending order, of which no two overlap; that must be true of those that it starts with."""
+    """A sorted collection of non-overlapping runs (byte ranges of a volume, with their data).
+
+    The runs that are passed to the constructor must already be ascending, and must not overlap.
+    """
 
     def __init__(self, runs: Iterable[BlockRun] = ()) -> None:
         self._runs = list(runs)
@@ -58,7 +62,7 @@ class BlockRuns:
         return len(self._runs)
 
     def overlay(self, runs: Iterable[BlockRun]) -> "BlockRuns":
-        """Add runs, each of which replaces whatever it overlaps. Returns this object."""
+        """Add runs in place, each replacing the bytes that it overlaps, and return this collection."""
         for run in runs:
             span = self._span(run.start, run.end)
             old = self._runs[span]
@@ -68,11 +72,11 @@ class BlockRuns:
         return self
 
     def within(self, start: int, end: int) -> list[BlockRun]:
-        """The runs of a range, cut to it."""
+        """Return the runs that overlap the bytes [start, end), trimmed to that range."""
         return [run.cut(start, end) for run in self._runs[self._span(start, end)]] if start < end else []
 
     def overlaps(self, start: int, end: int) -> bool:
-        """Is there a run in this range?"""
+        """Return whether any run overlaps the bytes [start, end)."""
         span = self._span(start, end)
         return bool(span.start < span.stop)
 
@@ -81,7 +85,7 @@ class BlockRuns:
 
 
 def joined(ranges: Iterable[Range]) -> list[Range]:
-    """Ascending ranges, with neighbours merged."""
+    """Merge the adjacent ones among ascending ranges. For example, (0, 2), (2, 3), (5, 6) become (0, 3), (5, 6)."""
     merged: list[Range] = []
     for start, end in ranges:
         merged.append((merged.pop()[0] if merged and merged[-1][1] == start else start, end))
@@ -89,13 +93,17 @@ def joined(ranges: Iterable[Range]) -> list[Range]:
 
 
 def alternating(ranges: Iterable[Range], start: int, end: int) -> Iterator[tuple[int, int, bool]]:
-    """All of [start, end) in pieces, each with whether it is among the ascending `ranges`, which lie within it."""
+    """Split [start, end) into pieces, and yield each piece's start, its end, and whether it is in `ranges`.
+
+    `ranges` must be ascending, and lie within [start, end). For example, [(2, 3)] from 0 to 5 gives (0, 2, False), (2,
+    3, True) and (3, 5, False).
+    """
     edges = [start, *(edge for each in joined(ranges) for edge in each), end]
     return ((low, high, bool(index % 2)) for index, (low, high) in enumerate(pairwise(edges)) if low < high)
 
 
 def differing(one: BlockRuns, other: BlockRuns) -> list[Range]:
-    """The ranges that were not written by the same record in both."""
+    """Return the byte ranges that only one collection covers, or that different journal records wrote in each."""
     edges = sorted({edge for run in (*one, *other) for edge in (run.start, run.end)})
     return joined(
         piece

@@ -13,20 +13,26 @@ from impl.components.volumes.log.runs import BlockRun, BlockRuns, Range, differi
 
 
 class ExtentMap:
-    """Reads and writes the maps of one volume."""
+    """Reads and writes a volume's copy-on-write trees, which map its byte ranges to extents (data objects).
+
+    Each root reference identifies one immutable image of the volume.
+    """
 
     def __init__(self, objects: VolumeObjects) -> None:
         self.objects = objects
         self._layout = objects.home.layout
 
     async def runs(self, root: Ref, start: int, end: int, above: Sequence[BlockRun] = ()) -> list[BlockRun]:
-        """The runs of a range that are not holes, with those `above`, which lie within it, laid over the map's."""
+        """Return the runs that hold data within the bytes [start, end) of the image `root`, in ascending order.
+
+        `above` holds newer runs that override the image. They must lie within the range.
+        """
         is_covered = sum(run.size_bytes for run in above) == end - start
         below = [] if is_covered else await self._runs(root, self._layout.height, start, end)
         return [run for run in BlockRuns(below).overlay(above) if not run.is_hole]
 
     async def read(self, root: Ref, start: int, end: int, above: Sequence[BlockRun] = ()) -> bytes:
-        """The bytes of a range; zeros where nothing is mapped."""
+        """Return the bytes [start, end) of the image `root`, overlaid with the newer runs `above`. Holes are zeros."""
         runs = await self.objects.unpack(await self.runs(root, start, end, above))
         if len(runs) == 1 and runs[0].size_bytes == end - start:
             return runs[0].content
@@ -36,16 +42,25 @@ class ExtentMap:
         return bytes(content)
 
     async def fold(self, root: Ref, changes: Iterable[BlockRun], seq: int) -> Ref:
-        """Store the map with these ascending changes, for the state after record `seq` (spec: StoreMap)."""
+        """Store the image that results from applying ascending `changes` to the image `root`, and return its root.
+
+        The old image is unchanged. New objects are named after the journal record `seq` (`StoreMap` in Volume.tla).
+        """
         packed = BlockRuns(await self.objects.pack(seq, list(changes)))
         return await self._fold(root, self._layout.height, 0, packed, seq) if packed else root
 
     def differences(self, one: Ref, other: Ref, start: int, end: int) -> AsyncIterator[Range]:
-        """Where two maps differ within a range, in ascending order. Pages that they share are not read."""
+        """Yield the byte ranges within [start, end) that were changed between two images, in ascending order.
+
+        Pages that both images share are not read.
+        """
         return self._differences((one, other), self._layout.height, start, end)
 
     async def pages(self, root: Ref, seen: set[str]) -> AsyncIterator[tuple[str, MapPage]]:
-        """The pages of a map with their names, except those in `seen` and all below them. Adds the names to it."""
+        """Yield the name and the content of each page of the tree `root`, and add each name to `seen`.
+
+        A page that is already in `seen` is skipped, together with its subtree.
+        """
         waiting = [root] if root.name else []
         while waiting:
             ref = waiting.pop()
@@ -56,7 +71,7 @@ class ExtentMap:
                 yield ref.name, page
 
     def _children(self, level: int, start: int, end: int) -> list[tuple[int, int, int]]:
-        """The children that a range within one page touches: where each starts, and its part of the range."""
+        """Split a range within one page among its children. Return each child's start and its part of the range."""
         span = self._layout.span_bytes(level - 1)
         return [(at, max(at, start), min(at + span, end)) for at in range(start - start % span, end, span)]
 

@@ -22,19 +22,30 @@ from impl.components.volumes.log.objects import MIB
 from impl.components.volumes.log.runs import BlockRun, BlockRuns
 
 DIRTY_BYTES_MAX: Final = 8 * MIB
-"""Writes wait while this much is unsent; a record is sent at half of it. A change counts as a block at least."""
+"""The amount of unsent changes at which further writes wait. A journal record is sent at half of this amount.
+
+Each change counts as at least one block.
+"""
 TAIL_RUNS_MAX: Final = 65_536
-"""Records wait for a checkpoint while the tail has this many runs, or fills the ring; one begins at half of either."""
+"""The number of runs since the last checkpoint at which new journal records wait for another checkpoint.
+
+Records also wait if the journal's ring is full. A checkpoint begins at half of either limit.
+"""
 PREPARED_SLOTS: Final = 8
-"""Slots are prepared this many at a time, to share commits, whenever no more than this many are ready."""
+"""The number of journal slots that are prepared together, so that they share commits.
+
+The next group is prepared when no more than this number of slots are ready.
+"""
 
 log = structlog.get_logger(__name__)
 
 
 class VolumeWriter:
-    """Writes to a volume in one epoch. Its methods raise VolumeLost once it has failed, and may be cancelled.
+    """The only writer of a volume during one epoch (one attachment). It buffers changes and journals them in batches.
 
-    Hold `turn` to call `write`; holding it longer keeps others from writing. `changed_bytes` counts all changes.
+    The methods may be cancelled, and raise VolumeLost once the writer has failed. A caller must hold the lock `turn` to
+    call `write`, and may hold it longer to keep others from writing. `changed_bytes` is the total size of all changes
+    so far.
     """
 
     def __init__(self, journal: Journal, epoch: int) -> None:
@@ -56,7 +67,10 @@ class VolumeWriter:
         self._unprepared = range(0)
 
     async def take_over(self) -> None:
-        """Recover the volume, and fence its former writer with an empty record (spec: Load)."""
+        """Load the volume's journal, and fence its former writer by appending an empty record (`Load` in Volume.tla).
+
+        Raises VolumeLost if another node has attached the volume at the same time.
+        """
         for _ in range(LOADS_MAX):
             await self.journal.load()
             if self.journal.epoch > self.epoch:
@@ -69,7 +83,10 @@ class VolumeWriter:
         raise VolumeLost("another node has attached the volume at the same time")
 
     async def write(self, run: BlockRun) -> None:
-        """Take a change into the cache (spec: Write)."""
+        """Add a change to the write-back cache, waiting while the cache is full (`Write` in Volume.tla).
+
+        The caller must hold `turn`. Call `flush` to make the change durable.
+        """
         while self._dirty_bytes >= DIRTY_BYTES_MAX:
             await self._reach(self.journal.seq + 1)
         self.require_alive()
@@ -82,7 +99,7 @@ class VolumeWriter:
             self.begin_flush()
 
     async def flush(self, start: int = 0, end: int = 1 << 63) -> None:
-        """Wait until all changes of a range so far are in the journal (spec: Needed)."""
+        """Wait until all earlier changes to the bytes [start, end) are durable (`Needed` in Volume.tla)."""
         self.require_alive()
         if self._dirty.overlaps(start, end):
             await self._reach(self._next_seq)
@@ -90,19 +107,22 @@ class VolumeWriter:
             await self._reach(self.journal.seq + 1)
 
     def begin_flush(self) -> None:
-        """Have all changes so far sent, without waiting for it."""
+        """Start writing all buffered changes to the journal in the background, and return at once."""
         if self._dirty and not self.failure:
             self._want(self._next_seq)
 
     async def checkpoint(self, moved: Sequence[BlockRun] = ()) -> None:
-        """Fold the tail into the map, and record that. Runs of the map that are `moved` are copied to new extents."""
+        """Flush all changes, merge them into a new extent map, and append a journal record that names this map.
+
+        The current data of the ranges in `moved` is also copied to new extents.
+        """
         await self.flush()
         while not await self._fold(moved):
             await self._reach(self._next_seq)
         await self._reach(self._next_seq)
 
     def fail(self, reason: str) -> None:
-        """Stop permanently; unflushed changes are lost."""
+        """Stop the writer permanently, so that later calls raise VolumeLost. Unflushed changes may be lost."""
         self.failure = self.failure or reason
         self._progress.set()
         for task in (self._committer, self._checkpointer, self._preparer):
@@ -110,13 +130,13 @@ class VolumeWriter:
                 task.cancel()
 
     def require_alive(self) -> None:
-        """Raises VolumeLost if the writer has failed."""
+        """Raise VolumeLost if the writer has failed."""
         if self.failure:
             raise VolumeLost(f"{self.failure}; connect again")
 
     @property
     def _next_seq(self) -> int:
-        """The record that will take the changes that are unsent now."""
+        """The number of the journal record that will carry the changes that are unsent now."""
         return self.journal.seq + (1 if self._sending is None else 2)
 
     @property
@@ -153,7 +173,10 @@ class VolumeWriter:
             raise
 
     async def _commit(self) -> bool:
-        """Append all unsent changes as one record; False if another writer was first (spec: Send, Acknowledge)."""
+        """Append all unsent changes as one record, and return False if another writer has taken its number.
+
+        This is `Send` and `Acknowledge` in Volume.tla.
+        """
         journal = self.journal
         if self._fullness >= 1:
             await self._fold()
@@ -188,9 +211,10 @@ class VolumeWriter:
             log.warning("a checkpoint failed", journal=self.journal.home.journal, reason=str(error))
 
     async def _fold(self, moved: Sequence[BlockRun] = ()) -> bool:
-        """Make a checkpoint, which the next record will name.
+        """Store a checkpoint, which the next record will name, and return True.
 
-        False if the last record has one already: the collector would take the objects of a second one for garbage.
+        Returns False if a checkpoint for the last record exists already, because the collector would take the objects
+        of a second one for garbage.
         """
         journal = self.journal
         async with self._folding:

@@ -25,14 +25,14 @@ from impl.protocol.tiering import holds, may_evict
 
 NOT_HELD: Final = "the origin does not have this version; have its bucket, directory or key_prefix been changed?"
 LISTED_MIN: Final = 3
-"""For fewer objects, a list is not worth its cost."""
+"""The minimum number of objects for which a list is worth its cost, compared with a HEAD for each."""
 
 Confirmed = dict[str, OriginEntry | str]
-"""For each path, the origin's object if that has its body, or else why it must stay."""
+"""A mapping from each path to the origin's object that holds its body, or to the reason why it must not be evicted."""
 
 
 class Confirmation:
-    """Confirms for one node."""
+    """The component that checks whether origins still have objects, before a node evicts its own copies."""
 
     def __init__(self, context: NodeContext, resolver: Resolver, shipper: Shipper) -> None:
         self._clock = context.clock
@@ -43,21 +43,30 @@ class Confirmation:
         self._probing = asyncio.Semaphore(context.settings.advanced.job_concurrency)
 
     def may_evict(self, path: str, register: Register) -> bool:
-        """As `tiering.may_evict`, but it waits for all late requests whose conditions the origin may ignore."""
+        """Return whether a register's body is shipped, and safe from late requests, so that it may be evicted.
+
+        In addition to the rule of `tiering.may_evict`, the shipment must be finalized if the origin may ignore the
+        conditions of earlier requests. No request is sent.
+        """
         if register.head is None or not may_evict(register):
             return False
         return register.is_finalized or self.checks_conditions(path, register.head, earlier_operations(register.head))
 
     def checks_conditions(self, path: str, head: Head, operations: set[str]) -> bool:
-        """Is the origin of this head known to check the conditions of these S3 operations?"""
+        """Return whether a head's origin is known to enforce the conditions of these S3 operations."""
         tier = self._resolver.latest(path)
         return tier is not None and tier.id == head.origin and tier.checks_conditions(operations)
 
     async def confirm(self, heads: Mapping[str, Head], trusts_recent: bool) -> Confirmed:
-        """Confirm the current versions of these shipped heads. An imported one has never been anywhere else.
+        """Ask the origins whether they still have the current versions of shipped heads, which are keyed by path.
 
-        With `trusts_recent`, one that was just written takes no request, and its entry has no ETag. That is for
-        large bodies in a small cache, which go too few at a time for a list.
+        An imported head takes no request, because its body has never been anywhere else. If `trusts_recent` is true,
+        neither does a head that was just written, whose entry then has no ETag. That option is for large bodies in a
+        small cache, which are evicted too few at a time for a list.
+
+        Returns:
+            For each path, the origin's object, or a text that says why the path must not be evicted. Errors are
+            returned as such texts.
         """
         confirmed: Confirmed = {}
         by_origin: defaultdict[str, dict[str, Head]] = defaultdict(dict)
@@ -88,7 +97,11 @@ class Confirmation:
         return confirmed | dict(zip(left, probed, strict=True))
 
     def _is_recent(self, tier: OriginTier, head: Head) -> bool:
-        """The configuration may have changed at the node's start, and in an outage a cached body is worth most."""
+        """Return whether a head was written so recently that its shipment is trusted without a request.
+
+        Writes from before the node's start do not count, because the configuration may have changed. No write counts
+        during an outage, when a cached body is most valuable.
+        """
         is_since_start = head.recent[-1].at_ms > self._started_ms
         age_ms = abs(self._clock.now_ms() - head.recent[-1].at_ms)
         return is_since_start and not tier.monitor.has_failed and age_ms < 1000 * self._lookup_lifetime_s
@@ -107,13 +120,19 @@ class Confirmation:
 
 
 def _entry_of_import(key: str, head: Head) -> OriginEntry:
-    """An import with ORIGIN_ETAG may have its storage class from a label, which the origin does not list."""
+    """Return the entry that the origin would list for an imported head.
+
+    The storage class of a head with ORIGIN_ETAG is left out, because it may come from a label, which lists do not show.
+    """
     listed = "" if attribute(head.attributes, ORIGIN_ETAG) else attribute(head.attributes, STORAGE_CLASS)
     return OriginEntry(key, head.size_bytes, head.origin_etag, head.updated_at_ms, storage_class=listed)
 
 
 async def _listed(tier: OriginTier, heads: dict[str, Head], within_s: float) -> Confirmed:
-    """Those of the heads, which are in order, that lists confirm. It stops at a page that confirms too few."""
+    """Return the entries that confirm heads in the origin's lists. `heads` must be sorted by path.
+
+    Listing stops at the first page that confirms fewer than LISTED_MIN heads.
+    """
     confirmed: Confirmed = {}
     left = {tier.key_of(path): path for path in heads if not is_version(path)}
     while len(left) >= LISTED_MIN and not tier.is_directory:
@@ -128,7 +147,10 @@ async def _listed(tier: OriginTier, heads: dict[str, Head], within_s: float) -> 
 
 
 def _has_body_of(tier: OriginTier, head: Head, entry: OriginEntry, within_s: float) -> bool:
-    """If the ETag says nothing, the size must match, and the time must be at most `within_s` from the write."""
+    """Return whether a listed object holds a head's body.
+
+    If the ETags cannot be compared, the size must match, and the object's time must be within `within_s` of the write.
+    """
     has_md5_etags = tier.origin.may_have_md5_etags
     if head.body is not None and has_md5_etags:
         return entry.etag == hashlib.md5(head.body + labels.trailer(head), usedforsecurity=False).hexdigest()

@@ -37,18 +37,21 @@ INLINE_SHARE: Final = 0.25
 METADATA_SHARE: Final = 0.125
 PARTS_SHARE_MIN: Final = 0.25
 PAGES_SHARE_MIN: Final = 0.1
-"""The page cache can always grow by this much."""
+"""The fraction of the cache's limit by which the page cache can always grow."""
 FULL_BYTES_MIN: Final = PART_BYTES
-"""However low the limit, writes may use this much."""
+"""The space that writes may use even if the cache's limit is lower."""
 EVERY_S: Final = 1.0
 WRITE_WAIT_S: Final = 2.0
-"""How long a write waits for eviction to catch up."""
+"""The maximum time for which a write waits for eviction to catch up."""
 RECOUNT_FACTOR: Final = 100
-"""While the totals stay too high, they are counted again after this many times as long as a count takes."""
+"""The interval between counts of the cache's usage while it stays too high, as a multiple of a count's duration."""
 
 
 class CacheLimit(Job):
-    """The limit of one node. Its tasks are idle until a cached object is used."""
+    """The job that keeps a node within `cache.size_bytes`, by evicting shipped objects and holding back writes.
+
+    Its task is idle until a cached object is used.
+    """
 
     def __init__(
         self,
@@ -96,7 +99,7 @@ class CacheLimit(Job):
         return dict(sorted(by_reason.items()))
 
     def why_throttled(self, origin_id: str) -> str | None:
-        """Return why writes to an origin are refused, or None if its dirty bytes are within its share."""
+        """Return why writes for an origin are refused, or None if its unevictable bytes are within its share."""
         if not self._is_full(self._dirty_shares(), origin_id):
             return None
         sizes = ", ".join(f"{size_bytes} {reason}" for reason, size_bytes in self.dirty_bytes(origin_id).items())
@@ -106,7 +109,10 @@ class CacheLimit(Job):
         )
 
     async def admit_write(self, origin_id: str) -> None:
-        """Wait for eviction if writes have outrun it. Raises Overloaded while dirty bytes fill the origin's share."""
+        """Delay a write for up to WRITE_WAIT_S if the cache is over its limit and eviction can catch up.
+
+        Raises Overloaded while bytes that cannot be evicted yet fill this origin's share of the cache.
+        """
         if reason := self.why_throttled(origin_id):
             raise Overloaded(f"{reason}; nothing was written; try again later")
         with suppress(TimeoutError):
@@ -116,7 +122,10 @@ class CacheLimit(Job):
                     await self._has_passed.wait()
 
     async def evict_below(self, prefix: str) -> int:
-        """Evict the clean bodies below a prefix that are not pinned; returns their bytes. Raises AmberioError."""
+        """Evict the unpinned bodies below a path prefix that their origin safely has, and return the bytes freed.
+
+        Raises AmberioError if the bucket or this node's registers cannot be read.
+        """
 
         def select(path: str) -> bool:
             return object_of(path).startswith(prefix) and not self._is_pinned(path)
@@ -130,14 +139,21 @@ class CacheLimit(Job):
         return self._evicted_bytes - before_bytes
 
     async def forget_imports(self, prefix: str) -> None:
-        """Have the objects below a prefix looked up again, unless they were changed here. Raises AmberioError."""
+        """Evict the imported heads below a path prefix, so that their objects are looked up at the origin again.
+
+        Objects that were changed in the cluster are kept. Raises Overloaded while the bucket's objects are being
+        transferred, and another AmberioError if an eviction fails.
+        """
         if (await self._resolver.route(prefix)).transfer:
             raise Overloaded("the bucket's objects are being transferred; try again when that has ended")
         await self._rows.forget_imports(prefix, self._is_first)  # all nodes do this at once
         await self._rows.forget_imports(prefix, lambda path: True)
 
     async def run_pass(self) -> None:
-        """Evict what exceeds its share. Raises InternalError."""
+        """Evict inline bodies, registers and parts where each exceed their share of the cache's limit.
+
+        Raises InternalError if the node's storage cannot be read.
+        """
         before = self._evicted_bytes, self._rows.evicted["registers"]
         try:
             await self._count_if_due()
@@ -169,7 +185,7 @@ class CacheLimit(Job):
 
     @property
     def _parts_bytes(self) -> int:
-        """If the default origin is a cache, the whole node is one."""
+        """The size of the parts that count towards the limit. If the default origin is a cache, all parts count."""
         other_bytes = 0 if self._context.settings.shipping.evict else self._footprint.totals.other_part_bytes
         return max(self._context.parts.used_bytes - other_bytes, 0)
 
@@ -197,7 +213,7 @@ class CacheLimit(Job):
         return self._parts_bytes, int(max(left_bytes, PARTS_SHARE_MIN * self._limit_bytes))
 
     async def _reserve(self) -> None:
-        """Leave the rest to the page cache."""
+        """Reserve the space that registers and parts use, and shrink the page cache to the rest of the limit."""
         most_bytes = int((1 - PAGES_SHARE_MIN) * self._limit_bytes)
         self._pages.reserved_bytes = min(self._rows_bytes + self._parts_bytes, most_bytes)
         if self._pages.used_bytes > self._limit_bytes - self._pages.reserved_bytes:
@@ -257,6 +273,6 @@ class CacheLimit(Job):
         return tier is not None and path.partition("/")[2].startswith(tier.origin.pins)
 
     def _stays_pinned(self, path: str) -> bool:
-        """A pin gives way only if the cache is full, and nothing else is left."""
+        """Return whether a pin protects a path. Pins give way only if the cache is full and nothing else is left."""
         is_full = self._is_stuck and self._rows_bytes + self._parts_bytes > self._limit_bytes
         return not is_full and self._is_pinned(path)

@@ -35,22 +35,28 @@ from impl.protocol.tiering import evict_after_ms, eviction_of
 from impl.storage.uses import Part
 
 BACKOFF_FACTOR: Final = 10
+"""The pause after a pass that frees nothing, as a multiple of that pass's duration."""
 BACKOFF_S_MAX: Final = 30.0
-"""If a pass frees nothing, the next waits this many times as long, up to this."""
+"""The longest pause after a pass that frees nothing."""
 LOW_MARK: Final = 0.9
-"""Evict down to this share of the limit, so that not every new part triggers a pass."""
+"""The fraction of the limit down to which a pass evicts, so that not every new part triggers a pass."""
 PAGE_PAUSE_S: Final = 0.005
 SAMPLE_FACTOR: Final = 3
-"""A pass chooses among this many times the bytes that it must free."""
+"""The size of the sample from which a pass chooses parts, as a multiple of the bytes that it must free."""
 REPLACED_S: Final = 5.0
-"""How long the parts of a replaced object stay at least: for its readers, and until its successor is chosen."""
+"""The minimum time for which a replaced object's parts are kept, for its readers and until its successor is chosen."""
 
 log = structlog.get_logger(__name__)
 
 
 class _Candidate(msgspec.Struct):
-    """A part that may be evicted: the paths that refer to it, whether all of them allow it, and whether an unfinished
-    upload refers to it, too. `is_replaced` if an object has stopped naming it.
+    """A part that is considered for eviction.
+
+    Attributes:
+        paths: The paths whose current versions refer to the part.
+        may_go: Whether all references to the part allow its eviction.
+        is_uploading: Whether an unfinished upload refers to the part, too.
+        is_replaced: Whether an object has stopped referring to the part.
     """
 
     size_bytes: int
@@ -65,7 +71,13 @@ class _Candidate(msgspec.Struct):
 
 
 class PartEvictor(Collector):
-    """Evicts parts on one node. `bounds` returns the size of those that count, and its limit."""
+    """The component that deletes the part files of shipped objects from a node, least recently used first.
+
+    Args:
+        bounds: Returns the total size of the parts that count towards the limit, and that limit, in bytes.
+        confirm: Asks the origins whether they still have some heads; see `Confirmation.confirm`.
+        may_evict: Returns whether the body in a path's register may be evicted.
+    """
 
     def __init__(
         self,
@@ -96,15 +108,18 @@ class PartEvictor(Collector):
         self._evicted = 0
         self.evicted_bytes = 0
         self.evicts_transitioned = False
-        """Set it to have the next pass evict what lifecycle rules have transitioned."""
+        """Whether the next pass is to evict the bodies that lifecycle rules have transitioned."""
 
     def collect(self) -> Iterator[Metric]:
-        """The metrics of the evictor, for Prometheus."""
+        """Yield the Prometheus metrics for the size of the stored parts and the number of evicted parts."""
         yield metrics.PARTS_BYTES.of(self._parts.used_bytes if self._measured_slots else 0)
         yield metrics.EVICTED_PARTS.of(self._evicted)
 
     async def run_pass_if_due(self) -> None:
-        """Run `run_pass`, unless backing off. Raises as that."""
+        """Evict parts as `run_pass` does, unless the evictor is pausing after a pass that freed nothing.
+
+        If `evicts_transitioned` is set, those bodies are evicted first in any case. Raises the errors of `run_pass`.
+        """
         if self.evicts_transitioned:
             self.evicts_transitioned = False
             await self.evict_selected(self._is_transitioned)
@@ -117,7 +132,10 @@ class PartEvictor(Collector):
             self._paused_until_s = began_s + min(BACKOFF_FACTOR * (self._clock.monotonic_s() - began_s), BACKOFF_S_MAX)
 
     async def run_pass(self) -> None:
-        """If the parts exceed the limit, evict the least recently used that may go. Raises InternalError."""
+        """Evict the least recently used parts of shipped objects, if the node's parts exceed their limit.
+
+        Raises InternalError if the node's storage cannot be read.
+        """
         await self._measure_new_slots()
         if self._parts.uploaded.needs_list:
             async with self._evicting:
@@ -130,7 +148,10 @@ class PartEvictor(Collector):
                 await self._evict_among(sizes, excess_bytes, trusts_recent=True)
 
     async def evict_selected(self, select: Callable[[str, Head], bool]) -> bool:
-        """Evict about `parts_batch` parts of the selected heads, whatever the limit; False if none could go."""
+        """Evict a batch of parts of the selected heads, regardless of the limit. Return whether any was evicted.
+
+        `select` is called with each evictable path and its head. A batch has about `advanced.parts_batch` parts.
+        """
         sizes: dict[Part, int] = {}
         after: str | None = ""
         while after is not None and len(sizes) < self._advanced.parts_batch:
@@ -176,7 +197,7 @@ class PartEvictor(Collector):
         await self._evict(candidates, oldest_first, too_many_bytes, trusts_recent)
 
     async def _uploading(self, digests: set[str]) -> set[str]:
-        """Those of these parts that an unfinished upload may refer to."""
+        """Return the digests, among those given, of the parts to which an unfinished upload may refer."""
         pages = ({ref.digest for ref in replicated(refs)} async for refs in uploaded(self._lister))
         try:
             return await self._parts.uploaded.listed_among(digests, pages)
@@ -188,7 +209,10 @@ class PartEvictor(Collector):
         return [self._slots[first : first + count] for first in range(0, len(self._slots), count)]
 
     async def _sample(self, wanted_bytes: float) -> dict[Part, int]:
-        """Parts of this size together, but at most about `parts_batch`, from where the last pass left off."""
+        """Return the sizes of parts that total about `wanted_bytes`, from the slots after those sampled last.
+
+        The sample has at most about `advanced.parts_batch` parts.
+        """
         batches = self._batches()
         sizes: dict[Part, int] = {}
         for slots in batches[self._first_batch :] + batches[: self._first_batch]:
@@ -258,13 +282,13 @@ class PartEvictor(Collector):
         self._reported = first
 
     async def _why_unconfirmed(self, paths: Sequence[str], trusts_recent: bool) -> dict[str, str]:
-        """Those of the paths whose heads their origins do not confirm, and why."""
+        """Return the reason for each of these paths whose origin does not confirm that it has the head."""
         heads = {path: head for path in paths if (head := (await self._store.registers.read(path)).head) is not None}
         confirmed = await self._confirm(heads, trusts_recent)
         return {path: reason for path in paths if isinstance(reason := confirmed.get(path, NOT_HELD), str)}
 
     async def _still(self, candidate: _Candidate, traced: set[tuple[str, bool]]) -> bool:
-        """Do all paths that refer to this part still allow eviction? If so, trace it, once for each path."""
+        """Return whether all paths that refer to a part still allow its eviction, and trace it once for each path."""
         for path in sorted(candidate.paths):
             if not await self._store.registers.inspect(
                 path, partial(self._lets_go, path, candidate.is_uploading, traced)
@@ -282,7 +306,7 @@ class PartEvictor(Collector):
 
 
 def _paths_of(candidates: Iterable[_Candidate], size_bytes: int) -> set[str]:
-    """The paths of as many candidates as have this size together."""
+    """Return the paths that refer to the first candidates, taking candidates until they total `size_bytes`."""
     paths: set[str] = set()
     for candidate in candidates:
         if size_bytes > 0:

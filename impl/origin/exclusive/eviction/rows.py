@@ -40,7 +40,10 @@ PAGE_PAUSE_S: Final = 0.005
 
 
 class RowEvictor:
-    """Evicts from the registers that this node replicates. `evicted` counts bodies and registers."""
+    """The component that evicts the inline bodies, and the whole registers, of objects that their origins have.
+
+    It scans the registers that this node replicates. The attribute `evicted` counts the evictions of each kind.
+    """
 
     def __init__(
         self,
@@ -63,7 +66,11 @@ class RowEvictor:
         self.evicted_bytes = 0
 
     async def evict(self, kind: Kind, is_enough: Callable[[], bool], select: Select) -> None:
-        """Evict among the selected paths until it is enough, for at most one turn. Raises InternalError."""
+        """Evict inline bodies or registers of the selected paths, until `is_enough` returns true.
+
+        The scan continues where the last call stopped, and goes round all paths at most once. Raises InternalError if
+        the node's database cannot be read.
+        """
         began_at, has_wrapped = self._hands[kind], False
         while not is_enough() and not (has_wrapped and self._hands[kind] >= began_at):
             after = await self._evict_page(kind, self._hands[kind], is_enough, select)
@@ -73,13 +80,19 @@ class RowEvictor:
             has_wrapped |= after is None
 
     async def evict_below(self, prefix: str, select: Select) -> None:
-        """Evict all selected bodies, which have this prefix. Raises InternalError."""
+        """Evict the inline bodies of all selected paths below a prefix, as far as their origins have them.
+
+        `select` must reject paths outside the prefix. Raises InternalError if the node's database cannot be read.
+        """
         after: str | None = prefix[:-1]
         while after is not None and (after < prefix or after.startswith(prefix)):
             after = await self._evict_page("bodies", after, lambda: False, select)
 
     async def forget_imports(self, prefix: str, select: Select) -> None:
-        """Evict the selected registers below a prefix that hold only what a lookup has found. Raises AmberioError."""
+        """Evict the selected registers below a prefix that hold only an unchanged import from the origin.
+
+        Raises AmberioError if a register cannot be read or written.
+        """
 
         def is_import(path: str, head: Head) -> bool:
             return head.is_imported and not head.deleted and head.lineage is None and self._comes_back(path, head)
@@ -94,7 +107,10 @@ class RowEvictor:
                 raise error
 
     def changed(self, path: str, register: Register) -> None:
-        """Note when a head is finalized."""
+        """Start or cancel the timer after which a register may be evicted. Call this after each change to it.
+
+        The timer starts when the head is finalized, which means that no older request can still reach the origin.
+        """
         if register.head is None or not _is_final(register):
             self._final_since.pop(path, None)
         elif (known := self._final_since.get(path)) is None or known[0] != register.generation:
@@ -103,7 +119,7 @@ class RowEvictor:
                 self._final_since[path] = register.generation, self._context.clock.monotonic_s()
 
     async def _evict_page(self, kind: Kind, after: str, is_enough: Callable[[], bool], select: Select) -> str | None:
-        """Returns the path after which to continue; None at the end."""
+        """Evict from one page of registers, and return the path after which to continue, or None at the end."""
         page = await self._context.store.queries.footprint_page(after, self._advanced.scan_page_rows)
         may_go = self._has_body if kind == "bodies" else self._may_drop
         due = {
@@ -133,7 +149,10 @@ class RowEvictor:
     async def _for_each(
         self, paths: list[str], work: Callable[[str], Awaitable[None]], is_enough: Callable[[], bool]
     ) -> str | None:
-        """Returns the last path done, if that was enough."""
+        """Run `work` for batches of paths, ignoring each AmberioError, until `is_enough` returns true.
+
+        Returns the last path that was handled by then, or None if all paths together were not enough.
+        """
 
         async def attempt(path: str) -> None:
             with suppress(AmberioError):  # one path must not hold up the others, and the hand comes round again
@@ -147,7 +166,10 @@ class RowEvictor:
         return None
 
     def _is_candidate(self, path: str, register: Register) -> bool:
-        """A slot without a quorum is passed over, as each of its paths would take a whole time-out."""
+        """Return whether a register holds a cached object without versions that its origin safely has.
+
+        A slot without a quorum is skipped, because each of its paths would take a whole timeout.
+        """
         context, head = self._context, register.head
         if head is None or has_history(head) or register.quarantined is not None:
             return False
@@ -157,13 +179,18 @@ class RowEvictor:
         return context.settings.shipping.is_cache(head.origin) and is_safe and has_quorum
 
     def _has_body(self, path: str, register: Register) -> bool:
-        """With a code, the part would be fetched again, to become a stripe."""
+        """Return whether a register has an inline body that is worth evicting.
+
+        The body of an erasure-coded path is not, because it would be fetched again to become a stripe.
+        """
         is_coded = self._context.settings.bodies.code_of(path) is not None
         return register.head is not None and inline_bytes(register.head) > PART_REF_BYTES and not is_coded
 
     def _may_drop(self, path: str, register: Register) -> bool:
-        """The register must outlast the lookups before its last shipment (spec: Forget of Lookup.tla), and those of
-        its requests that could replace an object (spec: NamesNoBytes of TieringMC.tla).
+        """Return whether a whole register may be evicted now.
+
+        The register must outlast the lookups that began before its last shipment (Forget in Lookup.tla), and those of
+        its requests that could replace an object (NamesNoBytes in TieringMC.tla).
         """
         head, settings = register.head, self._context.settings.shipping
         if head is None or attribute(head.attributes, FOREIGN):
@@ -178,7 +205,7 @@ class RowEvictor:
         return self._context.clock.monotonic_s() - self._final_since[path][1] >= wait_s
 
     def _comes_back(self, path: str, head: Head) -> bool:
-        """Would a lookup make the same head, if the origin has the object that was shipped or imported?"""
+        """Return whether a lookup would recreate this head from the object that was shipped or imported."""
         tier = self._resolver.latest(path)
         if tier is None or tier.origin.lookups == "none":
             return False
@@ -199,7 +226,10 @@ class RowEvictor:
             self.evicted_bytes += len(head.body)
 
     async def _drop(self, path: str, head: Head, entry: OriginEntry | None) -> None:
-        """`entry` is the origin's; None for a tombstone, or if the head is to be looked up again in any case."""
+        """Evict a path's register, provided that a lookup would recreate its head.
+
+        `entry` is the origin's object. It is None for a tombstone, or if the head is to be looked up again in any case.
+        """
         context, route = self._context, await self._resolver.route(path)
         tier = route.lookup if route.lookup and route.lookup.id == head.origin and not route.transfer else None
         if tier is None or not self._comes_back(path, head) or (entry and not _stands_for(tier, entry, head)):
@@ -232,7 +262,10 @@ class RowEvictor:
 
 
 def _stands_for(tier: OriginTier, entry: OriginEntry, head: Head) -> bool:
-    """Do lookups and lists make this head of the origin's object? They trust only the labels of this attachment."""
+    """Return whether lookups and lists would recreate this head from the origin's object.
+
+    They trust only the labels that were written during the current attachment.
+    """
     if head.is_imported and _is_listed_as(entry, head):
         return True
     return tier.may_be_own(entry.modified_at_ms) and not tier.has_other_bytes(
@@ -246,12 +279,18 @@ def _is_listed_as(entry: OriginEntry, head: Head) -> bool:
 
 
 def _identity(head: Head | None) -> tuple[int, str] | None:
-    """A replica may have missed an admission, which keeps the generation."""
+    """Return the generation and the admitted origin ETag, by which two copies of a head are compared.
+
+    The generation alone is not enough, because a replica may have missed an admission, which keeps the generation.
+    """
     return None if head is None else (head.generation, head.origin_etag)
 
 
 def _is_final(register: Register) -> bool:
-    """An import has no record. It waits only if it has replaced a write of ours."""
+    """Return whether the wait before a register's eviction can begin, because its shipment is finalized.
+
+    An import has no shipment on record. It needs that wait only if it has replaced a write of this cluster.
+    """
     if register.head is not None and register.head.is_imported:
         return register.head.lineage is not None
     return register.is_finalized and is_clean(register)

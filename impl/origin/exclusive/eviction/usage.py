@@ -16,11 +16,14 @@ from impl.storage.footprint import inline_bytes
 
 WAIT_S: Final = 1.0
 REUSE_FACTOR: Final = 20
-"""A measurement that takes more than WAIT_S is reused for this many times as long."""
+"""The time for which a measurement that took more than WAIT_S is reused, as a multiple of its duration."""
 
 
 async def heads_below(context: NodeContext, prefix: str, rows: int) -> AsyncIterator[list[tuple[str, Head]]]:
-    """This node's heads with a prefix, in pages. Only imported ones have their bodies. Raises InternalError."""
+    """Yield this node's heads below a path prefix, in pages of up to `rows` pairs of path and head.
+
+    Only imported heads are sure to have their inline bodies. Raises InternalError if the database cannot be read.
+    """
     if (exact := (await context.store.registers.read_or_bypass(prefix)).head) is not None:
         yield [(prefix, exact)]
     after: str | None = prefix
@@ -38,7 +41,7 @@ class _Measurement:
 
 
 class ReplicaUsage:
-    """Measures for one node."""
+    """The component that measures how many bytes of an exclusive bucket's bodies a node stores as their replica."""
 
     def __init__(self, context: NodeContext, is_pinned: Callable[[str], bool]) -> None:
         self._context = context
@@ -46,7 +49,11 @@ class ReplicaUsage:
         self._last: dict[str, _Measurement] = {}
 
     async def of(self, bucket: str) -> Usage:
-        """The size of the bucket's versions here, shipped or not. Raises InternalError."""
+        """Return the size of the bodies of a bucket's versions on this node, whether they are shipped or not.
+
+        If measuring takes more than WAIT_S, the previous result is returned, which is zero at first. Raises
+        InternalError if the node's storage cannot be read.
+        """
         last = self._last.setdefault(bucket, _Measurement(Usage()))
         if last.task is None or (last.task.done() and self._context.clock.monotonic_s() >= last.again_s):
             last.task = asyncio.get_running_loop().create_task(self._measure(bucket, last))

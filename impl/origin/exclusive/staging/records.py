@@ -20,12 +20,12 @@ from impl.origin.bucket.interface import UploadedPart
 from impl.protocol.operations import Condition, Delete, Put, Write
 
 PART_BYTES_MIN: Final = 5 * 1024 * 1024
-"""S3's limit for all parts but the last."""
+"""The minimum size that S3 requires of every part of a multipart upload except the last."""
 _ATTRIBUTE: Final = "staged-upload"
 
 
 class Part(msgspec.Struct, frozen=True, array_like=True):
-    """The next `size_bytes` of a body. `sent` is None until the origin has them."""
+    """A planned part of a multipart upload to an origin. `sent` is None until the origin has the part."""
 
     number: int
     size_bytes: int
@@ -33,7 +33,11 @@ class Part(msgspec.Struct, frozen=True, array_like=True):
 
 
 class StagedUpload(msgspec.Struct, frozen=True, kw_only=True):
-    """An upload at an origin, whose label names `generation`, `write` and the trace event `event`."""
+    """The plan and the progress of a multipart upload that sends a head's body to its origin.
+
+    `origin` is the origin's id, and `id` is the upload's id there. `generation` and `write` (`write_of`) identify the
+    head, and `event` is the id of the Stage trace event. The object's label names these three.
+    """
 
     path: str
     origin: str
@@ -49,38 +53,44 @@ class StagedUpload(msgspec.Struct, frozen=True, kw_only=True):
     sender: str = ""
     """The node that is sending the missing parts. It saves the record at every heartbeat."""
     failures: int = 0
-    """The shipments since its last new part whose requests the origin has failed."""
+    """The number of shipments that have failed at the origin since the upload last gained a part."""
     saved_at_ms: int = 0
 
     def is_of(self, head: Head) -> bool:
-        """Would completing it make the object of this head, which `write` has made?"""
+        """Return whether this upload is for a head, by comparing their origins, generations and ETags.
+
+        The caller must already know that the head was made by the upload's `write`.
+        """
         return (self.origin, self.generation, self.etag) == (head.origin, head.generation, head.etag)
 
     @property
     def is_whole(self) -> bool:
-        """Does the origin have all parts?"""
+        """Whether the origin has received all parts of the upload."""
         return all(part.sent for part in self.parts)
 
     def missing(self) -> Iterator[tuple[int, range]]:
-        """The number and the bytes of each part that the origin lacks."""
+        """Yield the number of each part that the origin lacks, with its range of bytes in the body."""
         for part, end in zip(self.parts, accumulate(part.size_bytes for part in self.parts), strict=True):
             if part.sent is None:
                 yield part.number, range(end - part.size_bytes, end)
 
     def with_sent(self, sent: Iterable[UploadedPart]) -> "StagedUpload":
-        """The same after the origin has taken these parts, too."""
+        """Return a copy of this upload in which these parts are also marked as received by the origin."""
         taken = {each.number: each for each in sent}
         return replace(self, parts=tuple(replace(part, sent=taken.get(part.number, part.sent)) for part in self.parts))
 
 
 def equal_parts(size_bytes: int, part_bytes: int) -> tuple[Part, ...]:
-    """A body in parts of `part_bytes`; the last one may be smaller."""
+    """Divide a body into unsent parts of `part_bytes`, numbered from 1. The last part may be smaller."""
     starts = range(0, size_bytes, part_bytes)
     return tuple(Part(number, min(part_bytes, size_bytes - start)) for number, start in enumerate(starts, start=1))
 
 
 class StagingRecords:
-    """Reads and writes the records. Each method raises what a read or write of a register does."""
+    """The replicated records of multipart uploads to origins, by which any node can continue or abort an upload.
+
+    Each method may raise the errors of reading or writing a register, such as NoQuorum.
+    """
 
     def __init__(self, context: NodeContext, reader: Reader, coordinator: Coordinator, lister: Lister) -> None:
         self._context = context
@@ -89,12 +99,12 @@ class StagingRecords:
         self._lister = lister
 
     async def find(self, path: str, write: str) -> StagedUpload | None:
-        """The upload of this write, if it has one."""
+        """Return the recorded upload for a write to a path, or None. `write` is a result of `write_of`."""
         head = await self._reader.head(_register(path, write))
         return None if head is None or head.deleted else _decoded(head)
 
     async def all(self) -> AsyncIterator[StagedUpload]:
-        """The uploads of the whole cluster."""
+        """Yield all recorded uploads of the whole cluster."""
         after, limit = None, self._context.settings.advanced.list_page_paths
         while True:
             page = await self._lister.page(STAGED_START, limit, after, False)
@@ -104,15 +114,15 @@ class StagingRecords:
                 return
 
     async def create(self, upload: StagedUpload) -> bool:
-        """False if its write has another upload already."""
+        """Record a new upload and return True, or return False if its write already has another upload."""
         return await self._put(upload, Condition("absent"))
 
     async def save(self, upload: StagedUpload) -> bool:
-        """False if it has no record, as after another node has ended it."""
+        """Update an upload's record and return True, or return False if it has none, as after another node ended it."""
         return await self._put(upload, Condition("etag_is", _digest(upload.id)))
 
     async def delete(self, upload: StagedUpload) -> None:
-        """Delete its record, but not that of a later upload of the same write."""
+        """Delete an upload's record, but not the record of a later upload for the same write."""
         await self._run(upload, Delete(condition=Condition("etag_is", _digest(upload.id))))
 
     async def _put(self, upload: StagedUpload, condition: Condition) -> bool:

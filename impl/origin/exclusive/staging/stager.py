@@ -38,21 +38,24 @@ from impl.protocol.tiering import write_of
 from impl.protocol.versions import position_in, position_of
 
 MEMORY_BYTES: Final = 128 * 1024 * 1024
-"""For the parts that a node is sending. Beyond that, each shipment still sends one at a time."""
+"""The memory for all parts that a node is sending. If it is used up, each shipment still sends one part at a time."""
 HEARTBEAT_S: Final = 1.0
 HEARTBEATS_MISSED_MAX: Final = 4
-"""Then another node takes over. If it is wrong to, parts are only sent twice."""
+"""The number of missed heartbeats after which another node takes an upload over. At worst, parts are sent twice."""
 FAILURES_MAX: Final = 5
-"""Then an upload is given up: some stores answer 500 for one that they no longer have, or always report a conflict."""
+"""The number of failed shipments after which an upload is given up.
+
+Some stores answer 500 for an upload that they no longer have, or always report a conflict.
+"""
 IDLE_MS_MAX: Final = 7 * 24 * 3600 * 1000
-"""An upload whose record has not changed for this long is aborted."""
+"""The time without a change to its record after which an upload is aborted."""
 
 SendPart = Callable[[int, range], Coroutine[None, None, UploadedPart]]
-"""Makes the part with this number of these bytes of a body."""
+"""A function that uploads one part, given its number and its range of bytes in the body."""
 
 
 class Stager:
-    """Begins, continues and ends staged uploads for one node."""
+    """The component that sends large bodies to origins as multipart uploads, which any node can continue."""
 
     def __init__(
         self,
@@ -74,7 +77,11 @@ class Stager:
         self._memory = Budget(MEMORY_BYTES, "bytes for parts on their way to origins")
 
     async def find(self, tier: OriginTier, path: str, head: Head) -> StagedUpload | None:
-        """The upload that has some or all of a head's body. One of its write that is of no use is aborted."""
+        """Return the multipart upload that has been begun for a head, or None if there is no usable one.
+
+        An upload of the same write is aborted if it does not match the head, or has failed too often. A record that
+        cannot be read counts as missing.
+        """
         try:
             upload = await self.records.find(path, write_of(head.recent[-1]))
         except AmberioError:
@@ -87,9 +94,10 @@ class Stager:
         return None
 
     async def stage(self, tier: OriginTier, path: str, head: Head, begun: StagedUpload | None) -> StagedUpload | None:
-        """An upload with all of a head's body; None if the origin or another node has ended it meanwhile.
+        """Upload all parts of a head's body, and return the upload without completing it (Stage in Tiering.tla).
 
-        `begun` is from `find`. Raises what OriginBucket does, and what reading the body does.
+        `begun` is the upload to continue, from `find`, or None to begin one. Returns None if the upload has ended
+        meanwhile, or if another node has just begun one. Raises OriginError, and the errors of `read`.
         """
         if begun is not None:
             upload = await self._after_other_sender(begun)
@@ -132,7 +140,10 @@ class Stager:
         return digest.hexdigest()
 
     async def complete(self, tier: OriginTier, upload: StagedUpload, condition: OriginCondition) -> str:
-        """Make the object, and return its etag. Raises as `OriginBucket.put`, and UploadLost."""
+        """Complete an upload whose parts are all sent, and return the ETag of the new object at the origin.
+
+        Raises UploadLost if the origin no longer has the upload, and otherwise the errors of `OriginBucket.put`.
+        """
         parts = [part.sent for part in upload.parts if part.sent]
         assert len(parts) == len(upload.parts), "only a whole body is shipped"
         try:
@@ -148,12 +159,12 @@ class Stager:
             raise UploadLost(f"the upload of {upload.path!r} cannot be completed: {error}") from error
 
     async def forget(self, upload: StagedUpload) -> None:
-        """Delete the record of an upload that is over, or leave that to `abort_abandoned`."""
+        """Delete the record of an upload that has ended. Errors are ignored, as `abort_abandoned` cleans up later."""
         with suppress(AmberioError):
             await self.records.delete(upload)
 
     async def abort(self, upload: StagedUpload) -> None:
-        """Abort an upload, or leave that to `abort_abandoned`."""
+        """Abort an upload at its origin, and delete its record. After an error, leave that to `abort_abandoned`."""
         with suppress(AmberioError):
             tiers = (*(await self._resolver.route(upload.path)).tiers, self._resolver.default)
             if tier := next((each for each in tiers if each and each.id == upload.origin), None):
@@ -162,7 +173,10 @@ class Stager:
             await self.records.delete(upload)
 
     async def abort_abandoned(self) -> None:
-        """Abort the uploads that nothing will complete, of the paths that this node ships. Raises NoQuorum."""
+        """Abort the outdated and the long idle uploads of the paths whose first live replica is this node.
+
+        Raises NoQuorum if the records of uploads cannot be listed.
+        """
         context = self._context
         if not self._resolver.tiers():
             return
@@ -182,7 +196,7 @@ class Stager:
         return (await self._context.store.registers.read_or_bypass(upload.path)).archived >= head.generation
 
     async def _after_other_sender(self, upload: StagedUpload) -> StagedUpload | None:
-        """The upload once no other node is sending its parts; None if it is over."""
+        """Wait until no other node is sending an upload's parts. Return its latest record, or None if it has ended."""
         missed = 0
         while upload.sender not in ("", self._node_id) and missed < HEARTBEATS_MISSED_MAX:
             await self._context.clock.sleep(HEARTBEAT_S)
@@ -195,7 +209,7 @@ class Stager:
     async def _fill(
         self, upload: StagedUpload, send: SendPart, width: int = PARTS_IN_FLIGHT_MAX
     ) -> StagedUpload | None:
-        """Send the missing parts, and record the progress. None if the origin no longer has the upload."""
+        """Send the missing parts and record the progress. Return the upload, or None if the origin has lost it."""
         window = PartWindow(width)
         sending = asyncio.get_running_loop().create_task(self._send_missing(upload, send, window))
         is_over = is_saved = False
@@ -241,9 +255,9 @@ class Stager:
         return await tier.origin_bucket.upload_part(_key_of(tier, upload), upload.id, number, body)
 
     async def read(self, path: str, head: Head, span: range) -> bytes:
-        """These bytes of the object that a head becomes at its origin.
+        """Return a range of the bytes that are shipped for a head: its stored body, followed by any envelope.
 
-        Raises what `Uploads.read` does, and ReplacedMeanwhile if a version's register no longer has them.
+        Raises ReplacedMeanwhile if a version's register no longer has the body, and the errors of `Uploads.read`.
         """
         trailer = labels.trailer(head)
         if head.is_indexed:
@@ -276,7 +290,7 @@ class UploadLost(OriginChanged):
 
 
 def needs_staging(tier: OriginTier, head: Head) -> bool:
-    """Is this head shipped by completing an upload, and not by one PUT or DELETE?"""
+    """Return whether a head's body is too large for a single PUT, and so is shipped as a multipart upload."""
     return labels.object_bytes(head) > tier.origin_bucket.part_bytes(0)
 
 
@@ -285,12 +299,12 @@ def _key_of(tier: OriginTier, upload: StagedUpload) -> str:
 
 
 def _part_bytes_max(tier: OriginTier, head: Head) -> int:
-    """A larger part might never get through a slow link."""
+    """Return the largest part size that an upload may use. A larger part might never get through a slow link."""
     return 2 * tier.origin_bucket.part_bytes(labels.object_bytes(head))
 
 
 def _parts_of(tier: OriginTier, head: Head) -> tuple[Part, ...]:
-    """The client's parts, if they suit: the object then has the same ETag at the origin."""
+    """Plan the parts of a head's upload. The client's part sizes are kept if they suit, which preserves the ETag."""
     size_bytes, sizes = labels.object_bytes(head), part_sizes(head.attributes)
     is_regular = len(set(sizes[:-1])) <= 1 and sum(sizes) == size_bytes and 0 < sizes[-1] <= sizes[0]
     suits = is_regular and PART_BYTES_MIN <= sizes[0] <= _part_bytes_max(tier, head)

@@ -12,7 +12,11 @@ PARTS_IN_FLIGHT_MAX: Final = 4
 
 
 class PartWindow:
-    """Sends up to `width` parts at a time. Each success widens it by one, up to PARTS_IN_FLIGHT_MAX."""
+    """The concurrent part requests of one multipart upload, of which at most `width` run at a time.
+
+    Each success raises the width by one, up to PARTS_IN_FLIGHT_MAX. The attribute `sent` collects the uploaded parts,
+    and `failure` holds the first error, or None.
+    """
 
     def __init__(self, width: int = PARTS_IN_FLIGHT_MAX) -> None:
         self.sent: list[UploadedPart] = []
@@ -21,7 +25,11 @@ class PartWindow:
         self._sending: list[asyncio.Task[UploadedPart]] = []
 
     async def reserve(self, loan: Loan, size_bytes: int) -> bool:
-        """Wait until another part may begin, and take its memory. False if other uploads hold all of that."""
+        """Wait until another part may begin, and add `size_bytes` of the memory budget to `loan`.
+
+        Returns whether the memory was taken. The result is false if this upload has no part in flight and other uploads
+        hold the budget.
+        """
         while len(self._sending) >= self._width or not loan.take_now(size_bytes):
             if not self._sending:
                 return False
@@ -29,7 +37,7 @@ class PartWindow:
         return True
 
     def start(self, request: Coroutine[None, None, UploadedPart], loan: Loan) -> None:
-        """Send a part in the background. That takes over what `loan` holds."""
+        """Send a part in the background. The task takes over the memory of `loan`, and releases it at its end."""
         task = asyncio.get_running_loop().create_task(request)
         task.add_done_callback(partial(self._ended, loan.hand_over()))
         self._sending.append(task)
@@ -40,7 +48,7 @@ class PartWindow:
             await asyncio.wait(self._sending)
 
     def cancel(self) -> None:
-        """Give up the parts that are on their way."""
+        """Cancel the requests of all parts that are still being sent."""
         for task in self._sending:
             task.cancel()
 

@@ -1,10 +1,12 @@
-"""Brings up to date the objects and records that the default origin has kept from before a bucket was attached.
+"""Updates or deletes the objects and records that the default origin has kept from before a bucket was attached.
 
-It has missed the deletes since then, which a recovery would undo. So before a detach ends, each such copy gets a head
-that admits it (spec: Admit of Tiering.tla): a tombstone, if the path has no other. That is shipped like any head, and
-so is ordered with the writes of clients. Each step can be repeated, by any node.
+The default origin has missed all deletes since the attachment, so a recovery would undo them. Before a detachment ends,
+each such copy therefore gets a head that is allowed to replace it (Admit in Tiering.tla). That head is a tombstone if
+the path has no other. It is shipped like any head, and so is ordered with the writes of clients. Any node can repeat
+any step.
 
-Only what this very site has shipped is touched. What an earlier one has left may be the only copy of a live object.
+Only copies that this very site has shipped are touched. A copy from an earlier site may be the only one of a live
+object.
 """
 
 from typing import Final
@@ -27,13 +29,20 @@ from impl.protocol.tiering import Seen, as_ours, is_conflict
 
 ATTEMPTS_MAX: Final = 10
 _PLACEHOLDER: Final = "stale copy "
-"""Begins the write id of the delete marker that precedes such a tombstone: only a version can be deleted."""
+"""The write id prefix of a *placeholder*, the temporary delete marker from which a stale copy's tombstone is made.
+
+The marker is needed because only a version can be deleted.
+"""
 _IS_PLACEHOLDER: Final = STATE_START + "placeholder", "true"
-"""Its attribute, by which it is known below a client's version."""
+"""The attribute that identifies a placeholder even after a client has written a newer version."""
 
 
 async def remove_placeholder(node: ObjectNode, path: str) -> None:
-    """Delete one that a client's write or `abandon` has kept from becoming a tombstone. Raises what a delete does."""
+    """Delete the temporary delete marker that `StaleCopies` may have left as a path's null version.
+
+    The marker remains if a client's write, or a detachment with `abandon`, has kept it from becoming a tombstone.
+    Raises Overloaded if the path keeps changing, and the errors of a delete.
+    """
     for _ in range(ATTEMPTS_MAX):
         null = await version_of(node, path, NULL_VERSION)
         if null is None or not null.marker or _IS_PLACEHOLDER not in null.attributes:
@@ -43,7 +52,10 @@ async def remove_placeholder(node: ObjectNode, path: str) -> None:
 
 
 class StaleCopies:
-    """`tier` is the default origin. Each method raises what writes and shipments do."""
+    """The cleanup of the outdated copies that the default origin, `tier`, has of a bucket that is being detached.
+
+    The copies are from before the bucket got its own origin. Each method may raise the errors of writes and shipments.
+    """
 
     def __init__(
         self, context: NodeContext, tiering: Tiering, node: ObjectNode, coordinator: Coordinator, tier: OriginTier
@@ -55,9 +67,11 @@ class StaleCopies:
         self._tier = tier
 
     async def page(self, bucket: str, token: str | None, *, of_records: bool) -> tuple[list[str], str | None]:
-        """The next keys that may be a bucket's, and the token for more. Those of records do not show their bucket.
+        """Return a page of keys that may be stale copies of a bucket, and the next token or None at the end.
 
-        A cluster of the same name may have written what is older than the fence.
+        If `of_records` is true, the version records of all buckets are listed, because their keys do not show the
+        bucket. Objects older than the fence are left out, because another cluster of the same name may have written
+        them.
         """
         tier = self._tier
         if (fence := await tier.find(tier.prefix + FENCE_KEY)) is None:
@@ -67,7 +81,7 @@ class StaleCopies:
         return [each.key for each in page.objects if each.modified_at_ms >= fence.modified_at_ms], page.next_token
 
     async def supersede(self, bucket: str, key: str) -> None:
-        """Replace or delete what has such a key, if it is a stale copy of this bucket's."""
+        """Replace or delete the default origin's object or record at `key`, if it is a stale copy from this bucket."""
         tier = self._tier
         try:
             if key.startswith(tier.reserved_prefix):
@@ -106,7 +120,7 @@ class StaleCopies:
         raise Overloaded(f"{path!r} is changing too often; slow down")
 
     def _for_object(self, head: Head | None) -> Write:
-        """The next step to a new generation of a deleted head, which no replica has recorded as shipped."""
+        """Return the next write towards a new generation of a deleted head, which no replica records as shipped."""
         token = self._context.random.token()
         if head is None or not head.marker:
             return Mark(_PLACEHOLDER + token, attributes=(_IS_PLACEHOLDER,))
@@ -115,9 +129,10 @@ class StaleCopies:
         return Amend(token, version=head.version, attributes=head.attributes)
 
     async def _for_version(self, name: str, register: Head | None) -> Write | None:
-        """The same for a version's register, as in a flush; None if the version exists.
+        """Return the next write towards a new tombstone in a version's register, or None if the version exists.
 
-        The stamp must stop the late flushes of earlier writes, and none of a later one.
+        The write acts as a flush. Its stamp must stop the late flushes of earlier writes, but no flush of a later
+        write.
         """
         stamp = versions.stamp_in(register)
         if register is not None and register.marker:

@@ -45,8 +45,9 @@ from impl.protocol.retention import NO_LOCK, Clearance, lock_of
 
 ATTEMPTS_MAX: Final = 10
 STALE_OBJECTS: Final = "/stale/objects "
+"""The prefix of the positions of `stale_step` among objects. A token of the default origin's list follows it."""
 STALE_RECORDS: Final = "/stale/records "
-"""Followed by a token of the default origin's list: the positions of `stale_step`."""
+"""The prefix of the positions of `stale_step` among records. A token of the default origin's list follows it."""
 _UNADDRESSABLE: Final = (
     "it cannot be fetched, because the origin could take a key with '.', '..', '//' or '\\' for another; rename or "
     "delete it there, or run `amberio origin detach --objects abandon` to leave behind all that is not fetched"
@@ -55,7 +56,14 @@ _OF_ALL: Final = (NoQuorum, OriginUnavailable, OriginThrottled)
 
 
 class Step(msgspec.Struct, frozen=True):
-    """The objects of a page that are in place, and their bytes; why other paths are not; and where to continue."""
+    """The result of transferring or shipping one page of a bucket's paths.
+
+    Attributes:
+        objects: The number of objects that are now where they belong.
+        size_bytes: The total size of those objects.
+        failed: The error message for each path that has failed.
+        next_after: The position from which the next step continues, or None at the end.
+    """
 
     objects: int
     size_bytes: int
@@ -64,7 +72,10 @@ class Step(msgspec.Struct, frozen=True):
 
 
 class Transferrer:
-    """The steps of transfers and flushes on one node."""
+    """The component that ships, moves or fetches a bucket's objects, a page at a time, when its origin changes.
+
+    It also executes flushes, which ship all pending writes.
+    """
 
     def __init__(
         self,
@@ -85,20 +96,29 @@ class Transferrer:
         self._records = OriginRecords(context, "t")
 
     async def has_registers(self, bucket: str) -> bool:
-        """Whether a bucket has an object or a tombstone in the cluster. Raises NoQuorum."""
+        """Return whether the cluster has any object or tombstone in a bucket. Raises NoQuorum."""
         return bool((await self._lister.page(f"{bucket}/", 1, None, include_deleted=True)).items)
 
     async def is_in_default_origin(self, bucket: str) -> bool:
-        """Whether lookups in the default origin would find objects of this bucket. Raises OriginError."""
+        """Return whether lookups at the default origin would find any object of a bucket. Raises OriginError."""
         if (tier := self.resolver.default_route.lookup) is None:
             return False
         return bool((await tier.origin_bucket.list(tier.key_of(f"{bucket}/"), None, 1)).objects)
 
     async def step(self, bucket: str, after: str | None, *, is_flush: bool = False) -> Step:
-        """Transfer the next paths of a bucket, or for "" those of the default origin. A flush only ships them.
+        """Bring the next page of a bucket's paths to where its origin's record says that they belong.
 
-        Raises the errors that concern all paths: NoQuorum, OriginUnavailable, OriginThrottled. A flush also raises
-        Overloaded, so that its client repeats the step. A transfer instead returns to such a path in its next pass.
+        Failures of single paths are reported in the result.
+
+        Args:
+            bucket: The bucket, or "" for the paths of the default origin.
+            after: The `next_after` of the previous step, or None to begin.
+            is_flush: Whether to only ship the paths.
+
+        Raises:
+            NoQuorum, OriginUnavailable, OriginThrottled: A failure concerns all paths.
+            Overloaded: A path cannot be flushed now, so the client must repeat the step. A transfer instead returns to
+                such a path in its next pass.
         """
         settings, prefix = self._context.settings, bucket and f"{bucket}/"
         rows, page = settings.advanced.job_page_rows, None
@@ -123,7 +143,11 @@ class Transferrer:
         return Step(len(sizes), sum(sizes), failed, page.next_after or await self._first_version(prefix))
 
     async def stale_step(self, bucket: str, after: str, *, with_records: bool) -> Step:
-        """As `step`, for the default origin's copies of a bucket that is being detached."""
+        """Replace or delete a page of the default origin's outdated copies of a bucket that is being detached.
+
+        `after` is STALE_OBJECTS at first, and then the `next_after` of the previous step. If `with_records` is true,
+        the version records follow the objects. Errors are handled as in `step`.
+        """
         if (tier := self.resolver.default) is None:
             return Step(0, 0, {}, None)
         copies = StaleCopies(self._context, self._tiering, self._node, self._coordinator, tier)
@@ -160,7 +184,7 @@ class Transferrer:
         return dict.fromkeys(await unaddressable_paths(route.former, after, until), _UNADDRESSABLE)
 
     async def _first_version(self, prefix: str) -> str | None:
-        """Where the registers of versions begin, if there are any."""
+        """Return the position at which the version registers for a prefix begin, or None if there are none."""
         page = await self._lister.page(VERSIONS_START + prefix, 1, None, include_deleted=True)
         return VERSIONS_START + prefix if page.items else None
 
@@ -216,7 +240,11 @@ class Transferrer:
         )
 
     async def _relocate(self, path: str, head: Head, route: Route) -> None:
-        """Another attachment finds no versions or locks, so an object that has any is not left to the origin."""
+        """Take one step for a head that has the wrong origin: reassign it, restore it, or remove it from the cluster.
+
+        An object with versions or a lock is never left to a detached origin, because another attachment would not find
+        them.
+        """
         is_own = bool(head.origin) and not head.origin.startswith(DEFAULT_START)
         if route.former is not None and route.transfer != "move" and head.origin == route.former.id:
             await self._ship(path, head)  # a detached origin has all that was written before
@@ -250,7 +278,10 @@ class Transferrer:
         return True
 
     async def _is_safe_there(self, path: str, head: Head) -> bool:
-        """Raises Overloaded while a late request could still replace the object with an older one (spec: Evict)."""
+        """Return whether the origin holds a head for good, so that the cluster may remove its own copy.
+
+        Raises Overloaded while a late request could still replace the object with an older one (spec: Evict).
+        """
         if head.is_imported:
             return True
         if not await self._records.is_finalized(path, head.generation):
@@ -258,7 +289,11 @@ class Transferrer:
         return await self._tiering.is_held(path, head)
 
     async def _ship(self, path: str, head: Head, *, checks_recent: bool = False) -> None:
-        """With `checks_recent`, it also probes what is shipped but not finalized: a late request may have undone it."""
+        """Ship a head that has an origin, unless it is recorded as shipped.
+
+        If `checks_recent` is true, a shipment that is not finalized is probed again, because a late request may have
+        undone it.
+        """
         register = await self._context.store.registers.read_or_bypass(path)
         if head.origin and (register.archived < head.generation or (checks_recent and not register.is_finalized)):
             with suppress(NeverWritten):  # its tombstone was collected meanwhile

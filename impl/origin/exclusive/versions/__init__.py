@@ -1,1 +1,1 @@
-"""Every version at the exclusive origin of its object. Spec: Records.tla."""
+"""Stores every version of an object at the object's exclusive origin. Spec: Records.tla."""

@@ -21,20 +21,28 @@ from impl.protocol.retention import NO_LOCK, ObjectLock, lock_of
 from impl.protocol.tiering import Seen
 
 RETENTION_MS_MIN: Final = 30_000
-"""A retention that ends sooner is not set: the origin refuses one that has passed by its clock."""
+"""The shortest remaining retention that is set at an origin, which refuses one that has ended by its own clock."""
 
 log = structlog.get_logger(__name__)
 
 
 class NativeVersions:
-    """`path` and `head` are those of a version's register, unless said otherwise."""
+    """The component that links to, locks and deletes the versions that an origin's own versioning keeps.
+
+    Unless a method says otherwise, `path` and `head` are those of a version's register. Each method may raise
+    OriginError.
+    """
 
     def __init__(self, site: str, clock: Clock) -> None:
         self._site = site
         self._clock = clock
 
     async def new_link(self, tier: OriginTier, path: str, head: Head) -> str:
-        """The native id of the ordinary object if that is this version, and a record may rely on it; or ""."""
+        """Return the origin's own version id to which a version's record should link, or "" if there is none.
+
+        A link requires that the ordinary object holds this very version now. For a large body, the origin must also
+        keep old versions and let the cluster read them.
+        """
         is_separate = records.is_separate(head.stored_bytes)
         if records.record_of(path, head).marker or not await tier.links(head):
             return ""
@@ -52,13 +60,20 @@ class NativeVersions:
         return about.version
 
     async def lock_for(self, tier: OriginTier, head: Head) -> ObjectLock:
-        """The lock that the origin is to have on a version."""
+        """Return the retention and legal hold to set on a version at the origin, or NO_LOCK if there are none.
+
+        An origin without object lock gets none. A retention that ends within RETENTION_MS_MIN is left out.
+        """
         if (lock := lock_of(head.attributes)) is NO_LOCK or not (await tier.monitor.features()).has_lock:
             return NO_LOCK
         return binding(lock, self._clock.now_ms() + RETENTION_MS_MIN)
 
     async def lock_body(self, tier: OriginTier, path: str, head: Head, link: str) -> None:
-        """Set that on its linked or separate body."""
+        """Apply a version's retention and legal hold to the object that holds its body at the origin.
+
+        That object is the origin's own version `link`, or the separate body if `link` is "". A retention is never
+        shortened.
+        """
         ours, native = await self.lock_for(tier, head), tier.origin_bucket.native
         if native is None or ours == NO_LOCK or not (link or records.is_separate(head.stored_bytes)):
             return
@@ -73,9 +88,10 @@ class NativeVersions:
             await native.put_hold(about.key, about.version, ours.hold == "ON")
 
     async def delete_duplicate(self, tier: OriginTier, path: str, replaced: Seen) -> None:
-        """Delete the native version that the shipment of an object has replaced, if a record makes it redundant.
+        """Delete the origin's own version that a shipment of the object `path` has replaced, if it is redundant.
 
-        Any change of a key ships its current version again, while the record keeps its first link.
+        It is redundant if the version's record does not link to it. Such duplicates arise because any change of a key
+        ships its current version again, while the record keeps its first link.
         """
         if not (replaced.labelled and replaced.name and replaced.native and tier.origin_bucket.native):
             return
@@ -85,7 +101,11 @@ class NativeVersions:
             await tier.origin_bucket.native.delete_version(tier.key_of(path), replaced.native)
 
     async def former(self, tier: OriginTier, path: str, head: Head) -> list[NativeVersion]:
-        """The native versions that are left of earlier heads, if this one stays; bodies before their records."""
+        """Return the origin's own versions that only earlier heads of a version's register have needed.
+
+        They may be deleted if `head` is still current afterwards. Bodies come before their records, and delete markers
+        come last.
+        """
         if (native := tier.origin_bucket.native) is None:
             return []
         own = "" if head.deleted else tier.body_key(path, head)
@@ -105,7 +125,10 @@ class NativeVersions:
         return [*bodies, *linked, *(each for each in links if not each.is_latest), *(markers if is_all_ours else ())]
 
     async def delete(self, tier: OriginTier, former: list[NativeVersion]) -> None:
-        """Delete these in order, up to one that the origin retains: a delete marker must go last."""
+        """Permanently delete the origin's own versions in order, and stop at the first that the origin retains.
+
+        The later ones are kept because a delete marker must be deleted last.
+        """
         for each in former:
             about = None if each.is_marker else await tier.find(each.key, each.id)
             if about is not None and binding(about.lock, self._clock.now_ms()).mode:

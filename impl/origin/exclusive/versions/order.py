@@ -1,7 +1,7 @@
-"""What an origin must have before an object or a record is shipped. Spec: NullIsSafe and IsHeadShipped of Records.tla.
+"""The order in which objects and version records are shipped. Spec: NullIsSafe and IsHeadShipped of Records.tla.
 
-The register of each version is queued and shipped like an object. So without these rules they would arrive in any
-order, and a site that is lost in between would lose versions that were safe before.
+The register of each version is queued and shipped like an object. Without these rules they would arrive in any order,
+and a site that is lost in between would lose versions that were safe before.
 """
 
 from collections.abc import Awaitable, Callable
@@ -16,11 +16,11 @@ from impl.origin.exclusive.resolver import Resolver
 from impl.protocol.versions import has_history, position_of
 
 FlushAll = Callable[[str, Head], Awaitable[None]]
-"""See `Flusher.flush_all`."""
+"""A function that writes all versions of a path's head to their own registers; see `Flusher.flush_all`."""
 
 
 class Shipping(Protocol):
-    """See `Shipper`."""
+    """The methods of `Shipper` with which `ShipmentOrder` ships an object or a version ahead of another."""
 
     async def ship(self, path: str, *, trusts_record: bool) -> object: ...
 
@@ -28,7 +28,10 @@ class Shipping(Protocol):
 
 
 class ShipmentOrder:
-    """Each method raises what a flush and a shipment do."""
+    """The component that orders the shipments of an object and its versions, so that a site can be lost at any time.
+
+    Each method may raise the errors of `Flusher.flush_all` and `Shipper.ship`.
+    """
 
     def __init__(
         self, shipper: Shipping, resolver: Resolver, assigner: Assigner, reader: Reader, flush_all: FlushAll
@@ -40,7 +43,11 @@ class ShipmentOrder:
         self.flush_all = flush_all
 
     async def before_object(self, path: str, head: Head, may_send: bool) -> None:
-        """Queue all versions of a chosen head, and ship the null version and, as a rule, the current one."""
+        """Queue all versions of a chosen head, and ship the records that must precede its ordinary object.
+
+        Those are the records of the null version and, unless `is_object_first` holds, of the current version. If
+        `may_send` is false, the versions are only queued.
+        """
         await self.flush_all(path, head)
         if not may_send:
             return
@@ -50,18 +57,25 @@ class ShipmentOrder:
             await self._ship(path, head, head.version)
 
     async def after_object(self, path: str, head: Head) -> None:
-        """Otherwise ship that now, before the object is replaced."""
+        """Ship the current version's record if it had to wait for the ordinary object, which has just been shipped.
+
+        The record links to that object, and so must be written before the object is replaced.
+        """
         if has_history(head) and await self.is_object_first(path, head):
             await self._ship(path, head, head.version)
 
     async def is_object_first(self, path: str, head: Head) -> bool:
-        """Does the record of a current version link to the ordinary object for its body?"""
+        """Return whether a head's ordinary object must precede its version's record, because the record links to it."""
         if head.deleted or (tier := await self._resolver.find(path, head)) is None:
             return False
         return await tier.links(head)
 
     async def before_record(self, name: str) -> bool:
-        """Prepare the shipment of a version's register. Returns whether that may be a deletion."""
+        """Ship the object and the other versions that must reach the origin before the version register `name`.
+
+        Returns True if the register was found deleted and its deletion may now be shipped. After False, the register
+        may be shipped only if it is not deleted.
+        """
         path, register = object_of(name), await self._reader.head(name)
         head = await self._reader.head(path)  # second, so that it has the removal
         if register is not None and register.deleted:

@@ -29,7 +29,7 @@ class VersionBodies:
 
 
 class VersionRegisters:
-    """The reads and writes of a `Flusher`, for paths that may have an exclusive origin."""
+    """The store through which a `Flusher` reads and writes version registers, so that they are queued for origins."""
 
     def __init__(
         self, context: NodeContext, registers: RegisterStore, lookup: Lookup, assigner: Assigner, restorer: Restorer
@@ -41,7 +41,10 @@ class VersionRegisters:
         self._restorer = restorer
 
     async def flush(self, path: str, change: Change, confirm: Confirm | None) -> Result:
-        """See `ObjectStore.apply_internal`."""
+        """Apply an internal change, as `ObjectStore.apply_internal` does, and queue a version for its origin.
+
+        An imported version is restored to the disks before its attributes are changed.
+        """
         if not is_version(path) or not isinstance(change, Write):
             return await self._registers.apply_internal(path, change, confirm)
         if isinstance(change, Amend) and (register := await self._registers.head(path)) and register.is_imported:

@@ -1,6 +1,6 @@
-"""Writes and deletes what versions have at an origin (impl/origin/bucket/records.py). `Shipper` decides when.
+"""Writes and deletes the records and bodies of versions at an origin. `Shipper` decides when.
 
-Each method raises what OriginBucket does, and those that send a body what reading it does.
+impl/origin/bucket/records.py describes their layout.
 """
 
 from contextlib import suppress
@@ -23,13 +23,17 @@ from impl.protocol.lineage import is_first
 from impl.protocol.tiering import Seen
 
 UPLOADS_MAX: Final = 4
-"""How often one shipment begins the upload of a body."""
+"""The maximum number of times that one shipment begins the upload of a body."""
 
 log = structlog.get_logger(__name__)
 
 
 class RecordStore:
-    """The records and bodies of one site. `path` and `head` are those of a version's register."""
+    """The component that writes and deletes the bodies of versions at origins, and the records that describe them.
+
+    Unless a method says otherwise, `path` and `head` are those of a version's register. Each method may raise
+    OriginError, and a method that sends a body also raises the errors of reading it.
+    """
 
     def __init__(self, site: str, reader: Reader, stager: Stager, clock: Clock) -> None:
         self._native = NativeVersions(site, clock)
@@ -40,7 +44,14 @@ class RecordStore:
     async def put_record(
         self, tier: OriginTier, path: str, head: Head, seen: Seen, link: str, ship: str, *, signature: str
     ) -> None:
-        """Replace what was `seen` with a record, after `put_body` has returned `link` (spec: ShipRecord)."""
+        """Write a version's record to the origin, and lock its body there if necessary (spec: ShipRecord).
+
+        Args:
+            seen: The result of the probe of the record's key. OriginChanged is raised if it no longer holds.
+            link: The result of `put_body`, which must be called first.
+            ship: The id of the Ship trace event.
+            signature: The signature of the record, or "" if the version has no ACL or lock.
+        """
         if link and seen.name == records.name_of(head) and seen.link != link:
             link = seen.link  # another node was first, and ours may be deleted as a duplicate
         await self._native.lock_body(tier, path, head, link)
@@ -56,11 +67,15 @@ class RecordStore:
         )
 
     async def has_body(self, tier: OriginTier, path: str, head: Head) -> bool:
-        """Does the origin have a version's body, provided that it has its record?"""
+        """Return whether the origin has a version's body, assuming that it has the record, which holds a small body."""
         return not records.is_separate(head.stored_bytes) or await tier.separate_body(path, head) is not None
 
     async def put_body(self, tier: OriginTier, path: str, head: Head) -> str:
-        """Make that true (spec: ShipBody). Returns the link for the record, or ""."""
+        """Make sure that the origin has a version's large body, before its record is written (spec: ShipBody).
+
+        Returns the origin's own version id to which the record should link, or "". A linked body is not sent again, and
+        a small body is sent later within its record.
+        """
         is_separate = records.is_separate(head.stored_bytes)
         if is_separate and (found := await tier.separate_body(path, head)):
             return found.version
@@ -74,7 +89,10 @@ class RecordStore:
         return link
 
     async def send_body(self, tier: OriginTier, path: str, head: Head) -> None:
-        """Write a large body as an object of its own. All requests for its key have the same bytes."""
+        """Write a version's large body to the origin as a separate object. Do nothing for a small body.
+
+        The write needs no condition, because all requests for its key have the same bytes.
+        """
         if not records.is_separate(head.stored_bytes):
             return
         for attempt in range(UPLOADS_MAX):
@@ -92,13 +110,16 @@ class RecordStore:
         raise OriginUnavailable(f"the origin keeps losing the upload of {path!r}; try again")
 
     async def finalize(self, tier: OriginTier, path: str, head: Head) -> None:
-        """Call this once no older request is alive: one may have set a hold again, or needed a body."""
+        """Correct a version's legal hold at the origin, and delete the bodies and records of its earlier heads.
+
+        Call this only once no older request can arrive, because such a request may set a hold again or need a body.
+        """
         if not head.deleted and (await self._native.lock_for(tier, head)).hold:
             await self._native.lock_body(tier, path, head, await tier.link_of(path, records.name_of(head)) or "")
         await self._delete_former(tier, path, head)
 
     async def _delete_former(self, tier: OriginTier, path: str, head: Head) -> None:
-        """Delete what is left from before a head whose record, or its absence, stays (spec: DeleteBody)."""
+        """Delete the leftovers of earlier heads, once this head's record or deletion is final (spec: DeleteBody)."""
         if (await tier.monitor.features()).has_versioning:
             with suppress(OriginDenied):  # listing versions needs a permission of its own
                 if (native := await self._native.former(tier, path, head)) and await self._is_last(tier, path, head):
@@ -113,29 +134,37 @@ class RecordStore:
                 await tier.origin_bucket.delete(key)
 
     async def _is_last(self, tier: OriginTier, path: str, head: Head) -> bool:
-        """Is nothing that was listed before of a later null version, or of a record that was displaced?"""
+        """Return whether the head is still current and has displaced no record, so that leftovers may be deleted.
+
+        Otherwise an object that was just listed may belong to a later null version, or to the displaced record.
+        """
         now = await self._reader.head(path)
         if now is None or now.generation != head.generation:
             return False
         return not (await tier.origin_bucket.list(tier.version_key("displaced", path) + "/", None, 1)).objects
 
     async def displace(self, tier: OriginTier, path: str, etag: str) -> None:
-        """Keep a copy of what is in the place of a record: an earlier cluster may have made a version with this id."""
+        """Copy an unexpected object at a record's key into the folder `displaced`, before it is overwritten.
+
+        An earlier cluster may have made a version with the same id. Nothing is copied if the object no longer has
+        `etag`.
+        """
         key = f"{tier.version_key('displaced', path)}/{crc32(etag.encode()):08x}"
         with suppress(OriginChanged, NotAtOrigin):
             await tier.origin_bucket.put(key, (await tier.origin_bucket.get(tier.key_of(path), if_match=etag)).chunks)
             log.warning("the origin had another record for this version", path=path, kept_as=key)
 
     async def put_label(self, tier: OriginTier, path: str, head: Head) -> None:
-        """Write the record that the label of an ordinary object will refer to."""
+        """Write the record for the properties of the ordinary object `path` that do not fit into its metadata."""
         content = records.encode(records.record_of(path, head))
         await tier.origin_bucket.put(tier.label_key(path, labels.record_name(head)), content)
 
     async def delete_replaced(self, tier: OriginTier, path: str, head: Head, replaced: Seen) -> None:
-        """After any shipment, try to delete what only the object that it has replaced refers to.
+        """Delete the records and bodies that only the `replaced` object needed. Call this after any shipment.
 
-        A null version that is overwritten all the time is never finalized. No late request brings back an earlier
-        record in the place of a later one, as no two have the same bytes.
+        Errors are ignored, because leftovers only take space. The earlier bodies of a null version are deleted here
+        too, because one that is overwritten all the time is never finalized. That is safe because no two records have
+        the same bytes, so a late request cannot bring an earlier record back in place of a later one.
         """
         is_null = is_version(path) and version_id_of(path) == NULL_VERSION
         with suppress(AmberioError):  # it only takes space

@@ -27,7 +27,14 @@ def endpoints() -> Mapping[str, "Endpoint"]:
 
 
 async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
-    """Execute an operation, and return the sum of all its pages, or of all steps of a job. Raises Unavailable."""
+    """Execute the named operation of the admin API, and merge all its pages, or all steps of a job, into one reply.
+
+    Lists are concatenated, numbers added and mappings joined. `parameters` is updated with the position of each next
+    page. An error response is returned as a reply with its `error` set.
+
+    Raises:
+        Unavailable: A request got no response, or the status 503 or 507.
+    """
     position = "cursor" if name in _JOBS else "after"
     whole: dict[str, Any] = {}
     for _ in range(PAGES_MAX):
@@ -54,7 +61,11 @@ async def _request(sender: Sender, name: str, parameters: dict[str, Any]) -> Rep
 
 
 def json_reply(response: Response) -> Reply:
-    """A response with the errors of the native API. A body that is not JSON stays as it is."""
+    """Convert an HTTP response of the native or admin API into a `Reply`.
+
+    A success has the decoded JSON as its document, or the raw body if that is not JSON. A status of 300 or more becomes
+    the error "STATUS CODE", with the server's message.
+    """
     is_json = response.body and b"json" in response.headers.get(b"content-type", b"")
     document: Any = msgspec.json.decode(response.body) if is_json else response.body
     if response.status < 300:

@@ -22,7 +22,10 @@ Result = TypeVar("Result")
 async def retried(
     attempt: Callable[[], Awaitable[Result]], for_s: float = RETRY_FOR_S, pause_s: float = PAUSE_S
 ) -> Result:
-    """Return the result of the first attempt that does not raise Unavailable. After `for_s`, raise that error."""
+    """Call `attempt` until it does not raise `Unavailable`, and return its result.
+
+    Attempts are `pause_s` apart. Once `for_s` has passed, the last `Unavailable` is raised to the caller.
+    """
     clock = asyncio.get_running_loop().time
     end_s = clock() + for_s
     while True:
@@ -36,10 +39,16 @@ async def retried(
 
 @dataclass
 class Client:
-    """Sends the requests of a script, each to the node `at`, or else to a random one of those that are `ready`.
+    """An HTTP client for test scripts, which sends unsigned requests to the nodes of a cluster.
 
-    A target without a leading slash is that blob of the native API. Further keyword arguments are headers, with
-    underscores in place of hyphens. `timeout_s` limits one attempt, and `retry_for_s` all attempts of a request.
+    A request goes to the node named by its argument `at`, or else to a random ready node. A target without a leading
+    slash is the path of a blob in the native API. Further keyword arguments are headers, with underscores in place of
+    hyphens, such as `if_match`.
+
+    Attributes:
+        ready: Returns the names of the nodes that can take requests now.
+        timeout_s: The time limit of one attempt.
+        retry_for_s: The time for which a request is retried.
     """
 
     cluster: Cluster
@@ -49,7 +58,13 @@ class Client:
     retry_for_s: float = RETRY_FOR_S
 
     async def ask(self, method: str, target: str, body: bytes = b"", *, at: str = "", **headers: str) -> Response:
-        """Make one attempt, and return its response or NO_RESPONSE."""
+        """Send a request once, and return its response, or `NO_RESPONSE` (status 0) if none arrives.
+
+        The request goes to the node `at`, or else to a random ready node.
+
+        Raises:
+            BrokenPromise: No node is named, and none becomes ready in time.
+        """
         await until("a node is ready", lambda: at or self.ready())
         named = {name.replace("_", "-"): value for name, value in headers.items()}
         node, target = at or self.rng.choice(self.ready()), target if target.startswith("/") else f"{BLOBS}/{target}"
@@ -58,7 +73,14 @@ class Client:
     async def must(
         self, status: int | tuple[int, ...], method: str, target: str, body: bytes = b"", /, **headers: str
     ) -> Response:
-        """Return a response with such a status. Retry after a 503 or no response; otherwise raise BrokenPromise."""
+        """Send a request that must get `status`, or one of a tuple of statuses, and return the response.
+
+        The request is retried after a 503 or no response. The keyword `at` selects a node, and all others are headers.
+
+        Raises:
+            Unavailable: The retries have not succeeded within `retry_for_s`.
+            BrokenPromise: The response has any other unexpected status.
+        """
 
         async def attempt() -> Response:
             response = await self.ask(method, target, body, **headers)
@@ -72,17 +94,17 @@ class Client:
         return await retried(attempt, self.retry_for_s)
 
     async def create(self, bucket: str, **settings: str) -> None:
-        """Create a bucket, and put each of these documents at the subresource of its name."""
+        """Create an S3 bucket and configure it. For example, `versioning=XML` puts XML at `/BUCKET?versioning`."""
         await self.must(200, "PUT", f"/{bucket}")
         for name, document in settings.items():
             await self.must((200, 204), "PUT", f"/{bucket}?{name}", document.encode())
 
     async def json(self, target: str, at: str = "") -> Any:
-        """Return the decoded response to a GET."""
+        """Send a GET with retries, and return its decoded JSON body. Raise `BrokenPromise` unless the status is 200."""
         return msgspec.json.decode((await self.must(200, "GET", target, at=at)).body)
 
     async def listed(self, target: str = BLOBS) -> list[str]:
-        """Return all paths that have an object, or those of another native list, two at a time."""
+        """Return all paths in a listing of the native API, by default of all objects. Each page fetches two."""
         pages = [await self.json(f"{target}?limit=2")]
         while cursor := pages[-1]["next_cursor"]:
             pages.append(await self.json(f"{target}?limit=2&cursor={cursor}"))

@@ -19,7 +19,7 @@ from tracegen.systems.amberio.scripting import TIMEOUT_S, BrokenPromise
 
 PAGES_MAX: Final = 500
 NO_RESPONSE: Final = Response(0, {}, b"")
-"""Stands for a connection that was refused, or that broke."""
+"""The placeholder, with status 0, for a request whose connection was refused, broke or timed out."""
 
 Send = Callable[[str, str, Mapping[str, str], bytes], Awaitable[Response]]
 
@@ -39,7 +39,10 @@ def plain_headers(key: AccessKey) -> dict[str, str]:
 
 
 class Unavailable(BrokenPromise):
-    """An attempt has no definite result, and may be repeated. If `is_unknown` is true, it may have taken effect."""
+    """A request got no response or a temporary refusal, and may be retried.
+
+    `response` is the refusal, or `NO_RESPONSE`. If `is_unknown` is true, the request may have taken effect.
+    """
 
     def __init__(self, text: str, response: Response = NO_RESPONSE, *, is_unknown: bool = False) -> None:
         super().__init__(text)
@@ -49,10 +52,13 @@ class Unavailable(BrokenPromise):
 
 @dataclass
 class Sender:
-    """Sends requests to one node, each on a connection of its own. Without a `key`, they are anonymous.
+    """A client that authenticates requests and sends them to one node, each on a new connection, without retries.
 
-    `via` selects the authentication: bearer, sigv4, presigned, sigv2, presigned-v2, or a name in `signatures.CHUNKED`.
-    Any other value sends the secret itself. `now_s` returns the time for signatures, in seconds since 1970.
+    Attributes:
+        key: The access key, or None for anonymous requests.
+        via: The authentication: "bearer", "sigv4", "presigned", "sigv2", "presigned-v2", or a name in
+            `signatures.CHUNKED`. Any other value sends the secret itself in a header.
+        now_s: Returns the time for signatures, in seconds since 1970.
     """
 
     cluster: Cluster
@@ -65,7 +71,13 @@ class Sender:
     async def send(
         self, method: str, target: str, headers: Mapping[str, str], body: bytes = b"", service: str = "s3"
     ) -> Response:
-        """Sign a request as `via` says, and send it. Names of headers are in lower case. Raises Unavailable."""
+        """Authenticate a request by the method in `via`, send it once, and return the response.
+
+        `target` is the path with its query. The names of `headers` must be in lower case.
+
+        Raises:
+            Unavailable: There was no response, or its status is 503 or 507.
+        """
         headers = {"host": "localhost", **headers}
         if self.key and self.via in ("sigv4", "presigned"):
             target, headers = self._signed(self.key, method, target, headers, body, service)
@@ -78,13 +90,21 @@ class Sender:
         return await self.send_unsigned(method, target, headers, body)
 
     def plain_credentials(self) -> dict[str, str]:
-        """Headers with the secret itself. Only the keys in the keys file have bearer tokens."""
+        """Return headers that authenticate without a signature, or no headers if the sender has no key.
+
+        They carry a bearer token if `via` is "bearer" and the key is from the nodes' keys file, because only those keys
+        have tokens. Otherwise they carry the key's id and secret.
+        """
         if self.key and self.via == "bearer" and self.key == key_of(self.key.id):
             return {"authorization": f"Bearer the-bearer-token-of-{self.key.id}"}
         return plain_headers(self.key) if self.key else {}
 
     async def send_unsigned(self, method: str, target: str, headers: Mapping[str, str], body: bytes = b"") -> Response:
-        """Send a request as it is. Raises Unavailable."""
+        """Send a request once without adding credentials, and return the response.
+
+        Raises:
+            Unavailable: There was no response, or its status is 503 or 507.
+        """
         content = body if body or method in ("PUT", "POST") else None
         try:
             with closing(self.cluster.connection(self.node)) as connection:
@@ -140,7 +160,7 @@ async def send_once(
     headers: Mapping[str, str],
     timeout_s: float,
 ) -> Response | None:
-    """Send a request as it is, and return the response whatever its status, or None if there is no response."""
+    """Send a request to a node without adding credentials. Return its response of any status, or None if none came."""
     try:
         return await Sender(cluster, node, timeout_s=timeout_s).send_unsigned(method, target, headers, body or b"")
     except Unavailable as error:
@@ -148,7 +168,11 @@ async def send_once(
 
 
 async def send_proved(send: Send, secret: str, method: str, target: str, body: bytes) -> Response:
-    """Ask the internal API for a challenge, and send the request with a proof over it."""
+    """Send a request to a node's internal API with proof of the cluster's secret, and return the response.
+
+    A first request fetches a challenge. The second carries an HMAC of the request and that challenge. `send` sends one
+    request, given its method, target, headers and body.
+    """
     challenge = (await send(method, target, {}, b"")).headers.get(b"x-amberio-challenge", b"").decode()
     digest = sha256(body).hexdigest()
     proof = hmac.digest(secret.encode(), f"{method}\n{target}\n{challenge}\n{digest}".encode(), "sha256").hex()

@@ -16,7 +16,7 @@ from tracegen.systems.amberio.scenario import ClusterShape
 
 
 class GrpcResult(NamedTuple):
-    """The end of a call. `status` is a name such as NOT_FOUND."""
+    """The result of a gRPC call: a status name such as "NOT_FOUND", the trailers, and the serialized responses."""
 
     status: str
     trailers: Mapping[str, str]
@@ -24,7 +24,10 @@ class GrpcResult(NamedTuple):
 
 
 class _Backup(NamedTuple):
-    """What a backup has besides the disks. `traces` is None unless all disks were copied while no node ran."""
+    """The harness's own state at the time of a backup, which is needed to restore the disks.
+
+    `traces` is None unless all disks were copied while no node was running.
+    """
 
     sections: Mapping[str, Sections]
     messages: int
@@ -33,14 +36,22 @@ class _Backup(NamedTuple):
 
 
 class Deployment(ABC):
-    """The machines of one run. `cluster` starts, stops and connects their nodes, and is not started yet.
+    """The machines of a test cluster, real or simulated, with their configuration files, disks, clocks and backups.
 
-    `sections` has, for each node, the settings in its file beyond those that follow from `shape`. `recoveries` counts
-    how often the site was recovered. Actions that leave the assumptions of the spec tell `traces` so.
+    Constructing a deployment does not start its nodes. An action for which the spec has no step, such as restoring a
+    backup, must end the current part of `traces`. Methods that only the simulator supports raise `NotImplementedError`
+    elsewhere.
+
+    Attributes:
+        cluster: The backend that starts, stops and connects the nodes.
+        sections: The settings in each node's file beyond those that follow from `shape`, by node name.
+        recoveries: The number of times that the whole site has been recovered from its origin.
+        targets: The receivers of the cluster's notifications and replicated objects.
+        traces: The run's traces, in parts that are checked separately.
     """
 
     capabilities: Collection[Capability] = tuple(Capability)
-    """Faults that need any other are left out."""
+    """The capabilities for injecting faults that this deployment has. Faults that need others are left out."""
 
     cluster_secret: str
     _skew_s = 0
@@ -58,35 +69,45 @@ class Deployment(ABC):
 
     @abstractmethod
     def now_s(self) -> float:
-        """The time on the nodes' wall clocks, in seconds since 1970."""
+        """Return the time on the nodes' wall clocks in seconds since 1970, including days that `pass_days` skipped."""
 
     @abstractmethod
     def set_clock(self, node: str, ahead_s: int = 0) -> None:
-        """Set a node's wall clock to `now_s`, or ahead of it."""
+        """Set a node's wall clock to the deployment's current time (`now_s`) plus `ahead_s`."""
 
     @abstractmethod
     def configure(self, node: str, sections: Sections) -> None:
-        """Change these settings in a node's file, which it reads when it next starts or reloads."""
+        """Merge settings into a node's configuration file. They take effect when the node next starts or reloads."""
 
     @abstractmethod
     async def call_grpc(self, node: str, method: str, metadata: Mapping[str, str], sent: Sequence[bytes]) -> GrpcResult:
-        """Call a method of the object store with these messages. Raises NotSent, Lost."""
+        """Call a method of a node's gRPC service `ObjectStore` with the serialized request messages in `sent`.
+
+        An error that the server reports is returned as the result's status.
+
+        Raises:
+            NotSent: The call certainly did not reach the node.
+            Lost: No response arrived, so the call may have taken effect.
+        """
 
     @abstractmethod
     async def backlog(self, node: str) -> int | None:
-        """The number of deliveries in all outboxes; None if this node cannot tell now."""
+        """Return the number of changes that still await delivery to notification and replication targets.
+
+        The count comes from the given node. The result is None if that node cannot determine it now.
+        """
 
     @abstractmethod
     async def lose_log(self) -> None:
-        """Empty the log. All nodes are stopped."""
+        """Erase the external log of the log tier, such as etcd. All nodes must be stopped."""
 
     @abstractmethod
     async def reseed_log(self) -> None:
-        """Do what `amberio log reseed` does."""
+        """Reinitialise the log tier's erased log from the origin, as `amberio log reseed` does."""
 
     @abstractmethod
     def origin_connection(self) -> Connection:
-        """Open a connection to the run's S3 that no fault hits."""
+        """Return a direct connection to the run's S3 origin, which bypasses all injected faults."""
 
     @abstractmethod
     def flush_traces(self) -> None:
@@ -97,48 +118,58 @@ class Deployment(ABC):
         return [node for node in self.cluster.nodes if self.cluster.state(node) == "running"]
 
     def ready(self) -> list[str]:
-        """Return the nodes that are worth a request, as far as that is known without sending one."""
+        """Return the nodes that can probably serve requests, without contacting them. The default is all that run."""
         return self.running()
 
     def resize(self, count: int) -> None:
-        """From the next `configure` on, so many of the machines found the cluster. All disks are empty."""
+        """Make the first `count` machines the initial members of a new cluster, and the others spares.
+
+        All disks must be empty. The change takes effect at the next `configure`. Only the simulator supports this.
+        """
         raise NotImplementedError("only the simulator can change the founders")
 
     async def send_to_origin(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Response:
-        """Send a request past the cluster, with the origin's key."""
+        """Send a request directly to the simulated S3 origin, with the origin's access key, and return the response."""
         raise NotImplementedError("only the simulator has a cloud")
 
     def unplug_disk(self, node: str, path: str) -> None:
-        """All calls to the disk of this data directory fail from now on."""
+        """Make all operations fail on the disk of a node's data directory `path`. Only the simulator supports this."""
         raise NotImplementedError("only the simulator can exchange single disks")
 
     def plug_in_empty_disk(self, node: str, path: str) -> None:
-        """Put an empty disk in the place of one that the node does not use."""
+        """Replace the disk of a node's data directory `path` by an empty one that works.
+
+        The node must not be using the old disk. Only the simulator supports this.
+        """
         raise NotImplementedError("only the simulator can exchange single disks")
 
     def watch_holds(self, on_hold: Callable[[str, str], None]) -> None:
-        """Call a function with the node and the path of each event at which the fault `rivals` holds a task."""
+        """Register a callback for each time that the fault `rivals` suspends a node's task at a trace event.
+
+        The callback receives the node's name and the event's object path. Only the simulator supports this.
+        """
         raise NotImplementedError("only the simulator can act at trace events")
 
     async def await_events(self, kinds: int, timeout_s: float, path: str = "", hold_s: float = 0) -> None:
-        """Wait until nodes have logged so many different kinds of events, or for `timeout_s`.
+        """Wait until the nodes have logged `kinds` different kinds of trace event, or return silently at the timeout.
 
-        With a `path`, only its events count. The task that logs the last event is held for `hold_s`.
+        If `path` is not empty, only events of that object count. The task that logs the last event is suspended for
+        `hold_s`. Only the simulator supports this.
         """
         raise NotImplementedError("only the simulator can act at trace events")
 
     def runs_tlc(self) -> bool:
-        """Can its nodes check their own traces?"""
+        """Return whether the nodes of this deployment can run TLC to check their own traces."""
         return False
 
     def pass_days(self, days: int) -> None:
-        """Set all wall clocks ahead."""
+        """Advance the wall clocks of all nodes by a number of days, without waiting."""
         self._skew_s += days * DAY_S
         for node in self.cluster.nodes:
             self.set_clock(node)
 
     async def follower_headers(self) -> Mapping[str, str]:
-        """What makes a follower of the log read the present."""
+        """Return request headers that make a follower of the log tier catch up before it reads. The default is none."""
         return {}
 
     async def lose_disk(self, node: str) -> None:
@@ -154,7 +185,7 @@ class Deployment(ABC):
         self.traces.begin()
 
     async def archived(self) -> dict[str, OriginEntry]:
-        """What the origin holds, by key."""
+        """Return a description of each object in the origin by key, or an empty mapping if there is no origin."""
         return await self.cluster.origin.contents() if self.cluster.origin else {}
 
     async def cut_power(self, node: str) -> None:
@@ -169,10 +200,10 @@ class Deployment(ABC):
         self._backup = _Backup(dict(self.sections), len(self.targets.messages), self.recoveries, traces)
 
     async def restore(self) -> None:
-        """Take the disks and master keys of all nodes, which are stopped, back to their last copies.
+        """Roll the disks and master encryption keys of all nodes back to the last backup. The nodes must be stopped.
 
-        The trace ends. A new one continues that of the backup, unless nodes ran while it was taken, or another site has
-        used the origin since.
+        The current part of the trace ends. A new part continues the trace as it was at the backup. No new part begins
+        if nodes were running during the backup, or if another site has used the origin since.
         """
         backup = self._backup
         del self.targets.messages[backup.messages :]  # their sequencers will be used again
@@ -193,17 +224,20 @@ class Deployment(ABC):
         await self.cluster.restore_disk(node)
 
     def corrupt_bodies(self, node: str) -> int:
-        """Flip bits in some parts and shards of a node, if the backend can. Returns how many."""
+        """Flip a bit in a few of a node's part and shard files. Return their number, or 0 if unsupported."""
         return 0
 
     def short_of_copies(self, members: Sequence[str], factor: int) -> set[str] | None:
-        """The paths of the objects that lack an intact copy or shard on running members; None if that is unknown."""
+        """Return the paths of the objects that lack an intact copy or shard on the running `members`.
+
+        `factor` is the replication factor. The result is None if this deployment cannot inspect the disks.
+        """
         return None
 
     def time_of(self, day: int, second: int) -> datetime:
-        """The time that a `Moment` stands for."""
+        """Return the time that is `day` days and `second` seconds after midnight UTC of the run's first day."""
         return datetime.fromtimestamp(self._day_zero_s + day * DAY_S + second, UTC)
 
     def moment_of(self, time: datetime) -> Moment:
-        """The reverse, without fractions of a second."""
+        """Convert a time to days and whole seconds since midnight UTC of the run's first day."""
         return Moment(*divmod(int(time.timestamp() - self._day_zero_s), DAY_S))

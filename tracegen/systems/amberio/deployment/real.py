@@ -31,7 +31,10 @@ _CHANNEL: Final = (("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_po
 
 
 class RealDeployment(Deployment):
-    """The plug-in of `cluster` must add `sections_of` to each configuration file that it writes."""
+    """A `Deployment` whose nodes are real processes or containers.
+
+    The cluster's plug-in must merge the result of `sections_of` into each configuration file that it writes.
+    """
 
     cluster: RealCluster
     capabilities = (Capability.BASIC, Capability.PROXIES, Capability.ORIGIN)
@@ -48,7 +51,7 @@ class RealDeployment(Deployment):
         return self.cluster.origin.connection()
 
     def flush_traces(self) -> None:
-        """Real nodes write each event before they act on it."""
+        """Do nothing, because real nodes write each trace event before they act on it."""
 
     def now_s(self) -> float:
         return time.time() + self._skew_s
@@ -90,14 +93,14 @@ class RealDeployment(Deployment):
         await self._amberio(self.cluster.nodes[0], "log", "reseed")
 
     async def _amberio(self, node: str, *arguments: str | Path) -> None:
-        """Run a command on this machine, with a node's configuration. Raises BrokenPromise."""
+        """Run an `amberio` command locally with a node's configuration, and raise `BrokenPromise` if it fails."""
         config = self.cluster.system.cluster[node].home / "config.yaml"
         command = [sys.executable, "-m", "impl.server", *arguments, "--json", "--config", config]
         ended = await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True)
         expect(f"the exit code of `amberio {arguments[0]}`, which says {ended.stderr!r},", ended.returncode, 0)
 
     def sections_of(self, node: Node) -> Sections:
-        """A node's `sections`, with real addresses and paths."""
+        """Return a node's additional settings, with the real URLs of the delivery targets and of etcd filled in."""
         sections = self.sections[node.name]
         targets = [
             each | {"url": self.targets.url} for each in sections.get("s3", {}).get("rules", {}).get("targets", ())
@@ -110,7 +113,7 @@ class RealDeployment(Deployment):
 
 
 class ProcessDeployment(RealDeployment):
-    """Its disks are on this machine, so backups are made with the manual's commands."""
+    """A `Deployment` of local processes, whose disks are backed up and restored with the real `amberio` commands."""
 
     def runs_tlc(self) -> bool:
         return True

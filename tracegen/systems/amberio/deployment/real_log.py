@@ -1,4 +1,4 @@
-"""The log of a `RealDeployment`."""
+"""The etcd server that a `RealDeployment` uses for its log tier."""
 
 import asyncio
 import shutil
@@ -21,7 +21,7 @@ POLL_S: Final = 0.05
 
 
 class SingleEtcd:
-    """An etcd of one member, on this machine. No fault hits it."""
+    """A local etcd cluster with a single member, into which no faults are injected."""
 
     def __init__(self, run_paths: RunPaths) -> None:
         self._directory = run_paths.root / NAME
@@ -34,7 +34,11 @@ class SingleEtcd:
 
     @asynccontextmanager
     async def running(self, host: str) -> AsyncIterator[None]:
-        """Serve at this address. Raises HarnessError."""
+        """Run etcd on free ports of `host` for the duration of the `async with` block, and then delete its data.
+
+        Raises:
+            HarnessError: etcd is not installed, or does not start.
+        """
         self._client, self._peer = (Address(host, port) for port in free_ports(2))
         try:
             await self._start()
@@ -43,7 +47,7 @@ class SingleEtcd:
             await self._erase()
 
     async def lose_data(self) -> None:
-        """Start again at the same address, empty."""
+        """Kill etcd, delete its data, and start it again at the same address."""
         await self._erase()
         await self._start()
 

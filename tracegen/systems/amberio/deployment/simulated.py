@@ -46,17 +46,20 @@ from tracegen.systems.amberio.sim.transport import DirectConnection
 CORRUPT_FILES: Final = 3
 RELAY_S: Final = 5.0
 LATE_S_MAX: Final = 1.0
-"""Most late deliveries still arrive after their retry. The next step waits for them."""
+"""The maximum delay of a late delivery to a notification or replication target.
+
+Most late deliveries still arrive after their retry. The next step of a test waits for them.
+"""
 
 Result = TypeVar("Result")
 
 
 class SimDeployment(Deployment):
-    """Simulated machines.
+    """A `Deployment` in the simulator, which also lets a test inspect nodes and damage single rows and files.
 
-    With `sections`, the nodes parse the same configuration as real ones. Without, the seed draws their limits
-    (`sim/settings.py`), `advanced` applies, and their disks are audited when the cluster stops. For `is_guarded`, see
-    `SimNode`.
+    If `sections` has any settings, the nodes parse the same configuration as real nodes. Otherwise their limits are
+    drawn from the seed (`sim/settings.py`), `advanced` applies, and their disks are audited when the cluster stops. If
+    `is_guarded` is true, writes of the native API look up their bucket first, as on a real node.
     """
 
     cluster: SimCluster
@@ -210,11 +213,17 @@ class SimDeployment(Deployment):
     # -- what only the simulator can do
 
     def declare_new(self, node: str) -> str:
-        """Do to a stopped node what `amberio start --init` does first. Return the refusal, or ""."""
+        """Initialise a stopped node's disks as `amberio start --init` does. Return the refusal, or "" on success."""
         return self.cluster.sim_node(node).command(initialise)
 
     def declare_restored(self, node: str) -> str:
-        """Do the same for `--restored`. That ends the trace, as the spec never trusts a disk that was rolled back."""
+        """Make a stopped node accept its restored disks, as `amberio start --restored` does.
+
+        The current part of the trace ends, because the spec never trusts a disk that was rolled back.
+
+        Returns:
+            The node's reason for refusing, or "" on success.
+        """
         self.traces.end()
         return self.cluster.sim_node(node).command(accept_copies)
 
@@ -234,7 +243,7 @@ class SimDeployment(Deployment):
         self.cluster.corrupt_paths(node, *paths)
 
     def holders(self, digest: str) -> list[str]:
-        """Return a node for each copy or shard of the part with this SHA-256."""
+        """Return the nodes that store the part with this SHA-256, listing a node once for each copy or shard."""
         return [node for node in self.cluster.nodes for _ in self.cluster.disk(node).files(digest)]
 
     def lose_part(self, digest: str, *nodes: str) -> None:
@@ -245,30 +254,30 @@ class SimDeployment(Deployment):
                     disk.drop(name)
 
     def runtime(self, node: str) -> NodeRuntime:
-        """Return the components of a node that runs."""
+        """Return the server's live components in a running node."""
         return self.inside(node).running
 
     def inside(self, node: str) -> Inside:
-        """Return a view into a node that runs."""
+        """Return a view of a running node's internal state, such as its database rows and its components."""
         return self.cluster.sim_node(node).expect_inside()
 
     async def at(self, node: str, work: Coroutine[Any, Any, Result]) -> Result:
-        """Run code in a node's context."""
+        """Run a coroutine as a task of a simulated node, subject to that node's faults, and return its result."""
         return await self.cluster.sim_node(node).complete(work)
 
     def rows(self, node: str) -> dict[str, int]:
-        """Return the generation in each row of a node; 0 if the row is corrupt."""
+        """Return the generation that a running node stores for each object path, or 0 where the row is corrupt."""
         return {row.path: row.register.generation if row.register else 0 for row in self.inside(node).rows}
 
     def metric(self, name: str, *nodes: str) -> float:
-        """Return the sum of a metric on these nodes, or on all that are ready."""
+        """Return the sum of all samples of the metric `amberio_NAME` on these nodes, by default on all ready nodes."""
         collectors = map(self.runtime, nodes or self.ready())
         samples = (sample for each in collectors for family in each.collect() for sample in family.samples)
         return sum(sample.value for sample in samples if sample.name == f"amberio_{name}")
 
     @contextmanager
     def cut_off(self, node: str) -> Iterator[None]:
-        """Within this context, no other node reaches this one, or hears from it."""
+        """Cut all links between a node and its peers, in both directions, for the duration of the `with` block."""
         wires = [self.cluster.wire(*link) for link in self.cluster.network.ways if node in link]
         for wire in wires:
             wire.cut()
@@ -277,7 +286,7 @@ class SimDeployment(Deployment):
             wire.open()
 
     def _before_losing_registers(self) -> None:
-        """The spec recovers a register from its other replicas, so the trace ends if there are none."""
+        """End the trace if the replication factor is 1, as the spec recovers a register only from other replicas."""
         if self.cluster.latest_membership().factor == 1:
             self.traces.end()
 

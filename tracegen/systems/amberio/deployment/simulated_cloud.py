@@ -1,4 +1,4 @@
-"""The origin of buckets in the simulator: a node of its own without faults, which checks signatures."""
+"""The simulated S3 service to which buckets are attached: a fault-free Amberio node that checks signatures."""
 
 import asyncio
 import contextvars
@@ -23,12 +23,17 @@ NODE: Final = "n1"
 SECTIONS: Final = {"s3": {"domains": ["s3.us-east-1.amazonaws.com"]}}
 TIMEOUT_S: Final = 20.0
 _SECRETS: Final = {ORIGIN_KEY["access_key_id"]: ORIGIN_KEY["secret_access_key"], "simulated": "simulated"}
-"""The second is what nodes find in their environment."""
+"""The secrets that the origin accepts, by key id. Nodes find the key "simulated" in their environment."""
 _PLAIN_KEY: Final = {"x-access-key": ORIGIN_KEY["access_key_id"], "x-secret-key": ORIGIN_KEY["secret_access_key"]}
 
 
 class SimCloud:
-    """`cluster` has one node with SECTIONS. The first request starts it. If it `has_versions`, also object lock."""
+    """A simulated S3 service that acts as the origin of another cluster's buckets.
+
+    Args:
+        cluster: A separate cluster of one node, configured with `SECTIONS`. The first request starts it.
+        has_versions: Whether the service's buckets have versioning and object lock.
+    """
 
     def __init__(self, cluster: SimCluster, has_versions: bool) -> None:
         self.cluster = cluster
@@ -38,7 +43,10 @@ class SimCloud:
         cluster.sim_node(NODE).access_keys = Credentials(keys)
 
     def connect(self, edge: SimCluster, rng: random.Random) -> None:
-        """Be the origin of this cluster, over routes that faults hit only if it `has_origin_faults`."""
+        """Route the origin requests of the cluster `edge` to this service.
+
+        Injected faults affect these routes only if `edge.has_origin_faults` is true.
+        """
         routes = edge.sim_bucket if edge.has_origin_faults else SimBucket(edge.loop, rng, edge.nodes)
         routes.responses = edge.sim_bucket.responses
         for node in edge.nodes:
@@ -47,7 +55,7 @@ class SimCloud:
             edge.sim_node(node).open_transport = transport.open
 
     async def send(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Response:
-        """A request of another client."""
+        """Send a request with the origin's key directly to this service, as a client outside the cluster would."""
         await self._until_started()
         return await self._send(method, target, {**headers, **_PLAIN_KEY}, body)
 
@@ -74,7 +82,7 @@ class SimCloud:
 
 
 class _Routes(SimTransport):
-    """A node's transport to the cloud, which leaves the requests for its `default` origin to the simulated bucket."""
+    """A node's transport to the `SimCloud`. Requests for the default origin go through `default` instead."""
 
     def __init__(self, routes: SimBucket, node: str, rng: random.Random, default: SimTransport) -> None:
         super().__init__(routes, node, rng)

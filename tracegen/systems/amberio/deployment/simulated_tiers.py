@@ -30,7 +30,10 @@ FOLLOWER_LAG_S: Final = 0.2
 
 
 class SimTiers:
-    """Connects the nodes to one log; and, with a `directory`, to an origin there instead of the simulated S3."""
+    """The shared log and the origin to which the nodes of a simulated cluster are connected.
+
+    If `directory` is given, the origin is that directory instead of the simulated S3 bucket.
+    """
 
     def __init__(self, cluster: SimCluster, seed: int, directory: Path | None) -> None:
         self._cluster = cluster
@@ -43,20 +46,20 @@ class SimTiers:
             node.directory = self.directory.access if self.directory else None
 
     def archived(self) -> dict[str, OriginEntry]:
-        """See `Deployment`."""
+        """Return a description of each object in the origin by key, or an empty mapping if there is no origin."""
         origin = self.directory or self._cluster.origin
         return entries_of(origin.objects()) if origin else {}
 
     def lose_log(self) -> None:
-        """See `Deployment`."""
+        """Replace the shared log by an empty one. All nodes must be stopped."""
         self.log = SharedLog(self._cluster.loop, self._rng, latency_s=0.002)
 
     def lose_hot_tier(self, node: str) -> None:
-        """Its disks are lost."""
+        """Discard a node's local files of the log tier, as the loss of its disks would."""
         self._hot.pop(node, None)
 
     async def reseed_log(self) -> None:
-        """See `Deployment`."""
+        """Reinitialise the erased log from the origin, as `amberio log reseed` does."""
         node = self._cluster.sim_node(self._cluster.nodes[0])
         rng, prefix = SimRandom(self._rng), node.settings.archive.key_prefix + node.settings.of(LogSettings).prefix
         if self.directory is None:
@@ -74,7 +77,10 @@ class SimTiers:
     async def _open(
         self, settings: Settings, node: str, locks: ExitStack, origin: OriginBucket, prefix: str
     ) -> LogEnvironment:
-        """A node finds its hot tier as it left it, as a power cut did, or not at all."""
+        """Return the log tier's environment for a starting node.
+
+        The node's local files are, at random, intact, damaged as by a power cut, or gone.
+        """
         left = self._hot.get(node, MemoryFiles())
         files = self._hot[node] = self._rng.choice((left, left.after_power_cut(self._rng), MemoryFiles()))
         clock, rng = self._cluster.sim_node(node).clock, SimRandom(self._rng)

@@ -20,7 +20,16 @@ _UNAVAILABLE: Final = Response(503, {}, b"")
 
 
 class Targets:
-    """`is_paused`: the store takes nothing while a step is under way, as the model replicates a change at once."""
+    """A test webhook for the cluster's notifications, and a test store for its bucket replication.
+
+    The store forwards its requests back to the cluster itself.
+
+    Attributes:
+        is_down: Whether both targets refuse requests.
+        is_paused: Whether the store refuses requests, except to complete or abort an upload. This is set during a step
+            of a test, because the reference model replicates a change at once.
+        messages: The bodies that the webhook has received.
+    """
 
     def __init__(self, cluster: Cluster) -> None:
         self.is_down = False
@@ -33,7 +42,7 @@ class Targets:
 
     @asynccontextmanager
     async def serving(self, host: str) -> AsyncIterator[None]:
-        """Serve both to real nodes, at `url`."""
+        """Serve the webhook and the store to real nodes on a free port of `host` within the block, and set `url`."""
         listener = HTTPServer(Application([(".*", _Handler, {"targets": self})], log_function=lambda _: None))
         listener.add_sockets(sockets := bind_sockets(0, host))
         self.url = f"http://{host}:{sockets[0].getsockname()[1]}"
@@ -43,11 +52,14 @@ class Targets:
             listener.stop()
 
     def notified(self, message: bytes) -> None:
-        """The webhook has got this message."""
+        """Record a notification that the webhook has received."""
         self.messages.append(message)
 
     async def replicated(self, method: str, url: str, headers: Mapping[str, str], body: bytes) -> Response:
-        """The response of the store, which signs for the root key itself."""
+        """Handle a replication request by forwarding it to the cluster with the root key, and return the response.
+
+        The status is 503 if the store is down or paused, or if no node answers.
+        """
         if self.is_down or (self.is_paused and "?uploadId" not in url):
             return _UNAVAILABLE
         response = await self._forward(method, url, headers, body)
@@ -56,7 +68,10 @@ class Targets:
         return response
 
     async def abort_uploads(self) -> None:
-        """Abort those that killed senders have left, as the lifecycle rule would that the manual asks for."""
+        """Abort the multipart uploads that killed nodes have left at the replication store.
+
+        This stands in for the lifecycle rule that the manual asks operators to set.
+        """
         while self._uploads and await self._forward("DELETE", self._uploads[0], {}, b"") is not _UNAVAILABLE:
             del self._uploads[0]
 

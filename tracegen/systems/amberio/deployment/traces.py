@@ -18,14 +18,17 @@ from tracegen.systems.amberio import MANIFEST_NAME, MEMBERSHIP_MANIFEST_NAME
 
 
 class TracePart(NamedTuple):
-    """The contents of trace files by name, and the nodes that founded their cluster."""
+    """A separately checked part of a run's traces: the files' contents by name, and the cluster's initial members."""
 
     files: Mapping[str, bytes]
     founders: Sequence[str]
 
 
 class Traces:
-    """The traces of one run. `flush` writes the nodes' buffered events to their files."""
+    """The traces of one run, divided into parts wherever a test does something for which the spec has no step.
+
+    `founders` are the cluster's initial members. `flush` must write the nodes' buffered events to their files.
+    """
 
     def __init__(self, run_paths: RunPaths, founders: Sequence[str], flush: Callable[[], None]) -> None:
         self.founders = founders
@@ -35,11 +38,14 @@ class Traces:
         self._parts: list[TracePart] = []
 
     def current(self) -> TracePart | None:
-        """Return the current part as it is now, or None if it has ended."""
+        """Return a snapshot of the trace files of the current part, or None if it has ended and no other has begun."""
         return None if self._is_ended else self._read()
 
     def end(self) -> None:
-        """End the current part, if there is one. A part without an event on any register is dropped."""
+        """Save the current part of the traces for checking, and ignore later events until `begin` is called.
+
+        A part without an event on any object path is dropped.
+        """
         part, self._is_ended = self.current(), True
         if part and any(b'"path":' in content for content in part.files.values()):
             self._parts.append(part)
@@ -51,7 +57,14 @@ class Traces:
         self._is_ended = False
 
     def finish(self, history_checked_by: str) -> dict[str, Any]:
-        """Write all parts, once the nodes have stopped. Return the fields of run.json that describe the last one."""
+        """Write all parts of the traces into the run's directory. The nodes must have stopped.
+
+        The last part replaces the run's own traces, and the others go below `earlier/`. `history_checked_by` is
+        recorded for each part, and says what has checked the clients' operations in place of the checker.
+
+        Returns:
+            The fields of `run.json` that describe the last part.
+        """
         self.end()
         *earlier, last = self._parts or [self._read()]
         common = {"history_checked_by": history_checked_by}
@@ -69,7 +82,11 @@ class Traces:
 
 
 def _write(run_paths: RunPaths, part: TracePart) -> dict[str, Any]:
-    """Without epochs, the spec takes each node with a trace for a member. So the traces of spares are left out."""
+    """Write the trace files of one part, and return its fields of `run.json`.
+
+    If the membership never changed, the traces of spare nodes are omitted, because the spec then takes every node with
+    a trace for a member.
+    """
     if any(b'"event":"Enter"' in content for content in part.files.values()):
         _replace_files(run_paths, part.files)
         return {"manifest": MEMBERSHIP_MANIFEST_NAME}

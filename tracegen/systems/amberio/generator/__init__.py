@@ -1,1 +1,1 @@
-"""Generates scenarios from seeds: a `base` scenario, `extensions` of it, and `variations` for guided search."""
+"""The generation of scenarios from seeds: a `base` scenario, its `extensions`, and `variations` for search."""

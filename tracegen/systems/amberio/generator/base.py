@@ -1,8 +1,8 @@
-"""Draws a scenario from a seed: cluster, load and faults. Pure, and the same forever for a given seed.
+"""The random scenario of a seed: its cluster, load and faults. A given seed always gives the same scenario.
 
-Swarm testing (Groce et al., 2012): a run with few kinds of operations and faults goes deeper than one with all of them,
-so each seed first draws what to leave out. A correct server must survive every drawn scenario: all faults heal before
-the load ends, and bits flip only where there is another copy.
+The method is swarm testing (Groce et al., 2012): a run with few kinds of operations and faults goes deeper than one
+with all of them, so each seed first draws what to leave out. A correct server must survive every drawn scenario: all
+faults heal before the load ends, and bits flip only where there is another copy.
 
 Each option has its own random generator, so the rest of a seed's scenario is the same with and without it.
 """
@@ -38,23 +38,24 @@ S3_SHARE: Final = 0.3
 S3_OPERATIONS: Final = 70
 VERSIONING: Final = {"enabled": 6, "off": 2, "suspended": 2}
 HEAL_EVERY_S: Final = (0.0, 0.2, 1.0)
-"""The pause between a node's searches for missed heads; 0: it never searches, and catches up at the next write."""
+"""The choices for the pause between a node's healing passes. With 0, a node catches up only at the next write."""
 TOMBSTONE_GRACE_S: Final = (0.0, 2.5)
-"""The minimum age at which tombstones are collected; 0: they are kept. It exceeds the time for which clients retry a
-write, so that retries still find its record.
+"""The choices for the minimum age at which tombstones are collected. With 0, they are kept.
+
+The age exceeds the time for which clients retry a write, so that retries still find the write's record.
 """
 DISKS: Final = (1, 1, 1, 2)
 """The number of disks per node."""
 GRACE_S: Final = (0.0, 0.1, 0.5)
-"""How long a part that no head names is kept; 0: longer than any run."""
+"""The choices for how long a part that no object refers to is kept. With 0, it is kept for the whole run."""
 LOST_SHARE: Final = 0.5
 """The share of runs with a node's death in which the node also loses its disk."""
 CORRUPT_SHARE: Final = 0.5
-"""The share of the remaining ones in which some of its rows become corrupt."""
+"""The probability that a killed or restarted node gets corrupt rows, if no other fault destroys copies."""
 BAD_SECTORS_SHARE: Final = 0.4
-"""How often parts become unreadable instead of corrupt."""
+"""The share of seeds in which damaged parts become unreadable instead of corrupt."""
 NO_POWER_SHARE: Final = 0.7
-"""How often a disk with errors loses power soon after."""
+"""The probability that a disk with errors loses power soon afterwards."""
 QUIET_S: Final = 0.3
 """The minimum time before the first fault, after the last one, and between two whose repairs could conflict."""
 TRIES: Final = 12
@@ -75,12 +76,15 @@ OF_NODES: Final = (
     "clock_skew",
 )
 OF_BODIES: Final = ("kill", "power_cut", "bit_rot", "disk_full", "drop", "flap")
-"""Faults that can lose bodies, even if they do not occur at a certain moment."""
+"""The faults that can lose bodies without having to occur at a particular moment."""
 OF_LINKS: Final = ("partition", "one_way", "flap", "delay", "drop", "mangle", "half_open")
 
 
 def draw(seed: int) -> AmberioScenario:
-    """The scenario of a seed."""
+    """Return the random scenario of a seed: a cluster, a workload, faults, and perhaps an origin.
+
+    A seed always gives the same scenario, and a correct server must survive it.
+    """
     rng = random.Random(f"{seed}/swarm")
     healing = random.Random(f"{seed}/healing")
     shape = replace(
@@ -165,7 +169,7 @@ def _workload(rng: random.Random, shape: ClusterShape, duration_s: float) -> Loa
 
 
 def _in_s3(rng: random.Random, workload: LoadShape, shape: ClusterShape, duration_s: float) -> LoadShape:
-    """The same load for clients that use S3, with its own kinds, and fewer operations, as each is more work."""
+    """Convert a workload to S3, with S3's kinds of operations and a lower rate, as each operation is more work."""
     (versioning,) = rng.choices(tuple(VERSIONING), tuple(VERSIONING.values()))
     kinds = {"put": 10.0, "get": 8.0} | {kind: round(rng.uniform(0.5, 6.0), 1) for kind in S3 if rng.random() < 0.5}
     return replace(
@@ -179,12 +183,12 @@ def _in_s3(rng: random.Random, workload: LoadShape, shape: ClusterShape, duratio
 
 
 def _think_ms(operations: int, duration_s: float, clients: int) -> float:
-    """The think time with which all clients together perform about this many operations."""
+    """Return the think time with which all clients together perform about `operations` operations."""
     return round(max(0.0, 1000 * duration_s * clients / operations - RESPONSE_MS), 1)
 
 
 def _sizes(rng: random.Random) -> tuple[SizeRange, ...]:
-    """Mostly small bodies. Some runs have a few that are stored as parts, or are close to that limit."""
+    """Draw the sizes of bodies: small ones, and in some runs also sizes near or above the 64 KiB inline limit."""
     small = SizeRange(20.0, 0 if rng.random() < 0.3 else 1, rng.choice((8, 200, 2000)))
     what = rng.random()
     if what < 0.55:
@@ -195,7 +199,7 @@ def _sizes(rng: random.Random) -> tuple[SizeRange, ...]:
 
 
 def _kinds(rng: random.Random, shape: ClusterShape, has_parts: bool) -> list[str]:
-    """The kinds of faults that may occur in this run."""
+    """Draw the kinds of faults that may occur in this run."""
     able = [*OF_NODES, *(OF_LINKS if shape.nodes > 1 else ())]
     if not has_parts or shape.factor < 3:
         able.remove("bit_rot")
@@ -216,7 +220,7 @@ def _faults(rng: random.Random, shape: ClusterShape, kinds: list[str], duration_
 
 
 def _with_a_lost_disk(rng: random.Random, shape: ClusterShape, faults: tuple[FaultSpec, ...]) -> tuple[FaultSpec, ...]:
-    """The same faults, but one node that dies may lose its disk; only one, as two could hold all copies."""
+    """Return the faults, perhaps with one node's death turned into a lost disk. Two disks could hold all copies."""
     ends = [fault for fault in faults if fault.nemesis in ("kill", "power_cut", "restart") and "+" not in fault.target]
     is_corrupt = any(fault.nemesis == "bit_rot" for fault in faults)
     if not ends or is_corrupt or shape.factor < 2 or rng.random() >= LOST_SHARE:
@@ -228,7 +232,7 @@ def _with_a_lost_disk(rng: random.Random, shape: ClusterShape, faults: tuple[Fau
 def _or_a_rolled_back_disk(
     rng: random.Random, shape: ClusterShape, faults: tuple[FaultSpec, ...], duration_s: float
 ) -> tuple[FaultSpec, ...]:
-    """The same faults; or, in a few of the longer runs, only a disk that is restored from a backup."""
+    """Return the faults unchanged or, in a few longer runs, replace them all by a disk restored from a backup."""
     if shape.factor < 2 or duration_s < max(ROLLBACK_S) + 1 or rng.random() >= ROLLBACK_SHARE:
         return faults
     node = rng.choice(shape.node_ids)
@@ -236,7 +240,7 @@ def _or_a_rolled_back_disk(
 
 
 def _with_corrupt_rows(rng: random.Random, shape: ClusterShape, faults: tuple[FaultSpec, ...]) -> tuple[FaultSpec, ...]:
-    """The same faults, but rows of one node that dies may become corrupt, unless other faults lose copies, too."""
+    """Return the faults, perhaps with corrupt rows on one node that dies, unless another fault destroys copies."""
     ends = [fault for fault in faults if fault.nemesis in ("kill", "restart") and "+" not in fault.target]
     loses_copies = any(fault.nemesis in ("bit_rot", "disk_lost", "disk_restored") for fault in faults)
     if not ends or loses_copies or shape.factor < 2 or rng.random() >= CORRUPT_SHARE:
@@ -246,7 +250,7 @@ def _with_corrupt_rows(rng: random.Random, shape: ClusterShape, faults: tuple[Fa
 
 
 def _and_then_no_power(rng: random.Random, faults: tuple[FaultSpec, ...], duration_s: float) -> tuple[FaultSpec, ...]:
-    """The same faults, perhaps with a power cut after disk errors, which reveals what a failed sync has lost."""
+    """Return the faults, perhaps with a power cut after disk errors, which reveals what a failed sync has lost."""
     failed = next((fault for fault in faults if fault.nemesis == "disk_error"), None)
     if failed is None or len(faults) == max(FAULTS) or rng.random() >= NO_POWER_SHARE:
         return faults
@@ -258,7 +262,11 @@ def _and_then_no_power(rng: random.Random, faults: tuple[FaultSpec, ...], durati
 
 
 def are_independent(one: FaultSpec, other: FaultSpec) -> bool:
-    """Can both faults be told apart and repaired independently? Two of one node, or of links, must not overlap."""
+    """Return whether two faults may be in one scenario, because they can be told apart and repaired separately.
+
+    Two faults of the same node, or two network faults, must not overlap in time. Two faults that destroy copies are
+    never independent.
+    """
     if {one.nemesis, other.nemesis} <= LOSES_COPIES:
         return False
     if one.nemesis != other.nemesis and {one.nemesis, other.nemesis} & set(ORIGIN_NEMESES):
@@ -277,6 +285,7 @@ def are_independent(one: FaultSpec, other: FaultSpec) -> bool:
 
 
 def draw_fault(rng: random.Random, shape: ClusterShape, nemesis: str, duration_s: float) -> FaultSpec:
+    """Draw the time, target and options of a node or network fault of the kind `nemesis`, within `duration_s`."""
     for_s = round(min(rng.uniform(0.2, 2.0), duration_s - 2 * QUIET_S), 2)
     at_s = round(rng.uniform(QUIET_S, duration_s - for_s - QUIET_S), 2)
     about: dict[str, object] = {}
@@ -309,7 +318,7 @@ def draw_fault(rng: random.Random, shape: ClusterShape, nemesis: str, duration_s
 
 
 def _target(rng: random.Random, shape: ClusterShape, nemesis: str) -> str:
-    """Mostly one node, sometimes several or all. Faults of links hit at most half of the nodes."""
+    """Draw a fault's target, such as "n1+n3": usually one node, and at most half of them for a network fault."""
     most = shape.nodes
     if nemesis in OF_LINKS:
         most = max(1, shape.nodes // 2)
@@ -336,7 +345,11 @@ REQUEST_LIFETIME_S: Final = (1.0, 3.0)
 def draw_origin(
     rng: random.Random, shape: ClusterShape, key_prefix: str, duration_s: float
 ) -> tuple[OriginShape, list[FaultSpec]]:
-    """An origin with its faults. Each is of a different kind, so they may overlap."""
+    """Draw a scenario's origin and its faults, or return `NO_ORIGIN` and no faults, as for most seeds.
+
+    The faults are all of different kinds, so they may overlap. `key_prefix` is the prefix of the workload's paths, some
+    of which may get a mode of their own.
+    """
     if rng.random() >= ORIGIN_SHARE:
         return NO_ORIGIN, []
     rules = [ModeRule(f"{key_prefix}k000", rng.choice(("none", *MODES)))] if rng.random() < 0.3 else []
@@ -355,7 +368,10 @@ def draw_origin(
 def draw_origin_fault(
     rng: random.Random, shape: ClusterShape, origin: OriginShape, nemesis: str, duration_s: float
 ) -> FaultSpec:
-    """A fault on routes to this origin: mostly on all of them, like a fault of the origin itself."""
+    """Draw a fault of the kind `nemesis` on the routes between the nodes and the origin.
+
+    The fault usually affects all nodes, like a fault of the origin itself, and otherwise one node.
+    """
     for_s = round(min(rng.uniform(0.3, 3.0), duration_s - 2 * QUIET_S), 2)
     at_s = round(rng.uniform(QUIET_S, duration_s - for_s - QUIET_S), 2)
     about: dict[str, object] = {}
@@ -387,7 +403,7 @@ PARTS_MAX: Final = (1, 3, 5)
 """The largest number of parts in a multipart upload."""
 SHORT_GRACE_SHARE: Final = 0.5
 SHORT_GRACE_S: Final = (0.01, 0.04)
-"""About as long as a write takes from its first part to its last replica."""
+"""Grace periods for unreferenced parts, about as long as a write takes from first part to last replica."""
 SMALL_LIMITS_SHARE: Final = 0.6
 ONLY_SYNCS_SHARE: Final = 0.3
 """The share of seeds whose slow disks are slow only in syncs."""
@@ -396,18 +412,21 @@ CORRUPT_EVENTS_SHARE: Final = 0.4
 LONG_SHARE: Final = 0.9
 """The share of seeds with an origin that run long enough for evictions, and for late writes to be detected."""
 LONG_S: Final = 6.0
-"""How much longer these runs are: nodes check what they shipped again after the longest lifetime of a request."""
+"""The time that `with_long_origin` adds to a run.
+
+Nodes check their shipments again only after the longest lifetime of a request.
+"""
 LONG_LIFETIME_S: Final = 1.0
 LONG_GRACE_S: Final = 0.5
 FEWER: Final = 1.4
-"""By which factor these runs have fewer operations per second."""
+"""The factor by which `with_long_origin` reduces a run's total number of operations."""
 LONG_KEYS: Final = (5, 9)
 SUSPENDED_SHARE: Final = 0.5
-"""The share of these runs with versions in which versioning is suspended: versions of their own are not evicted."""
+"""The probability that `with_long_origin` suspends enabled versioning, as versions with ids are not evicted."""
 
 
 def with_rare_load(seed: int, load: LoadShape) -> LoadShape:
-    """The same load, perhaps with repeated bodies, uploads of several parts, or late retries."""
+    """Return the workload with the rare behaviour that the seed draws: repeated bodies, more parts, late retries."""
     rng = random.Random(f"{seed}/swarm/rare")
     parts_max = rng.choice(PARTS_MAX)
     if any(kind.startswith("multipart") for kind in load.mix):
@@ -421,7 +440,11 @@ def with_rare_load(seed: int, load: LoadShape) -> LoadShape:
 
 
 def with_rare_shape(seed: int, shape: ClusterShape, load: LoadShape) -> ClusterShape:
-    """The same cluster, perhaps with small limits, or parts that are shared, or collected as soon as written."""
+    """Return the cluster with the rare settings that the seed draws, if any.
+
+    The settings are small limits, a single slot in which equal bodies share parts, and a grace period so short that
+    parts may be collected as soon as they are written.
+    """
     rng = random.Random(f"{seed}/swarm/rare shape")
     if load.repeat_share and rng.random() < 0.5:
         shape = replace(shape, slots=1)
@@ -433,9 +456,10 @@ def with_rare_shape(seed: int, shape: ClusterShape, load: LoadShape) -> ClusterS
 
 
 def with_rare_faults(seed: int, shape: ClusterShape, faults: Sequence[FaultSpec]) -> tuple[FaultSpec, ...]:
-    """The same faults, but perhaps only syncs are slow, or the events of a dead node are corrupt, not its registers.
+    """Return the faults with the rare variants that the seed draws, if any.
 
-    A node with corrupt events has lost its disk, so enough others must have all that it had.
+    A slow disk may be slow only in syncs, and corrupt rows may be in the table of events instead of that of registers.
+    A node with corrupt events has in effect lost its disk, so that variant needs enough other replicas.
     """
     rng = random.Random(f"{seed}/swarm/rare faults")
     slows = "syncs" if rng.random() < ONLY_SYNCS_SHARE else "all"
@@ -449,9 +473,11 @@ def with_rare_faults(seed: int, shape: ClusterShape, faults: Sequence[FaultSpec]
 
 
 def with_long_origin(seed: int, scenario: AmberioScenario) -> AmberioScenario:
-    """The same scenario. With an origin, it may become longer, with few writes per key, late ones, and full disks.
+    """Lengthen most scenarios that have an origin, so that evictions and late requests to the origin occur.
 
-    It costs no more, as it has fewer operations, and nodes look for parts to collect as seldom as in any run.
+    The result has few writes per key, evicts as much as possible, and has the fault `origin_late` almost throughout. It
+    costs no more to run, as it has fewer operations, and nodes look for parts to collect as seldom as in any run. Other
+    scenarios are returned unchanged.
     """
     rng = random.Random(f"{seed}/swarm/long archive")
     if not scenario.origin.is_there or rng.random() >= LONG_SHARE:

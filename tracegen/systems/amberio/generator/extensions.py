@@ -30,16 +30,19 @@ from tracegen.systems.amberio.scenario import (
 # always a quorum to come back to: a node is declared dead, or the factor changed, only in runs that lose no copies.
 
 REDRAW_STRIDE: Final = 1_000_000
-"""A scenario that is too large for `brief` is drawn again from a seed this far away."""
+"""The amount added to a seed to draw another scenario, when the seed's own scenario is unsuitable."""
 BRIEF_S: Final = 3.0
 BRIEF_LONGER_S: Final = 1.0
 LONGER_S: Final = 4.0
-"""A move takes two seconds at least, as it waits for read leases to expire."""
+"""The time added to a run with membership changes. A slot's move waits at least 2 s for read leases to expire."""
 LARGE: Final = 16
 LARGE_SHARE: Final = 0.04
-"""The share of these seeds whose cluster grows to LARGE nodes. Each costs as much as five others."""
+"""The share of membership scenarios that grow to `LARGE` nodes. Each costs as much as five others."""
 LARGE_GRACE_S: Final = 0.1
-"""The minimum grace period there: a node collects a part only if it can list the uploads of all nodes in half of it."""
+"""The minimum grace period for parts in a cluster of `LARGE` nodes.
+
+A node collects a part only if it can list the uploads of all nodes within half of this period.
+"""
 SLOTS: Final = (2, 4, 8)
 PAUSE_S: Final = (0.0, 0.6, 1.5, 3.0, 3.0)
 FACTOR_MAX: Final = 5
@@ -47,21 +50,25 @@ STEPS: Final = ("add", "swap", "swap", "remove", "dead", "weight", "factor", "pa
 
 
 def membership(seed: int) -> AmberioScenario:
-    """A random scenario with changes of membership."""
+    """Return the seed's random scenario, extended with changes of the cluster's membership."""
     return with_changes(seed, draw(seed))
 
 
 def with_changes(seed: int, scenario: AmberioScenario) -> AmberioScenario:
-    """The same scenario with spare nodes and operators. It is longer, but has about as many operations."""
+    """Return the scenario with spare nodes and random changes of membership added.
+
+    The result runs longer, but has about as many operations.
+    """
     rng = random.Random(f"{seed}/swarm/changes")
     nodes = LARGE if rng.random() < LARGE_SHARE else scenario.cluster.nodes + rng.randint(1, 2)
     return _with_operators(rng, scenario, nodes, LONGER_S)
 
 
 def brief(seed: int) -> AmberioScenario:
-    """A short scenario on three nodes at most and a spare one, without an origin.
+    """Return a short random scenario with membership changes, on at most three nodes and a spare, without an origin.
 
-    It costs about half as much, and a larger share of its operations and faults overlap a move.
+    It costs about half as much as a scenario from `membership`, and a larger share of its operations and faults overlap
+    the move of a slot.
     """
     drawn = (draw(seed + turn * REDRAW_STRIDE) for turn in count())
     scenario = next(each for each in drawn if _is_small(each))
@@ -95,7 +102,7 @@ def _with_operators(rng: random.Random, scenario: AmberioScenario, nodes: int, l
 
 
 def _script(rng: random.Random, shape: ClusterShape, duration_s: float, is_safe: bool) -> list[str]:
-    """Steps that the cluster has no reason to refuse."""
+    """Draw a script of membership changes and pauses that the cluster has no reason to refuse."""
     active, factor = list(shape.founders), shape.factor
     may_die = is_safe and shape.min_write_replicas < shape.factor
     at_s = round(rng.uniform(0.0, 1.0), 2)
@@ -137,7 +144,7 @@ def _without(nodes: list[str], going: list[str]) -> list[str]:
 # change their code as nodes restart, and some their membership.
 
 CODES: Final = {"rs 2+1": 5, "rs 2+2": 4, "rs 3+2": 3, "rs 4+2": 4, "lrc 4+2+1": 2, "rs 6+3": 1, "replication 2": 1}
-"""The weight of each; wide ones cost more."""
+"""The weight with which each erasure code is drawn. Wide codes cost more to simulate."""
 SIZES: Final = (SizeRange(1, 16, 2000), SizeRange(3, 66_000, 140_000))
 SLOWER: Final = 3
 GRACE_S: Final = (0.1, 0.5, 2.0)
@@ -146,12 +153,15 @@ CONVERTS_SHARE: Final = 0.3
 
 
 def erasure(seed: int) -> AmberioScenario:
-    """A random scenario with an erasure code."""
+    """Return the seed's random scenario, adapted to store large bodies with an erasure code."""
     return with_a_code(seed, draw(seed))
 
 
 def with_a_code(seed: int, scenario: AmberioScenario) -> AmberioScenario:
-    """The same scenario on enough nodes for a code, with healing and without eviction."""
+    """Return the scenario with a random erasure code, enough nodes for it, healing on, and eviction off.
+
+    At most one fault that destroys copies is kept. Some results also change their code or their membership.
+    """
     rng, before, load = random.Random(f"{seed}/swarm/codes"), scenario.cluster, scenario.workload
     (code,) = rng.choices(list(CODES), list(CODES.values()))
     shape = shape_of(code)
@@ -195,7 +205,10 @@ LONGEST_MS: Final = (100.0, 500.0, 1500.0)
 
 
 def glitches(seed: int) -> AmberioScenario:
-    """A quarter of these change their membership, and a quarter have an erasure code."""
+    """Return a random scenario in which all nodes suffer brief transient faults (`glitches`) throughout.
+
+    A quarter of these scenarios change their membership, and a quarter have an erasure code.
+    """
     rng, scenario = random.Random(f"{seed}/swarm/glitches"), draw(seed)
     if extend := rng.choice((None, None, with_changes, with_a_code)):
         scenario = extend(seed, scenario)
@@ -211,7 +224,10 @@ def glitches(seed: int) -> AmberioScenario:
 
 
 def lookups(seed: int) -> AmberioScenario:
-    """A random scenario whose origin has objects from the start. Keys rest for so long that registers are evicted."""
+    """Return a random scenario whose origin has objects from the start, which nodes must look up there.
+
+    Keys stay idle for so long that their registers (the cluster's own records of them) are evicted.
+    """
     rng = random.Random(f"{seed}/swarm/lookups")
     drawn = (draw(seed + turn * REDRAW_STRIDE) for turn in count())
     scenario = next(each for each in drawn if each.origin.evict_above_bytes == 1 and each.cluster.nodes <= 4)
@@ -235,7 +251,7 @@ def lookups(seed: int) -> AmberioScenario:
 
 TTL_S: Final = (0.0, 0.1, 0.5, 60.0, 60.0)
 CACHE_BYTES: Final = (2**16, 2**18, 2**26, 2**26)
-"""The smallest holds nothing, and the next a few objects."""
+"""The choices for the cache's size. The smallest holds nothing, and the next holds a few objects."""
 CACHED_SIZES: Final = (
     SizeRange(1, 0, 1),
     SizeRange(6, 1, 9000),
@@ -245,14 +261,18 @@ CACHED_SIZES: Final = (
 OF_PARTS: Final = ("bit_rot", "bad_sectors")
 OVERTAKING_SHARE: Final = 0.5
 OUTAGE_SHARE: Final = 0.6
-"""Of the seeds whose origin fails as another fault ends: only then do clients see what a cache has kept."""
+"""The share of seeds whose origin fails as another fault ends. Only then do clients see what a cache has kept."""
 OUTAGE_S: Final = 1.5
 FLAW_SHARE: Final = 0.5
 """The share of the seeds whose store deviates from S3."""
 
 
 def shared_buckets(seed: int) -> AmberioScenario:
-    """The cluster and the faults of a random scenario, some with glitches or changes of membership, and an origin."""
+    """Return a random scenario in which the cluster caches a shared origin, to which others may also write.
+
+    The cluster and its faults come from another random scenario, sometimes one with transient faults or membership
+    changes. The workload, the cache's settings and the origin's faults are drawn anew.
+    """
     rng = random.Random(f"{seed}/swarm/origin")
     scenario = rng.choice((draw, draw, draw, glitches, brief))(seed)
     shape, duration_s = replace(scenario.cluster, code="none", later_code="same"), scenario.duration_s
@@ -286,7 +306,7 @@ def _flaw(seed: int) -> str:
 
 
 def _overtaking(rng: random.Random, duration_s: float, target: str, most_ms: float = 400.0) -> FaultSpec:
-    """Throughout a run, the origin's responses are late by random times, and so arrive in any order."""
+    """Return a fault that delays the origin's responses randomly for the whole run, so they arrive in any order."""
     jitter_ms = most_ms / rng.choice((1, 4))
     return FaultSpec(
         "origin_slow", 0.0, duration_s, target=target, delay_ms=1.0, delay_jitter_ms=jitter_ms, direction="in"
@@ -294,7 +314,7 @@ def _overtaking(rng: random.Random, duration_s: float, target: str, most_ms: flo
 
 
 def _instead(faults: Sequence[FaultSpec], fault: FaultSpec) -> list[FaultSpec]:
-    """With this fault in the place of those of its kind."""
+    """Return the faults with `fault` added, and all others of its kind removed."""
     return [fault, *(each for each in faults if each.nemesis != fault.nemesis)]
 
 
@@ -302,7 +322,10 @@ def _instead(faults: Sequence[FaultSpec], fault: FaultSpec) -> list[FaultSpec]:
 
 
 def hanging(seed: int) -> AmberioScenario:
-    """The scenario minority-hangs for this seed, shorter and with smaller bodies, as simulated time is exact."""
+    """Return the scenario `minority-hangs` with this seed, shortened and with smaller bodies.
+
+    The shorter run is sufficient because simulated time is exact.
+    """
     usual = scenarios.find("minority-hangs")
     load = replace(usual.workload, sizes=usual.workload.sizes[:2], wait_max_s=1.0)
     faults = (replace(usual.faults[0], at_s=0.3, for_s=2.0),)
@@ -316,19 +339,25 @@ HANGING_EVERY: Final = 20
 
 @cache
 def corners() -> tuple[AmberioScenario, ...]:
-    """The scenarios of the group, by name."""
+    """Return the hand-written scenarios of the group "corners" (corner cases), sorted by file name."""
     return tuple(
         each for each in map(load, sorted(scenario_files(), key=lambda file: file.name)) if each.group == GROUP
     )
 
 
 def corner(seed: int) -> AmberioScenario:
-    """A corner needs several settings and faults to coincide, which independent draws produce too rarely."""
+    """Return the hand-written corner-case scenario that the seed selects, set to run with that seed.
+
+    A corner case needs several settings and faults to coincide, which independent draws produce too rarely.
+    """
     return replace(corners()[seed // CORNER_EVERY % len(corners())], seed=seed)
 
 
 def rotation(seed: int) -> AmberioScenario:
-    """Mostly random scenarios, with a share of the written ones, so that any range of seeds has all three kinds."""
+    """Return a seed's scenario: a corner case for every third seed, sometimes `hanging`, and otherwise a random one.
+
+    Any long enough range of seeds thus has all three kinds.
+    """
     if seed % CORNER_EVERY == 0:
         return corner(seed)
     return hanging(seed) if (seed + 1) % HANGING_EVERY == 0 else draw(seed)

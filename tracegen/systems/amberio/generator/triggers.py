@@ -1,4 +1,4 @@
-"""Adds faults and rivals at trace events (`sim/triggers.py`) to a drawn scenario. Pure."""
+"""The addition of faults and competing writes at trace events (`sim/triggers.py`) to a random scenario."""
 
 import random
 from dataclasses import replace
@@ -13,13 +13,16 @@ RIVALS_SHARE: Final = 0.35
 NEMESES: Final = ("kill", "power_cut", "power_cut", "pause", "partition")
 ADDED_MAX: Final = 3
 HOLD_MS: Final = (40.0, 150.0, 600.0)
-"""A rival's write takes less than the first of these times, and its shipment less than the last."""
+"""The choices for how long a node's task is suspended while a competing write runs.
+
+The write takes less than the first of these times, and its shipment to an origin less than the last.
+"""
 HOLDS_OF_A_KIND: Final = (2, 5)
-"""How often each kind of event is hit in a run, on all nodes together."""
+"""The choices for how often a task is suspended at each kind of trace event in a run, on all nodes together."""
 
 
 def with_triggers(seed: int, scenario: AmberioScenario) -> AmberioScenario:
-    """Return the scenario with the triggers that this seed draws, which may be none."""
+    """Return the scenario with the faults and competing writes at trace events that the seed draws, if any."""
     rng = random.Random(f"{seed}/swarm/triggers")
     has_faults, has_rivals = rng.random() < FAULTS_SHARE, rng.random() < RIVALS_SHARE
     scenario = with_faults_at_events(rng, scenario) if has_faults else scenario
@@ -27,7 +30,11 @@ def with_triggers(seed: int, scenario: AmberioScenario) -> AmberioScenario:
 
 
 def with_faults_at_events(rng: random.Random, scenario: AmberioScenario) -> AmberioScenario:
-    """Let the faults that wait for a write wait for an event instead, and add short ones where they fit."""
+    """Return the scenario with faults that are triggered by trace events.
+
+    Faults that waited for a write now wait for any event, and up to `ADDED_MAX` short faults are added where they fit.
+    A hand-written scenario, or one with a rolled-back disk, is returned unchanged.
+    """
     if not _takes_triggers(scenario):
         return scenario
     faults = [replace(each, when=ANY_EVENT) if each.when == "mid_write" else each for each in scenario.faults]
@@ -41,7 +48,11 @@ def with_faults_at_events(rng: random.Random, scenario: AmberioScenario) -> Ambe
 
 
 def with_rivals(rng: random.Random, scenario: AmberioScenario) -> AmberioScenario:
-    """Let the fault `rivals` last for the whole load, in the place of any earlier one."""
+    """Return the scenario with the fault `rivals` for the whole load, replacing any earlier fault of that kind.
+
+    That fault suspends a node's task at a trace event while another client writes the same path. A hand-written
+    scenario, or one with a rolled-back disk, is returned unchanged.
+    """
     if not _takes_triggers(scenario):
         return scenario
     period_s = min(60.0, round(scenario.duration_s * scenario.cluster.nodes / rng.choice(HOLDS_OF_A_KIND), 2))
@@ -52,5 +63,5 @@ def with_rivals(rng: random.Random, scenario: AmberioScenario) -> AmberioScenari
 
 
 def _takes_triggers(scenario: AmberioScenario) -> bool:
-    """A written scenario may expect certain timings. So does the detection of a rolled-back disk."""
+    """Return whether a scenario tolerates changed timing: it must be generated, and have no rolled-back disk."""
     return scenario.group == "swarm" and all(each.nemesis != "disk_restored" for each in scenario.faults)

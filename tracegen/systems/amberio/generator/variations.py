@@ -1,4 +1,4 @@
-"""Variations of a drawn scenario: more of one thing, less of another. Pure.
+"""The variations that guided search applies to a random scenario, such as more faults or fewer keys.
 
 A correct server must survive every result, as with newly drawn scenarios, so the rules of
 `tracegen/systems/amberio/generator/base.py` apply here too. A variation keeps roughly the scenario's length, so that
@@ -23,16 +23,16 @@ KEYS_MAX: Final = 40
 KINDS_BOOSTED: Final = 3
 
 Variation = Callable[[random.Random, AmberioScenario, AmberioScenario], AmberioScenario]
-"""Makes a variation of the first scenario, which may take elements from the second."""
+"""A function that returns a variation of the first scenario, and may borrow elements from the second."""
 
 
 def same_again(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
-    """Change only the run's seed, and so its latencies and interleavings."""
+    """Return `scenario` unchanged, so that only the new run's seed, and thus its timing, differs."""
     return scenario
 
 
 def more_of_a_fault(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
-    """Add a fault, of a kind that the scenario has or of any other."""
+    """Return `scenario` with one more fault, often of a kind that it already has, or unchanged if none fits."""
     able = _able(scenario)
     kinds = [fault.nemesis for fault in scenario.faults if fault.nemesis in able] if rng.random() < 0.6 else able
     if len(scenario.faults) >= FAULTS_MAX or not (kinds or able):
@@ -41,7 +41,7 @@ def more_of_a_fault(rng: random.Random, scenario: AmberioScenario, other: Amberi
 
 
 def other_faults(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
-    """Draw all faults again, of kinds that the other scenario has."""
+    """Return `scenario` with all its faults drawn anew, from the kinds that `other` has where possible."""
     able = _able(scenario)
     kinds = [fault.nemesis for fault in other.faults if fault.nemesis in able] or able
     varied = replace(scenario, faults=())
@@ -51,7 +51,7 @@ def other_faults(rng: random.Random, scenario: AmberioScenario, other: AmberioSc
 
 
 def other_replicas(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
-    """Change the quorums, or take the other scenario's cluster."""
+    """Return `scenario` with the cluster of `other`, or with a random number of replicas and write quorum."""
     if rng.random() < 0.5:
         return _on(scenario, other.cluster)
     nodes, factor = scenario.cluster.nodes, rng.randint(1, scenario.cluster.nodes)
@@ -59,20 +59,20 @@ def other_replicas(rng: random.Random, scenario: AmberioScenario, other: Amberio
 
 
 def more_keys(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
-    """With many keys, the first steps of a register happen often."""
+    """Return `scenario` with more keys, up to `KEYS_MAX`, so that first writes to a key happen more often."""
     load = scenario.workload
     keys = min(KEYS_MAX, load.keys * rng.randint(2, 6))
     return _loaded(scenario, keys=keys, hot_share=round(load.hot_share * rng.random(), 2))
 
 
 def fewer_keys(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
-    """With few keys, requested at every node, coordinators compete more often."""
+    """Return `scenario` with a third of its keys and requests at random nodes, so that nodes compete more often."""
     keys = max(1, scenario.workload.keys // 3)
     return _loaded(scenario, keys=keys, hot_keys=min(scenario.workload.hot_keys, keys), roam=1.0)
 
 
 def more_of_some_kinds(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
-    """Increase the share of a few kinds of operations, which may be new to the scenario."""
+    """Return `scenario` with more weight on a few random kinds of operations, which may be new to it."""
     mix = dict(scenario.workload.mix)
     for kind in rng.sample(KINDS_OF[scenario.workload.api], KINDS_BOOSTED):
         mix[kind] = round(max(mix.get(kind, 0.0), 1.0) * rng.uniform(2.0, 8.0), 1)
@@ -80,20 +80,20 @@ def more_of_some_kinds(rng: random.Random, scenario: AmberioScenario, other: Amb
 
 
 def only_some_kinds(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
-    """Keep only a few kinds of operations."""
+    """Return `scenario` with a new mix of operations: puts, and up to five other random kinds."""
     able = KINDS_OF[scenario.workload.api]
     kinds = {"put", *rng.sample(able, rng.randint(1, 5))}
     return _loaded(scenario, mix={kind: round(rng.uniform(1.0, 6.0), 1) for kind in able if kind in kinds})
 
 
 def load_of_the_other(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
-    """Keep the cluster and faults, and take the other scenario's operations."""
+    """Return `scenario` with the API, versioning and mix of operations of `other`."""
     load = other.workload
     return _loaded(scenario, api=load.api, versioning=load.versioning, mix=load.mix)
 
 
 def other_pace(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
-    """Change the clients' persistence: time-outs, retries, and how often they switch nodes."""
+    """Return `scenario` with new random timeouts, retries, node switching and pacing for its clients."""
     return _loaded(
         scenario,
         deadline_s=round(rng.uniform(0.1, 2.0), 2),
@@ -104,12 +104,12 @@ def other_pace(rng: random.Random, scenario: AmberioScenario, other: AmberioScen
 
 
 def faults_at_events(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
-    """Add faults that wait for trace events."""
+    """Return `scenario` with added faults that wait for trace events, unless it already has `FAULTS_MAX` faults."""
     return with_faults_at_events(rng, scenario) if len(scenario.faults) < FAULTS_MAX else scenario
 
 
 def rivals_at_events(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
-    """Add rival writes that wait for trace events."""
+    """Return `scenario` with competing writes that are sent while a node's task is suspended at a trace event."""
     return with_rivals(rng, scenario)
 
 
@@ -137,7 +137,7 @@ def _loaded(scenario: AmberioScenario, **changed: object) -> AmberioScenario:
 
 
 def _able(scenario: AmberioScenario) -> list[str]:
-    """The kinds of faults that this cluster can have and survive (see `tracegen/systems/amberio/generator/base.py`)."""
+    """Return the kinds of faults that the scenario's cluster can have and survive, by the rules of `base.py`."""
     has_parts = any(size.max_bytes > 65_536 for size in scenario.workload.sizes)
     able = [*OF_NODES, *(OF_LINKS if scenario.cluster.nodes > 1 else ())]
     able += ORIGIN_NEMESES if scenario.origin.is_there else ()

@@ -1,4 +1,7 @@
-"""Who may do what to a bucket and its objects: policies, ACLs, ownership and public access (docs/operate/access.md)."""
+"""The model of authorization for buckets and objects (docs/operate/access.md).
+
+It covers policies, ACLs, object ownership and the public access block.
+"""
 
 from collections.abc import Mapping
 from typing import Any, Final
@@ -15,9 +18,9 @@ S3_ARN: Final = "arn:aws:s3:::"
 ALL_USERS: Final = "http://acs.amazonaws.com/groups/global/AllUsers"
 AUTHENTICATED: Final = "http://acs.amazonaws.com/groups/global/AuthenticatedUsers"
 NEW_OBJECT: Final = Version(modified=Moment(0))
-"""Stands for the version that a request is about to write."""
+"""The placeholder to pass to `is_allowed` for a version that the request has yet to write."""
 OWNER: Final = "owner"
-"""As a grantee: whoever owns the bucket or the object, even after the bucket was given to another account."""
+"""The grantee that stands for the current owner of a bucket or object, even after a change of owner."""
 PRIVATE: Final[Grants] = frozenset({(OWNER, "FULL_CONTROL")})
 CANNED: Final = {
     "private": (),
@@ -61,7 +64,14 @@ _CONDITION_KEYS: Final = {
 
 
 def bucket_of(request: Request, name: str = "") -> Bucket:
-    """The bucket that a request is for."""
+    """Authenticate a request, and return its bucket, or the bucket `name` if that is given.
+
+    Policies and ACLs are not checked; see `authorized_bucket`.
+
+    Raises:
+        Refusal: The credentials are invalid, the bucket is missing or does not have the expected owner, or the caller
+            must pay for the request and has not agreed to.
+    """
     account = principal_of(request).account
     bucket = request.state.buckets.get(name or request["Bucket"])
     request.check(bucket or account != ANONYMOUS, DENIED)
@@ -73,7 +83,11 @@ def bucket_of(request: Request, name: str = "") -> Bucket:
 
 
 def authorized_bucket(request: Request, action: str, key: str | None = None) -> Bucket:
-    """The bucket that a request is for, if the caller may do this to it, or to one of its keys."""
+    """Return the request's bucket after authorizing an IAM action on it, or on its object `key`.
+
+    Raises:
+        Refusal: The action is denied, or `bucket_of` refuses the request.
+    """
     bucket = bucket_of(request)
     request.require(is_allowed(request, action, bucket, key), DENIED)
     return bucket
@@ -87,7 +101,17 @@ def is_allowed(
     version: Version | None = None,
     keys: Document | None = None,
 ) -> bool:
-    """The ACL and the tags of `version` count. `keys` replace the condition keys of the request's parameters."""
+    """Return whether policies and ACLs allow the request's caller an IAM action, such as "s3:GetObject".
+
+    Args:
+        key: The object's key, or None if the resource is the bucket itself.
+        version: The version whose ACL and tags are consulted. If it is None, a condition on existing tags holds in a
+            Deny statement and fails in an Allow statement.
+        keys: The values of condition keys by name, to use instead of `condition_keys(request)`.
+
+    Raises:
+        Refusal: The caller's credentials are invalid.
+    """
     principal, policy = principal_of(request), bucket.settings.get("policy")
     if principal.account == bucket.owner and not principal.arns and action.endswith("BucketPolicy"):
         policy = None  # or it could lock its owner out
@@ -107,9 +131,12 @@ def is_allowed(
 
 
 def condition_keys(request: Request, inherited_tags: Mapping[str, str] | None = None) -> dict[str, Any]:
-    """The condition keys that follow from a request's parameters (docs/reference/condition-keys.md).
+    """Return the IAM condition keys that a request's parameters set (docs/reference/condition-keys.md).
 
     Policies see what was sent, which includes the `wrong` parameters of an invalid request (rules/invalid.py).
+
+    Args:
+        inherited_tags: The tags that a copy takes from its source. They count instead of the request's own tags.
     """
     sent = {**request.step.parameters, **(request["wrong"] or {})}
     keys = {key: sent[name] for name, key in _CONDITION_KEYS.items() if name in sent}
@@ -123,19 +150,19 @@ def condition_keys(request: Request, inherited_tags: Mapping[str, str] | None = 
 
 
 def requested_tags(request: Request) -> dict[str, str]:
-    """The tags in a request's header or body."""
+    """Return the tags in a request's `Tagging` header or body, as values by tag name."""
     if isinstance(tagging := request["Tagging"] or "", str):
         return dict(parse_qsl(tagging, keep_blank_values=True))
     return {tag["Key"]: tag["Value"] for tag in tagging["TagSet"]}
 
 
 def tag_set(tags: Mapping[str, str]) -> list[Document]:
-    """Tags as documents have them."""
+    """Convert tags to the list form of AWS's APIs: `[{"Key": name, "Value": value}, ...]`."""
     return [{"Key": name, "Value": value} for name, value in tags.items()]
 
 
 def is_charged(request: Request, bucket: Bucket) -> bool:
-    """Must the caller agree to pay for a request?"""
+    """Return whether the bucket's Requester Pays setting obliges the caller to agree to pay for the request."""
     if request.step.api != "s3" or bucket.settings.get("requestPayment") != {"Payer": "Requester"}:
         return False
     principal = principal_of(request)
@@ -143,18 +170,22 @@ def is_charged(request: Request, bucket: Bucket) -> bool:
 
 
 def blocks(bucket: Bucket, setting: str) -> bool:
-    """Is this part of the bucket's public access block switched on?"""
+    """Return whether a setting of the bucket's public access block, such as "BlockPublicAcls", is on."""
     return bool(bucket.settings.get("publicAccessBlock", {}).get(setting))
 
 
 def ownership(bucket: Bucket) -> str:
-    """The bucket's setting for the ownership of objects, or ""."""
+    """Return the bucket's Object Ownership setting, such as "BucketOwnerEnforced", or "" if it has none."""
     controls = bucket.settings.get("ownershipControls")
     return controls["Rules"][0]["ObjectOwnership"] if controls else ""
 
 
 def requested_grants(request: Request, bucket: Bucket, owner: str) -> Grants | None:
-    """The ACL that a request asks for, on something that belongs to `owner`."""
+    """Return the ACL that a request sets on a bucket or object of the account `owner`.
+
+    The result is None if the request sets no ACL, or the private one. AccessDenied is recorded in the request if the
+    ACL names another owner, or is public while the bucket blocks public ACLs.
+    """
     grants = {(value.split('"')[1], GRANT_HEADERS[name]) for name, value in request.given(*GRANT_HEADERS).items()}
     for grant in (request["AccessControlPolicy"] or {}).get("Grants", ()):
         grants.add((grant["Grantee"].get("ID") or grant["Grantee"]["URI"], grant["Permission"]))
@@ -171,7 +202,10 @@ def requested_grants(request: Request, bucket: Bucket, owner: str) -> Grants | N
 
 
 def acl_document(bucket: Bucket, owner: str, grants: Grants | None) -> Document:
-    """What GetBucketAcl and GetObjectAcl return: the permissions that are in force."""
+    """Return the predicted response of GetBucketAcl or GetObjectAcl, which shows the permissions in force.
+
+    If `grants` is None, the ACL is private. If the bucket has disabled ACLs, only the bucket's owner is shown.
+    """
     if ownership(bucket) == "BucketOwnerEnforced":
         owner, grants = bucket.owner, None
     named = [(canonical_id(owner) if name == OWNER else name, to) for name, to in grants or PRIVATE]
@@ -180,12 +214,15 @@ def acl_document(bucket: Bucket, owner: str, grants: Grants | None) -> Document:
 
 
 def grantee(name: str, **more: object) -> Document:
-    """A canonical user id or the URI of a group, as ACL documents have it."""
+    """Return the `Grantee` element of an ACL for a group's URI or a canonical user id.
+
+    The fields in `more` are added only for a user.
+    """
     return {"Type": "Group", "URI": name} if "/" in name else {"Type": "CanonicalUser", "ID": name, **more}
 
 
 def owner_document(account: str) -> Document:
-    """An account as lists and ACLs show it."""
+    """Return the `Owner` element, with id and display name, by which lists and ACLs show an account."""
     return {"ID": canonical_id(account), "DisplayName": account or ANONYMOUS}
 
 

@@ -1,4 +1,4 @@
-"""What IAM holds: tenants, users, groups, roles, policies, providers, access keys and sessions."""
+"""The model's IAM state: tenants, users, groups, roles, policies, providers, access keys and sessions."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -9,15 +9,18 @@ from tracegen.systems.amberio.model.steps import Caller, Chosen, Document, Momen
 HOLDERS: Final = ("User", "Group", "Role")
 PROVIDER: Final = "OpenIDConnectProvider"
 PADDED_CHARS: Final = 20_000
-"""With `large_bodies`, clients pad each policy to this. White space is kept, so an account becomes a large object."""
+"""The length to which clients pad each policy with white space in runs with the feature `large_bodies`.
+
+The server keeps the white space, so the account's record becomes a large object.
+"""
 ISSUERS: Final = ("https://issuer.test", "https://unreachable.test")
-"""The setting `access.oidc_issuers`."""
+"""The OpenID Connect issuers that the server under test allows (the setting `access.oidc_issuers`)."""
 BUILT_IN_ARN: Final = "arn:aws:iam::aws:policy/"
 EPOCH: Final = Chosen(0, "the date of what has always existed")
 
 
 class PolicyVersion(NamedTuple):
-    """One text of a managed policy."""
+    """A version of a managed IAM policy: its document and its time of creation."""
 
     document: Document
     created: Moment | Chosen
@@ -25,9 +28,17 @@ class PolicyVersion(NamedTuple):
 
 @dataclass(frozen=True)
 class Entity:
-    """`kind` is one of HOLDERS, "Policy" or PROVIDER. `fields` are returned as they were set.
+    """An IAM user, group, role, managed policy or OpenID Connect provider.
 
-    `attached` and `boundary` are ARNs. `bindings` are those of a role's trust policy.
+    Attributes:
+        kind: "User", "Group", "Role", "Policy" or `PROVIDER`.
+        fields: Other response fields, such as `Description`, which are returned as they were set.
+        inline: The inline policies by name.
+        attached: The ARNs of the attached managed policies.
+        boundary: The ARN of the permissions boundary, if there is one.
+        groups: The ids of a user's groups.
+        bindings: The ids of the users and roles that a role's trust policy named when it was set, by ARN.
+        versions: The versions of a managed policy, by version id.
     """
 
     kind: str
@@ -49,14 +60,20 @@ class Entity:
 
 
 class Tenant(NamedTuple):
-    """`status` is Active, Inactive or Deleted."""
+    """An account that an operator has created at run time. Its `status` is Active, Inactive or Deleted."""
 
     created: Moment
     status: str = "Active"
 
 
 class AccessKey(NamedTuple):
-    """A key of a user, or else of a tenant itself. `status` is Active, Inactive or Deleted."""
+    """An access key that was created through IAM.
+
+    Attributes:
+        user: The id of the key's user, or None if the key belongs to the tenant account itself.
+        policy: An optional policy that further restricts requests with this key.
+        status: "Active", "Inactive" or "Deleted".
+    """
 
     account: str
     user: Chosen | None
@@ -67,9 +84,18 @@ class AccessKey(NamedTuple):
 
 @dataclass(frozen=True)
 class Session:
-    """It began with the key `origin`, or with a token of `provider`, and acts as the last of the `roles` assumed since.
+    """A set of temporary credentials that STS has issued.
 
-    Each of the `limits` has documents, and ARNs of managed policies. `keys` are its own condition keys.
+    Attributes:
+        origin: The long-term access key with which the session began, or `ANONYMOUS` for a web identity.
+        provider: The id of the OpenID Connect provider, if the session began with a web identity token.
+        roles: The ids of the roles assumed since then, in order. The session acts as the last.
+        limits: Sets of session policies, each of which must allow a request. A policy is a document, or the ARN of a
+            managed policy.
+        transitive: The names of the tags that pass on to the next session in a chain of roles.
+        keys: The IAM condition keys that the session adds.
+        issued_by: The name of the STS operation that issued the session.
+        last_day: The last day of the run on which the session is valid.
     """
 
     origin: Caller
@@ -86,7 +112,7 @@ class Session:
 
 
 def policy_of(*statements: Document) -> Document:
-    """The policy with these statements."""
+    """Return an IAM policy document with the given statements."""
     return {"Version": "2012-10-17", "Statement": list(statements)}
 
 

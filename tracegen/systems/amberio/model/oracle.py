@@ -1,7 +1,8 @@
-"""Decides whether responses are possible: it keeps all states of the model that explain those seen so far.
+"""The oracle, which decides whether the model allows the server's responses.
 
-There is more than one after an attempt whose outcome is unknown, and after concurrent steps whose order is unknown.
-Later responses rule states out. When none is left, the server has done what the model does not allow.
+The oracle keeps all states of the model that explain the responses so far. There is more than one state after an
+attempt whose outcome is unknown, and after concurrent steps whose order is unknown. Later responses rule states out.
+When no state is left, the server has done something that the model does not allow.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -17,7 +18,10 @@ from tracegen.systems.amberio.model.steps import Chosen, Reply, Step
 
 
 class Mismatch(Exception):
-    """No state of the model explains a response. `kind` is the same for failures of the same cause."""
+    """The server has sent a response that no possible state of the model explains.
+
+    The attribute `kind` is equal for failures with the same cause.
+    """
 
     def __init__(self, step: Step, text: str) -> None:
         super().__init__(f"{step!r:.1000}: {text}")
@@ -25,7 +29,15 @@ class Mismatch(Exception):
 
 
 class Prediction(NamedTuple):
-    """A step fails with one of `errors`; or, unless `state` is None, leads to that state and this response."""
+    """The outcomes that the model allows for one step in one state.
+
+    Attributes:
+        errors: The errors with which the step may fail, such as "404 NoSuchKey".
+        state: The state after a success, or None if the step must fail.
+        document: The pattern of the successful response, or a `Reply` with an error that follows the step's effect.
+        otherwise: An alternative state before the step, which is tried if the response does not match.
+        has_choice: Whether the rule called `Request.either`, and so has a second prediction.
+    """
 
     errors: Sequence[str]
     state: State | None = None
@@ -35,9 +47,12 @@ class Prediction(NamedTuple):
 
 
 class Observation(NamedTuple):
-    """The response to a step, which came after `unknown` attempts that may have taken effect.
+    """An executed step and the server's final response to it.
 
-    If `is_last` is true, the step began after all steps that are concurrent with it had ended.
+    Attributes:
+        unknown: The number of earlier attempts whose outcome is unknown, and which may have taken effect.
+        invocation: The number of the invocation id that all attempts shared.
+        is_last: Whether the step began only after the other steps of its concurrent group had ended.
     """
 
     step: Step
@@ -48,7 +63,12 @@ class Observation(NamedTuple):
 
 
 def predict(state: State, step: Step, attempt: str = "", choice: bool = False) -> Prediction:
-    """Apply the rule of a step. `state` is not changed."""
+    """Return the outcomes that the model allows for a step, without changing `state`.
+
+    Args:
+        attempt: A suffix for the names of server-chosen values, which tells a lost attempt from the final one.
+        choice: The value that `Request.either` returns to the step's rule.
+    """
     rule = RULES[step.operation]
     request = Request(state if rule.is_read else state.copy(), step, attempt, choice)
     document = request.try_apply()
@@ -58,20 +78,26 @@ def predict(state: State, step: Step, attempt: str = "", choice: bool = False) -
 
 
 def predictions(state: State, step: Step, attempt: str = "") -> list[Prediction]:
-    """The same for each result of `Request.either`."""
+    """Return all predictions for a step: one, or two if the step's rule branches on `Request.either`."""
     first = predict(state, step, attempt)
     return [first, predict(state, step, attempt, choice=True)] if first.has_choice else [first]
 
 
 class Oracle:
-    """The possible `states` of one cluster."""
+    """A checker of one cluster's responses. `states` holds all model states that explain the responses so far."""
 
     def __init__(self, state: State) -> None:
         self.states = [state]
         self._mismatches: list[Mismatch] = []
 
     def observe(self, concurrent: Sequence[Observation]) -> None:
-        """Keep the states that some order of these steps leads to. Raises Mismatch, and changes nothing, if none."""
+        """Check the responses to a group of concurrent steps, and advance the possible states past them.
+
+        The group may be a single step. The new states result from all orders of the steps that explain the responses.
+
+        Raises:
+            Mismatch: No order explains the responses. The states are unchanged.
+        """
         self._mismatches.clear()
         if concurrent[1:]:  # rules see that the first one is concurrent, too
             concurrent = [each._replace(step=each.step.but(is_concurrent=True)) for each in concurrent]
@@ -85,7 +111,14 @@ class Oracle:
         self.states = possible or self.states
 
     def observe_losable(self, step: Step, observation: Observation | None) -> None:
-        """Keep the states both with and without the effect of a write. `observation` is None if it got no response."""
+        """Observe a write that may have been lost, keeping the states both with and without its effect.
+
+        Args:
+            observation: The write's response, or None if it got none.
+
+        Raises:
+            Mismatch: The model does not allow the response.
+        """
         before = self.states
         if observation:
             self.observe([observation])
@@ -94,17 +127,27 @@ class Oracle:
         self.states = _distinct([*self.states, *before])
 
     def run_jobs(self, after: Step) -> list[Step]:
-        """Do all background work that is due. Returns reads that match once the server has done it, too."""
+        """Apply the background work that is due after a step, such as expiry, to all possible states.
+
+        Returns:
+            Reads whose responses match the model once the server has done the same work.
+        """
         reads = [each for state in self.states for each in _run_jobs(state, after)]
         return list({repr(each): each for each in reads}.values())
 
     def read_back(self) -> Iterator[Step]:
-        """Reads that show the whole state. Each must be observed before the next is taken."""
+        """Yield read steps that together reveal the whole state of the cluster.
+
+        The caller must pass the response to each step to `observe` before it takes the next step.
+        """
         for reads in READ_BACKS:
             yield from reads(self.states[0])
 
     def distinguishing_reads(self) -> Iterator[Step]:
-        """Like `read_back`, but only the reads for which the states predict different responses."""
+        """Yield the steps of `read_back` for which the possible states predict different responses.
+
+        The caller must observe each response before it takes the next step. Iteration ends when one state is left.
+        """
         for step in self.read_back():
             first, *others = (predict(state, step)._replace(state=None, otherwise=None) for state in self.states)
             if not others:
@@ -126,13 +169,13 @@ class Oracle:
                         yield from self._continued(lost, step, others | {at: Observation(step, reply, unknown - 1)})
 
     def _continued(self, state: State, after: Step, pending: Mapping[int, Observation]) -> Iterator[State]:
-        """Background jobs may come between two steps."""
+        """Yield the possible states after the pending steps, with and without running background jobs first."""
         yield from self._orders(state, pending) if pending else [state]
         if pending and list(_run_jobs(later := state.copy(), after)):
             yield from self._orders(later, pending)
 
     def _after(self, state: State, step: Step, reply: Reply) -> list[State]:
-        """The possible states after a step with this response."""
+        """Return the possible states after a step that got this response. The list is empty on a mismatch."""
         return [after for each in predictions(state, step) for after in self._matching(state, step, reply, each)]
 
     def _matching(self, state: State, step: Step, reply: Reply, prediction: Prediction) -> list[State]:
@@ -160,16 +203,24 @@ class Oracle:
 
 
 def check_late_retry(state: State, first: Observation, reply: Reply) -> None:
-    """Even after a later write, a retry names the version that the first attempt made. Raises Mismatch."""
+    """Check that a write which is retried after a later write returns its original ETag and version id.
+
+    Args:
+        first: The write and its original response.
+        reply: The response to the retry.
+
+    Raises:
+        Mismatch: The responses differ, although the retry cannot have been executed as a new request.
+    """
     found, made = (each.error or [*map(each.document.get, ("ETag", "VersionId"))] for each in (reply, first.reply))
     if found != made and not _is_applied_anew(state, first.step, reply):
         raise Mismatch(first.step, f"the result of a late retry is {found}; predicted: {made}")
 
 
 def _is_applied_anew(state: State, step: Step, reply: Reply) -> bool:
-    """May a retry with this response have met the effect of an earlier attempt, as another request would?
+    """Return whether a retry with this response may have run as a new request, after an earlier attempt's effect.
 
-    Even an idempotent one is authorized again, and reads its source, or the version that it changes, again.
+    Even an idempotent retry is authorized again, and reads again its source or the version that it changes.
     """
     rule = RULES[step.operation]
     reads_first = "CopySource" in step.parameters or step.name.endswith(("Tagging", "Acl", "Retention", "LegalHold"))
@@ -182,7 +233,10 @@ def _is_applied_anew(state: State, step: Step, reply: Reply) -> bool:
 
 
 def _run_jobs(state: State, after: Step) -> Iterator[Step]:
-    """The work of one job may give another more to do."""
+    """Run the background jobs on `state` until none has work left, and yield the reads that show their effects.
+
+    The jobs are repeated because one job may create work for another.
+    """
     while reads := [each for job in JOBS for each in job(Request(state, after))]:
         yield from reads
 
@@ -197,9 +251,10 @@ def _distinct(states: Iterable[State]) -> list[State]:
 
 
 def _is_same(one: Any, other: Any, of_one: Learned, of_other: Learned) -> bool:
-    """Are these parts of two states equal, given what each has learned? Which attempt chose a value does not count.
+    """Return whether parts of two states are equal, given the server-chosen values that each state has learned.
 
-    Even the same `Chosen` may differ: one response can have shown it in one state, and another value in the other.
+    Which attempt chose a value does not matter. Conversely, the same `Chosen` may have different values in the two
+    states, because the states may have learned it from different responses.
     """
     if one is of_one or (of_one is of_other and one == other):
         return True

@@ -1,7 +1,8 @@
-"""Compares a response with the model's prediction.
+"""The comparison of a response with the model's prediction.
 
-A prediction is the whole response: a field that it lacks must be absent. Empty and absent are the same, as SDKs hardly
-distinguish them. Where the server has a choice, the prediction has a `Chosen` or one of the patterns below.
+A prediction describes the whole response: a field that the prediction lacks must be absent. Empty and absent values are
+equal, as SDKs hardly distinguish them. Where the server has a choice, the prediction has a `Chosen` or one of the
+patterns below.
 """
 
 import reprlib
@@ -14,7 +15,7 @@ from typing import Any, Final
 from tracegen.systems.amberio.model.steps import Chosen, Document
 
 Learned = dict[Chosen, Any]
-"""The server's choices, as far as responses have shown them."""
+"""The actual value of each `Chosen` placeholder, as far as responses have revealed it."""
 
 _EMPTY: Final[tuple[object, ...]] = (None, "", b"", [], (), {})
 _BRIEF: Final = reprlib.Repr()
@@ -24,7 +25,7 @@ _BRIEF.maxdict = _BRIEF.maxlist = 12
 
 @dataclass(frozen=True)
 class Satisfying:
-    """Any value for which a predicate holds."""
+    """A pattern that matches any value for which the predicate `holds` is true."""
 
     description: str
     holds: Callable[[Any], object] = field(compare=False, repr=False)
@@ -36,27 +37,31 @@ PRESENT: Final = Satisfying("not empty", lambda value: value not in _EMPTY)
 
 @dataclass(frozen=True)
 class Including:
-    """A document with these fields, and any others."""
+    """A pattern that matches a dictionary whose given fields match. Other fields are ignored."""
 
     fields: Document
 
 
 @dataclass(frozen=True)
 class Unordered:
-    """A list with these items in any order."""
+    """A pattern that matches a list with exactly the given items, in any order."""
 
     items: Sequence[object]
 
 
 @dataclass(frozen=True)
 class OneOf:
-    """Any of these."""
+    """A pattern that matches a value if any of the given options matches it."""
 
     options: Sequence[object]
 
 
 def difference(predicted: Any, found: Any, learned: Learned) -> str:
-    """The first place where a value differs from its prediction, and how; "" if nowhere. Adds to `learned`."""
+    """Describe the first difference between a value and its predicted pattern, or return "" if they match.
+
+    An example of the result is ".Contents.0.Size is 5; predicted: 7". Values found for new `Chosen` placeholders are
+    added to `learned`, even if a later field differs.
+    """
     match predicted:
         case Chosen() if predicted in learned or found not in _EMPTY:
             predicted = learned.setdefault(predicted, found)
@@ -82,7 +87,10 @@ def difference(predicted: Any, found: Any, learned: Learned) -> str:
 
 
 def matches(predicted: object, found: object, learned: Learned) -> bool:
-    """Is a value as predicted? Only then is anything learned."""
+    """Return whether a value matches its predicted pattern.
+
+    Values found for new `Chosen` placeholders are added to `learned` only on a match.
+    """
     known = len(learned)
     if not difference(predicted, found, learned):
         return True
@@ -99,7 +107,10 @@ def _first(fields: Iterable[tuple[object, object, object]], learned: Learned) ->
 
 
 def _unordered(items: Sequence[object], found: list[object], learned: Learned) -> str:
-    """Items with the fewest candidates go first, so that one with an unknown id does not take another's place."""
+    """Pair each predicted item with a member of `found`. Return "", or a description of an unmatched item.
+
+    Items with the fewest candidates go first, so that an item with an unknown id does not take another's place.
+    """
     for item in sorted(items, key=lambda item: sum(matches(item, each, dict(learned)) for each in found)):
         at = next((at for at, each in enumerate(found) if matches(item, each, learned)), None)
         if at is None:

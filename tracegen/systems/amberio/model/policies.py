@@ -1,4 +1,4 @@
-"""What one policy says about one request ("IAM JSON policy reference", IAM User Guide)."""
+"""The evaluation of IAM policy documents for one request ("IAM JSON policy reference", IAM User Guide)."""
 
 import base64
 import operator
@@ -12,7 +12,11 @@ from typing import Any, Final
 from tracegen.systems.amberio.model.steps import Document
 
 EXISTING_TAG: Final = "s3:ExistingObjectTag/"
-"""As a key by itself, it says that the object's tags are not looked at. The worst case is then assumed."""
+"""The prefix of the condition keys for an object's existing tags.
+
+The bare prefix among a request's condition keys means that the tags are not looked up. The worst case is then assumed:
+a condition on tags holds in a Deny statement, and fails in an Allow statement.
+"""
 _ORDERS: Final = {
     "Equals": operator.eq,
     "LessThan": operator.lt,
@@ -28,7 +32,13 @@ _VARIABLE: Final = re.compile(r"\$\{([^},]+)(?:, '(.*?)')?\}")
 def effects(
     policies: Iterable[Document], action: str, resource: str, keys: Document, names: Collection[str] = ()
 ) -> set[str]:
-    """The effects of the statements that apply. `keys` are the condition keys, and `names` those of the principal."""
+    """Return the effects ("Allow", "Deny") of all policy statements that apply to a request.
+
+    Args:
+        resource: The ARN of the resource.
+        keys: The values of the request's condition keys, by name.
+        names: The names by which a `Principal` element can match the caller.
+    """
     return {
         statement["Effect"]
         for policy in policies
@@ -47,14 +57,20 @@ def effects(
 
 
 def tested_keys(policies: Iterable[Document], action: str = "") -> set[str]:
-    """The keys of the conditions and variables in all statements, or in those about an action."""
+    """Return the condition keys that the policies use in conditions and policy variables.
+
+    If `action` is given, only the statements that cover this action count.
+    """
     statements = [each for policy in policies for each in policy["Statement"] if not action or _is_about(each, action)]
     variables = {key for each in statements for text in listed(each) for key, _ in _VARIABLE.findall(text)}
     return variables | {key for each in statements for tested in each.get("Condition", {}).values() for key in tested}
 
 
 def is_public(policy: Document) -> bool:
-    """Does it grant to everybody, without a condition on who or where they are? ("The meaning of public", S3 guide.)"""
+    """Return whether a policy grants access to everybody, without a condition on identity or address.
+
+    See "The meaning of public" in the Amazon S3 User Guide.
+    """
     return any(
         statement["Effect"] == "Allow"
         and "*" in listed(statement.get("Principal", "*"))
@@ -68,7 +84,7 @@ def is_public(policy: Document) -> bool:
 
 
 def listed(value: Any) -> list[str]:
-    """The texts of an element that may have none, one or several."""
+    """Flatten a policy element (None, a scalar, a list, or a mapping of these) to a list of its values."""
     if isinstance(value, dict):
         return [each for values in value.values() for each in listed(values)]
     return [] if value is None else [str(each) for each in value] if isinstance(value, list) else [str(value)]
@@ -76,7 +92,7 @@ def listed(value: Any) -> list[str]:
 
 @lru_cache(maxsize=10_000)
 def is_like(text: str, pattern: str) -> bool:
-    """Does a text match a pattern with the wildcards `*` and `?`?"""
+    """Return whether the whole text matches a pattern with the wildcards `*` and `?`."""
     return bool(re.fullmatch(re.escape(pattern).replace(r"\*", ".*").replace(r"\?", "."), text, re.DOTALL))
 
 
@@ -91,7 +107,7 @@ def _selects(statement: Document, element: str, matches: Callable[[str], bool]) 
 
 
 def _expanded(pattern: str, keys: Document) -> str:
-    """A variable without a value or a default matches nothing."""
+    """Substitute the policy variables in a pattern. A variable without a value or default matches nothing."""
     return _VARIABLE.sub(lambda found: str(keys.get(found[1], found[2] or "\0")), pattern)
 
 

@@ -1,4 +1,4 @@
-"""Who a request comes from, and what policies allow that principal (docs/operate/iam.md)."""
+"""The model of authentication, and of what policies allow a principal (docs/operate/iam.md)."""
 
 import hashlib
 from collections.abc import Mapping
@@ -19,37 +19,42 @@ _OF_EVERY_REQUEST: Final = {"aws:RequestedRegion": REGION, "aws:SecureTransport"
 
 @cache
 def canonical_id(account: str) -> str:
-    """The id of an account in ACLs and lists."""
+    """Return the canonical user id, which identifies the named account in ACLs and lists."""
     return hashlib.sha256(b"" if account == ANONYMOUS else account.encode()).hexdigest()
 
 
 @cache
 def account_id(account: str) -> str:
-    """The id of an account in ARNs."""
+    """Return the 12-digit id that identifies the named account in ARNs."""
     return f"{int(canonical_id(account), 16) % 10**12:012}"
 
 
 def iam_arn(account: str, resource: str = "root") -> str:
-    """The ARN of an account, or of something in its IAM."""
+    """Return the ARN of the named account, or of one of its IAM resources, such as "user/ann"."""
     return f"arn:aws:iam::{account_id(account)}:{resource}"
 
 
 def names_of(account: str) -> tuple[str, ...]:
-    """The names by which a policy means an account."""
+    """Return the three ways in which a policy can refer to an account: its name, its id and its ARN."""
     return account, account_id(account), iam_arn(account)
 
 
 def tag_keys(prefix: str, tags: Mapping[str, str]) -> Document:
-    """Tags as condition keys, in which case does not count."""
+    """Convert tags to the condition keys `prefix/name`. Names are put in lower case, since case is ignored."""
     return {f"{prefix}/{name.lower()}": value for name, value in tags.items()}
 
 
 @dataclass(frozen=True)
 class Principal:
-    """`arns` name a user or session; the keys of an account itself have none. `keys` are its condition keys.
+    """An authenticated or anonymous caller, with the policies that govern its requests.
 
-    Each of the `limits` must allow a request, too: its boundary, and the policies of its session or key. With one of
-    the latter, it `is_narrowed`.
+    Attributes:
+        keys: The IAM condition keys that describe the caller.
+        arns: The names by which a policy can match a user or session. An account's own access keys have none.
+        policies: The caller's identity policies.
+        limits: Sets of policies, each of which must also allow a request: the permissions boundary, and the policies of
+            the session or access key.
+        is_narrowed: Whether `limits` includes the policy of a session or access key.
     """
 
     account: str
@@ -61,16 +66,19 @@ class Principal:
 
     @property
     def all_policies(self) -> tuple[Document, ...]:
-        """Its own, and those of its limits."""
+        """The principal's identity policies, followed by its boundary, access key and session policies."""
         return sum(self.limits, self.policies)
 
     @property
     def is_root(self) -> bool:
-        """Is it the operator, who may do everything?"""
+        """Whether the principal is the root account itself, without restrictions, which may do everything."""
         return self.account == ROOT and not self.arns and not self.limits
 
     def may(self, action: str, resource: str, owner: str, keys: Document | None = None, **protection: Any) -> bool:
-        """Does `decide` allow it?"""
+        """Return whether the principal may perform an IAM action on a resource of the account `owner`.
+
+        The arguments are the same as for `decide`.
+        """
         return self.decide(action, resource, owner, keys, **protection) == "allowed"
 
     def decide(
@@ -84,9 +92,15 @@ class Principal:
         is_granted: bool = False,
         is_trust: bool = False,
     ) -> str:
-        """Decide on a resource of the account `owner`, which has this `policy`, and an ACL that `is_granted`.
+        """Evaluate all policies for an IAM action, and return "allowed", "explicitDeny" or "implicitDeny".
 
-        A policy that `is_trust` must allow the request, even that of a root key.
+        Args:
+            resource: The ARN of the resource.
+            owner: The name of the account that owns the resource.
+            keys: The request's condition keys, in addition to the principal's own.
+            policy: The resource's policy, if it has one.
+            is_granted: Whether an ACL grants the action.
+            is_trust: Whether `policy` is a role's trust policy, which must allow the request even for a root key.
         """
         keys = {**_OF_EVERY_REQUEST, "aws:ResourceAccount": account_id(owner), **self.keys, **(keys or {})}
         seen = {**keys, "aws:username": self.account} if self.arns and self.account != owner else keys
@@ -105,12 +119,19 @@ class Principal:
 
 
 def authorize_admin(request: Request, action: str = "") -> None:
-    """Require an `admin:` action, by default that of the operation's name. Only the operator's account has them."""
+    """End the rule with AccessDenied unless the caller may perform an `admin:` action.
+
+    The default action is the name of the request's operation. Only the operator's account has such rights.
+    """
     request.require(principal_of(request).may(action or request.step.operation, "*", ROOT), DENIED)
 
 
 def principal_of(request: Request) -> Principal:
-    """Authenticate a request."""
+    """Authenticate a request, and return its caller, who may be anonymous.
+
+    Raises:
+        Refusal: The access key or session is unknown, revoked or expired.
+    """
     state, caller = request.state, request.step.caller
     if session := state.sessions.get(caller):
         request.check(state.day <= session.last_day, "400 ExpiredToken")
@@ -123,24 +144,35 @@ def principal_of(request: Request) -> Principal:
 
 
 def issued_keys(state: State) -> dict[Caller, str]:
-    """The account of each key and session whose secret a client has got, even if it is no longer valid."""
+    """Map each issued access key or session whose secret reached a client to its account.
+
+    Keys and sessions that are no longer valid are included.
+    """
     accounts = {key_id: each.account for held in (state.access_keys, state.sessions) for key_id, each in held.items()}
     return {key_id: each for key_id, each in accounts.items() if getattr(key_id, "name", "") == "AccessKeyId"}
 
 
 def is_in_service(state: State, account: str) -> bool:
-    """False for a tenant that is suspended or deleted."""
+    """Return whether an account is usable, which it is unless it is a suspended or deleted tenant."""
     return account not in state.tenants or state.tenants[account].status == "Active"
 
 
 def entity_at(state: State, arn: str, account: str = "") -> Entity | None:
-    """The entity with exactly this ARN: in this account, or in any. Built-in policies are in all."""
+    """Return the IAM entity with exactly this ARN, or None.
+
+    If `account` is given, only its entities and the built-in policies are searched.
+    """
     found = (each for each in state.entities.values() if each.arn == arn and account in ("", each.account))
     return next(found, BUILT_IN.get(arn))
 
 
 def bind(request: Request, policy: Document | str, malformed: str) -> dict[str, Chosen]:
-    """The ids of the users and roles that a new policy names. Those that it grants to must exist."""
+    """Return the current ids, by ARN, of the users and roles that a new policy names as principals.
+
+    Args:
+        policy: The policy document. A string stands for a malformed policy, and ends the rule.
+        malformed: The request's error if the policy is malformed, or grants to a user or role that does not exist.
+    """
     bindings = {}
     for statement in request.fail(malformed) if isinstance(policy, str) else policy["Statement"]:
         for arn in (each for each in listed(statement["Principal"]) if ":user/" in each or ":role/" in each):
@@ -151,7 +183,10 @@ def bind(request: Request, policy: Document | str, malformed: str) -> dict[str, 
 
 
 def bound(policy: Document, bindings: Mapping[str, Chosen]) -> Document:
-    """A policy as it is enforced: a grant needs both the ARN and the id, and a denial either."""
+    """Return a resource policy as it is enforced, with its principals tied to the ids that `bind` recorded.
+
+    A grant applies only if both the caller's ARN and id match. A denial applies if either matches.
+    """
 
     def meant(name: str, effect: str) -> list[str]:
         if name not in bindings:
@@ -167,7 +202,7 @@ def bound(policy: Document, bindings: Mapping[str, Chosen]) -> Document:
 
 @cache
 def of_account(account: str) -> Principal:
-    """An account itself, or the anonymous caller."""
+    """Return the principal for an account's own access key, or for the anonymous caller."""
     if account == ANONYMOUS:
         return Principal(ANONYMOUS, {"aws:PrincipalType": "Anonymous", "aws:PrincipalAccount": ANONYMOUS})
     keys = {"aws:PrincipalAccount": account_id(account), "aws:PrincipalArn": iam_arn(account), "aws:username": account}
@@ -175,7 +210,10 @@ def of_account(account: str) -> Principal:
 
 
 def of_entity(state: State, entity: Entity) -> Principal:
-    """A user with its groups, or a role; in a simulation also a group."""
+    """Return the principal for an IAM user or role, or for a group in the policy simulator.
+
+    A user also gets the policies of its groups.
+    """
     keys = {
         "aws:PrincipalAccount": account_id(entity.account),
         "aws:PrincipalArn": entity.arn,
@@ -192,7 +230,10 @@ def of_entity(state: State, entity: Entity) -> Principal:
 
 
 def _of_key(state: State, key_id: Caller, role: Entity | None = None) -> Principal | None:
-    """The owner of a valid key, or a role that it has assumed, within the key's own policy."""
+    """Return the principal for an access key's owner or its assumed `role`, or None if the key is invalid.
+
+    If the key has a policy of its own, that policy restricts the principal.
+    """
     if isinstance(key_id, str):
         return of_entity(state, role) if role else of_account(key_id)
     key = state.access_keys.get(key_id)
@@ -204,7 +245,7 @@ def _of_key(state: State, key_id: Caller, role: Entity | None = None) -> Princip
 
 
 def _of_session(state: State, session: Session) -> Principal | None:
-    """A session ends with its key, with its provider, and with each role on its way."""
+    """Return the principal for a session, or None if its key, its provider or a role in its chain is invalid."""
     needed = [state.entities.get(each) for each in (session.provider, *session.roles) if each]
     parent = _of_key(state, session.origin, needed[-1] if needed else None)
     if not parent or not all(each and is_in_service(state, each.account) for each in needed):
@@ -220,7 +261,10 @@ def _of_session(state: State, session: Session) -> Principal | None:
 
 
 def _in_force(state: State, policy: Document | str) -> Document:
-    """For an ARN, the default version of that policy. One that has been deleted denies everything."""
+    """Resolve a managed policy's ARN to its default version, or return a policy document unchanged.
+
+    A policy that has been deleted denies everything.
+    """
     if not isinstance(policy, str):
         return policy
     managed = entity_at(state, policy) or BUILT_IN[f"{BUILT_IN_ARN}AWSDenyAll"]

@@ -1,4 +1,4 @@
-"""All that a cluster holds, as its users see it. It has no nodes, replicas or parts on disks."""
+"""The model's state of a cluster, as its users see it. Replicas and the contents of disks are not modelled."""
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
@@ -15,24 +15,28 @@ NULL: Final = "null"
 REGION: Final = "us-east-1"
 INLINE_BYTES_MAX: Final = 64 * 1024
 PART_BYTES_MIN: Final = 5
-"""The setting `s3.part_bytes_min`."""
+"""The minimum size of each but the last part of an upload in test runs (the setting `s3.part_bytes_min`)."""
 MASTER_KEYS: Final = ("default", "payroll")
 HISTORY_DAYS: Final = 3
-"""The setting `log.retention_s`."""
+"""The number of days for which the log tier keeps history in test runs (the setting `log.retention_s`)."""
 LOGGED: Final = ("photos", "ledger")
-"""The setting `log.buckets` at the start."""
+"""The buckets that the log tier stores at the start of a run (the setting `log.buckets`)."""
 LOCATIONS: Final = ("s3://cloud/", "s3://sites/no 7+é/")
-"""The origins that exist."""
+"""The URLs of the origins to which shared buckets can be attached."""
 
 Grants = frozenset[tuple[str, str]]
-"""An ACL: pairs of a canonical user id, a group's URI or `access.OWNER`, and a permission."""
+"""An ACL as (grantee, permission) pairs. A grantee is a canonical user id, a group's URI or `access.OWNER`."""
 
 
 class Mutable:
-    """A part of the state that rules change in place: its attributes, and the containers that these are."""
+    """The base class for the parts of the model's state that rules change in place.
+
+    A rule may assign an attribute, or change the dict, list or set that an attribute holds. Values nested more deeply
+    are shared between copies and must not be changed, except for `Mutable` values of a dict.
+    """
 
     def copy(self) -> Self:
-        """A copy that shares only what is never changed in place."""
+        """Return a copy that rules can change independently. Values that are never changed in place are shared."""
         copied = object.__new__(type(self))
         vars(copied).update({name: _copy(value) for name, value in vars(self).items()})
         return copied
@@ -45,7 +49,10 @@ def _copy(value: Any) -> Any:
 
 
 class Checksum(NamedTuple):
-    """`type` is FULL_OBJECT or COMPOSITE. `is_default`: the client has named no algorithm."""
+    """The kind of checksum that an object version has, without its value.
+
+    `type` is FULL_OBJECT or COMPOSITE. `is_default` is true if the client named no algorithm.
+    """
 
     algorithm: str
     type: str = "FULL_OBJECT"
@@ -53,7 +60,7 @@ class Checksum(NamedTuple):
 
 
 class Retention(NamedTuple):
-    """`mode` is GOVERNANCE or COMPLIANCE."""
+    """A retention period of S3 object lock: its mode (GOVERNANCE or COMPLIANCE) and its end."""
 
     mode: str
     until: Moment
@@ -61,7 +68,7 @@ class Retention(NamedTuple):
 
 @dataclass(frozen=True)
 class Part:
-    """A part of a multipart upload. If only an origin has copied it, `source` has the key and ETag of its source."""
+    """A part of a multipart upload."""
 
     number: int
     body: bytes = field(repr=False)
@@ -85,29 +92,32 @@ class Version:
     tags: Mapping[str, str] = field(default_factory=dict)
     encryption: Document = field(default_factory=dict)
     owner: str = ""
-    """The account that owns it, if that is not the bucket's."""
+    """The account that owns the version, or "" if the bucket's owner does."""
     grants: Grants | None = None
-    """None is the private ACL, whoever the owner is."""
+    """The version's ACL, or None for the private ACL, which gives only the current owner access."""
     retention: Retention | None = None
     legal_hold: str = ""
     restored_until: int | None = None
-    """The day on which the last RestoreObject ends, or 0. None unless a lifecycle rule has transitioned it."""
+    """The day on which the last RestoreObject expires.
+
+    The value is None until a lifecycle rule transitions the version, and then 0 until the first restore.
+    """
     is_imported: bool = False
     is_foreign: bool = False
     replication: str = ""
     replicated_to: str = ""
-    """The ARN of the bucket that has got its replica."""
+    """The ARN of the bucket that has received this version's replica, or ""."""
     arrival_day: int | None = None
-    """When a replica arrived. It has the `id` and `modified` of its source."""
+    """The day on which the version arrived as a replica, or None. A replica keeps its source's id and time."""
 
     @property
     def day(self) -> int:
-        """The day from which lifecycle rules count."""
+        """The day of the run from which lifecycle rules count the version's age."""
         return self.modified.day if self.arrival_day is None else self.arrival_day
 
     @property
     def is_opaque(self) -> bool:
-        """Under SSE-KMS and SSE-C, its ETag and its entry in lists say nothing about its content."""
+        """Whether the version uses SSE-KMS or SSE-C, so that its ETag and list entry do not reveal its content."""
         return bool(self.encryption) and self.encryption.get("ServerSideEncryption") != "AES256"
 
 
@@ -123,7 +133,13 @@ class Upload(Mutable):
 
 
 class Attachment(NamedTuple):
-    """An origin in shared mode, at one of LOCATIONS. Without a stored `key`, nodes use that of their environment."""
+    """The attachment of a bucket to an origin in shared mode, which the bucket caches.
+
+    Attributes:
+        url: The origin's location, one of `LOCATIONS`.
+        key: The name of the stored credentials, or None if nodes use the credentials in their environment.
+        pins: The key prefixes that are protected from eviction.
+    """
 
     id: Chosen
     url: str
@@ -133,9 +149,12 @@ class Attachment(NamedTuple):
 
 
 class Conflict(NamedTuple):
-    """Somebody else has put `theirs` at an exclusive origin, or deleted the object.
+    """A change of a key by another writer at an origin to which only this cluster should write.
 
-    Since then, the key `is_written` in the cluster; or its evicted body `is_missed` by a request.
+    Attributes:
+        theirs: The other writer's object, or None if that writer deleted the object.
+        is_written: Whether a client has written the key in the cluster since then.
+        is_missed: Whether a request has since needed the cluster's evicted body, and not found it at the origin.
     """
 
     key: str
@@ -146,19 +165,29 @@ class Conflict(NamedTuple):
 
 @dataclass
 class ExclusiveOrigin(Mutable):
-    """`is_shipped` says for each key whether the origin must have its current version, or its deletion, by now."""
+    """The state of a bucket's exclusive origin: external storage to which only this cluster should write.
+
+    `is_shipped` says for each key whether the origin must have its current version, or its deletion, by now.
+    """
 
     url: str
     mode: str
     is_shipped: dict[str, bool] = field(default_factory=dict)
     conflict: Conflict | None = None
     unread: Conflict | None = None
-    """A foreign object that the cluster serves, but no client has read yet. Overwriting it is a conflict."""
+    """Another writer's object that the cluster serves, but no client has read yet. Overwriting it is a conflict."""
 
 
 @dataclass
 class Bucket(Mutable):
-    """`objects` has the versions of each key, newest first. `settings` has documents by their subresource."""
+    """The model's state of a bucket.
+
+    Attributes:
+        versioning: "Enabled", "Suspended", or "" if versioning was never configured.
+        settings: The configuration documents by S3 subresource, such as "cors".
+        objects: The versions and delete markers of each key, newest first.
+        uploads: The unfinished multipart uploads by upload id.
+    """
 
     name: str
     owner: str
@@ -167,39 +196,39 @@ class Bucket(Mutable):
     grants: Grants | None = None
     settings: dict[str, Document] = field(default_factory=dict)
     bindings: dict[str, Chosen] = field(default_factory=dict)
-    """The ids of the users and roles that its policy named when it was put, by ARN."""
+    """The ids of the users and roles that the bucket policy named when it was put, by ARN."""
     objects: dict[str, tuple[Version, ...]] = field(default_factory=dict)
     uploads: dict[str | Chosen, Upload] = field(default_factory=dict)
     generations: dict[str, Chosen] = field(default_factory=dict)
-    """Those of the keys whose last change was a write through the native API."""
+    """The generation (change counter) of each key whose last change was a write through the native API."""
     creation: Moment | None = None
-    """When it was really created, if a backup has given it the date of another."""
+    """The bucket's real time of creation if it was restored from a backup, which may have set `created`."""
     origin: Attachment | None = None
-    """With one, its objects and uploads are in `State.cloud`."""
+    """The bucket's shared origin, if any. The objects and uploads of such a bucket are in `State.cloud`."""
     exclusive: ExclusiveOrigin | None = None
 
     @property
     def identity(self) -> Moment:
-        """Distinguishes it from earlier and later buckets of its name."""
+        """The bucket's real time of creation, which distinguishes it from other buckets that have had its name."""
         return self.creation or self.created
 
     def find(self, key: str, version_id: str | Chosen | None = None) -> Version | None:
-        """The version with this id, or else the newest. It may be a delete marker."""
+        """Return a key's version with this id, by default the newest, or None. The result may be a delete marker."""
         return next((each for each in self.objects.get(key, ()) if version_id in (None, each.id)), None)
 
     def current(self, key: str) -> Version | None:
-        """What a plain GetObject returns."""
+        """Return a key's newest version, or None if the key is missing or its newest version is a delete marker."""
         newest = self.find(key)
         return None if newest is None or newest.is_marker else newest
 
     def add(self, key: str, version: Version) -> None:
-        """Make this the newest version. It replaces one with the same id, which can only be NULL."""
+        """Add a version as the newest of its key, replacing any version with the same id (only "null" recurs)."""
         self.remove(key, version.id)
         self.generations.pop(key, None)
         self.objects[key] = (version, *self.objects.get(key, ()))
 
     def update(self, key: str, version: Version) -> None:
-        """Change a version in its place."""
+        """Replace the key's version that has the same id, keeping its position among the versions."""
         self.generations.pop(key, None)
         self.objects[key] = tuple(version if each.id == version.id else each for each in self.objects[key])
 
@@ -212,14 +241,17 @@ class Bucket(Mutable):
 
 
 class Snapshot(NamedTuple):
-    """An earlier state, which is never changed."""
+    """An earlier state of the model, saved for a backup or the log's history. It is never changed."""
 
     state: "State"
 
 
 @dataclass(frozen=True)
 class Delivery:
-    """A change that a target has yet to get: as the `record` of a notification, or in the `destination` of a rule."""
+    """A change of an object that a notification or replication target has yet to receive.
+
+    A notification has the event in `record`. A replication has its rule's `Destination` element in `destination`.
+    """
 
     bucket: str
     key: str
@@ -231,7 +263,14 @@ class Delivery:
 
 @dataclass
 class Lakehouse(Mutable):
-    """`entries` are by name. The files of `dropped` ones, which are by UUID, still exist."""
+    """The model's state of the Iceberg catalog and of Delta Sharing.
+
+    Attributes:
+        storage_key: The access key through which the catalog lends access to the files of tables.
+        entries: The namespaces, tables and views by dotted name. The name "" is the warehouse.
+        dropped: The dropped tables and views whose files still exist, by UUID.
+        shares: The tables of each share, by schema and table name.
+    """
 
     warehouse: Bucket | None = None
     storage_key: Caller | None = None
@@ -244,16 +283,22 @@ class Lakehouse(Mutable):
 
 @dataclass
 class State(Mutable):
-    """`features` are those that the run has switched on (`sequences/features.py`)."""
+    """A possible state of the whole cluster, as its users see it.
+
+    `features` names the features that the run has switched on (`sequences/features.py`).
+    """
 
     features: frozenset[str]
     nodes: tuple[str, ...]
     """The members of the cluster."""
     logged: tuple[str, ...] = LOGGED
     hidden: dict[str, Bucket] = field(default_factory=dict)
-    """Buckets that are in the log while `logged` lacks their name, or the reverse."""
+    """The buckets that a change of `log.buckets` has made unreachable, by name.
+
+    Such a bucket is stored in the log while `logged` lacks its name, or the reverse.
+    """
     history: dict[Chosen, Snapshot] = field(default_factory=dict)
-    """By sequence numbers of the log."""
+    """The earlier states that steps can read or restore, by sequence number of the log."""
     backups: dict[Chosen, Snapshot] = field(default_factory=dict)
     factor: int = 1
     """The number of replicas."""
@@ -264,10 +309,10 @@ class State(Mutable):
     day: int = 0
     volumes: dict[str, BlockVolume] = field(default_factory=dict)
     rate_limits: Document | None = None
-    """None if they were never changed."""
+    """The rate limits by account, or None if they were never changed."""
     learned: Learned = field(default_factory=dict)
     accounts: dict[str, Chosen] = field(default_factory=dict)
-    """The key of each account that has ever had a record in IAM. Its secrets are derived from that."""
+    """The key from which an account's secrets are derived, for each account that has ever had a record in IAM."""
     tenants: dict[str, Tenant] = field(default_factory=dict)
     entities: dict[Chosen, Entity] = field(default_factory=dict)
     access_keys: dict[Chosen, AccessKey] = field(default_factory=dict)
@@ -284,16 +329,16 @@ class State(Mutable):
     lake: Lakehouse = field(default_factory=Lakehouse)
     cloud: dict[str, Bucket] = field(default_factory=lambda: {url: Bucket(url, ROOT, Moment(0)) for url in LOCATIONS})
     outdated: dict[tuple[str, str], tuple[tuple[Version, ...], ...]] = field(default_factory=dict)
-    """By shared bucket and key: the earlier states of the object that the cache may still have, oldest first."""
+    """The stale states that the cache may still serve for each (shared bucket, key), oldest first."""
 
     @property
     def own_buckets(self) -> Mapping[str, Bucket]:
-        """Those that are not shared."""
+        """The buckets that are not attached to a shared origin, by name."""
         return {name: each for name, each in self.buckets.items() if not each.origin}
 
     @property
     def all_buckets(self) -> Mapping[str, Bucket]:
-        """With the warehouse, whose objects the model does not have."""
+        """All buckets by name, including the Iceberg warehouse, whose objects the model does not track."""
         return self.buckets | ({self.lake.warehouse.name: self.lake.warehouse} if self.lake.warehouse else {})
 
     @property
@@ -302,17 +347,20 @@ class State(Mutable):
 
     @property
     def forgets_registers(self) -> bool:
-        """If so, an object may at any time come back from its exclusive origin, with the time that it has there."""
+        """Whether the cluster may drop its own record of an object that is stored at an exclusive origin.
+
+        Such an object may at any time be imported again, with the modification time that it has at the origin.
+        """
         return "forgotten_registers" in self.features
 
     def is_logged(self, bucket: str) -> bool:
         return "log_tier" in self.features and bucket in self.logged
 
     def is_shipped(self, bucket: str) -> bool:
-        """Does each of its objects go to the origin, under its own key?"""
+        """Return whether each object of the bucket is automatically copied to the default origin under its own key."""
         return self.origin_mode != "none" and not self.is_logged(bucket)
 
 
 def origin_mode(features: Collection[str]) -> str:
-    """The setting `archive.mode`."""
+    """Return the `archive.mode` of a run with these features: "write_through", "write_back" or "none"."""
     return next((mode for mode in ("write_through", "write_back") if mode in features), "none")

@@ -13,12 +13,18 @@ from typing import Any, Final, NamedTuple
 DAY_S: Final = 86_400
 
 Document = Mapping[str, Any]
-"""Parameters or a response: in boto3's form for AWS's APIs, else as in the API's JSON. Never changed in place."""
+"""The parameters of a request, or a response. A document is never changed in place.
+
+It has boto3's form for AWS's APIs, and the form of the API's JSON for the others.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Chosen:
-    """A value that the server chose in a step, such as a version id. It is learned from the first response with it."""
+    """A placeholder for a value that the server chooses, such as `Chosen(5, "VersionId")` for an id from step 5.
+
+    The actual value is learned from the first response that contains it.
+    """
 
     step: int
     name: str
@@ -28,7 +34,10 @@ class Chosen:
 
 
 class Moment(NamedTuple):
-    """A time in UTC. The run begins on day 0, and only the step PassDays changes the day. `second` may be a pattern."""
+    """A time in UTC, as a day of the run and a second of that day. `second` may also be a pattern.
+
+    The run begins on day 0, and only the step `operator:PassDays` changes the day.
+    """
 
     day: int
     second: Any = 0
@@ -36,7 +45,7 @@ class Moment(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Content:
-    """Pseudo-random bytes."""
+    """A compact description of a pseudo-random body. `bytes(content)` generates the body from the seed."""
 
     seed: int
     size_bytes: int
@@ -49,21 +58,28 @@ class Content:
 
 
 Caller = str | Chosen
-"""An access key id: one from the keys file, or one that a step has created. Or ANONYMOUS."""
+"""The sender of a step: an access key id from the keys file, one that a step has created, or `ANONYMOUS`."""
 ANONYMOUS: Final = "anonymous"
 ROOT: Final = "root"
-"""The operator's root key, and its account."""
+"""The id of the operator's root key, which is also the name of its account."""
 ACCOUNTS: Final = ("alice", "bob")
-"""The other accounts in the keys file. Each has a key of its own name."""
+"""The ordinary accounts in the keys file. Each has an access key whose id is the account's name."""
 
 
 class Step:
-    """One request or operator action. `operation` is `API:Name`; `number` is unique in its sequence.
+    """A request, operator action or fault in a test sequence.
 
-    - `via`: how the request is sent and signed, if not in the usual way.
-    - `is_concurrent`: it is sent at the same time as the step before it.
-    - `at_event`: a concurrent step begins only when nodes have logged so many different kinds of trace events.
-    - `is_repeated`: the client drops the first response, and retries as an SDK would.
+    An example is `Step(1, "alice", "s3:CreateBucket", Bucket="photos")`.
+
+    Args:
+        number: The step's unique number in its sequence, or 0 for a request that is not part of the sequence.
+        caller: The id of the access key that signs the request.
+        operation: The operation, as `API:Name`.
+        via: An alternative way to send and sign the request, such as "presigned".
+        is_concurrent: Whether the step is sent at the same time as the step before it.
+        at_event: The number of different kinds of trace events that nodes must log before a concurrent step begins.
+        is_repeated: Whether the client drops the first response, and retries as an SDK would.
+        **parameters: The operation's parameters. A parameter whose value is None is left out.
     """
 
     def __init__(
@@ -91,7 +107,7 @@ class Step:
 
     @property
     def arguments(self) -> dict[str, Any]:
-        """The keyword arguments that make this step."""
+        """The keyword arguments that would construct this step again: its parameters and non-default options."""
         options = {
             "via": self.via,
             "is_concurrent": self.is_concurrent,
@@ -101,7 +117,7 @@ class Step:
         return {**self.parameters, **{name: value for name, value in options.items() if value}}
 
     def but(self, **arguments: Any) -> "Step":
-        """This step with other arguments; None removes one."""
+        """Return a copy of this step with the given parameters or options replaced. The value None removes one."""
         return Step(self.number, self.caller, self.operation, **self.arguments | arguments)
 
     def __repr__(self) -> str:
@@ -110,7 +126,11 @@ class Step:
 
 
 class Reply(NamedTuple):
-    """A decoded response. `error` is its status and code, such as "404 NoSuchKey"; without a body, only the status."""
+    """A decoded response: the `document` of a success, or an `error` and its `message`.
+
+    `error` has the status and the code, such as "404 NoSuchKey", or only the status if the response had no body. It is
+    "" on success.
+    """
 
     document: Any = None
     error: str = ""

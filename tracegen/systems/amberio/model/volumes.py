@@ -1,4 +1,4 @@
-"""The state of a block volume. It has no journal, extents or maps."""
+"""The model's state of block volumes. The server's journal, extents and maps are not modelled."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -8,11 +8,11 @@ from tracegen.systems.amberio.model.steps import Document
 
 SECTOR_BYTES: Final = 512
 Image = Mapping[int, bytes]
-"""The sectors that take space, by their first byte. All others are zeros."""
+"""The content of a volume: each allocated sector, by its byte offset. All other sectors are zeros."""
 
 
 class VolumeSnapshot(NamedTuple):
-    """`fields` are as GetSnapshot returns them."""
+    """A snapshot of a block volume: the `fields` that GetSnapshot returns, and its content."""
 
     fields: Document
     image: Image
@@ -20,7 +20,13 @@ class VolumeSnapshot(NamedTuple):
 
 @dataclass(frozen=True)
 class BlockVolume:
-    """`fields` are as GetVolume returns them. The `shared` sectors are still those of a snapshot that it began as."""
+    """The model's state of a block volume.
+
+    Attributes:
+        fields: The volume's properties, as GetVolume returns them.
+        shared: The byte offsets of the sectors that the volume still shares with the snapshot from which it was cloned
+            or rolled back.
+    """
 
     fields: Document
     image: Image = field(repr=False)
@@ -28,5 +34,5 @@ class BlockVolume:
     snapshots: Mapping[str, VolumeSnapshot] = field(default_factory=dict, repr=False)
     may_be_attached: bool = False
     has_checkpoint: bool = True
-    """Nothing was written since the last checkpoint."""
+    """Whether the volume's last checkpoint is known to include all writes."""
     was_written: bool = False

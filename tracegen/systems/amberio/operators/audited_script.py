@@ -55,7 +55,10 @@ Result = TypeVar("Result")
 
 
 class AuditedScript(MembershipScript):
-    """See `MembershipScript`."""
+    """A script of membership changes in the simulator, which also checks their effects inside the nodes.
+
+    The module's docstring lists the steps that it adds to those of `MembershipScript`.
+    """
 
     timeout_s = 60.0
 
@@ -127,7 +130,7 @@ class AuditedScript(MembershipScript):
         return self.rng.choice([node for node in self._nodes if node.name in self._latest().serving])
 
     async def _at_a_member(self, work: Callable[[Moves], Coroutine[Any, Any, Result]]) -> Result:
-        """Raises HarnessError if a fault has ended it."""
+        """Run `work` in a random serving member, and return its result. Raise `HarnessError` if a fault ends it."""
         node = self._member()
         return await node.complete(work(node.expect_inside().running.moves))
 
@@ -176,7 +179,10 @@ class AuditedScript(MembershipScript):
 
 
 def _lacking(membership: Membership, asked: MembershipChange) -> Iterator[str]:
-    """What a change asks for, and the membership does not have. A node that is to go may be further out already."""
+    """Yield a description of each part of a requested change that the membership does not reflect.
+
+    A node that was asked to leave may be in any state other than active.
+    """
     if asked.factor not in (None, membership.factor):
         yield f"the factor {asked.factor}"
     for change in asked.nodes:

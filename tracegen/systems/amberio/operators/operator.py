@@ -25,11 +25,17 @@ POLL_S: Final = 0.1
 START_S: Final = 60.0
 HEALTH_S: Final = 2.0
 PAUSES_S: Final = tuple(0.05 * 1.3**attempt for attempt in range(22))
-"""About a minute in all."""
+"""The growing pauses between the attempts of `eventually`, which add up to about a minute."""
 
 
 async def eventually(what: str, ask: Callable[[], Awaitable[Any]], pattern: object) -> Any:
-    """The first result that matches a pattern. Raises BrokenPromise if none does in time."""
+    """Call `ask` until its result matches `pattern`, and return that result.
+
+    The pattern is an expected value, and may contain matchers such as `Including` and `Satisfying`.
+
+    Raises:
+        BrokenPromise: No result matched within about a minute. The message begins with `what`.
+    """
     for pause_s in PAUSES_S:
         if not (differs := difference(pattern, found := await ask(), {})):
             return found
@@ -38,14 +44,19 @@ async def eventually(what: str, ask: Callable[[], Awaitable[Any]], pattern: obje
 
 
 class Operator:
-    """Operates one deployment with the root key. All methods raise BrokenPromise if the cluster does not comply.
+    """A scripted administrator, which performs the manual's procedures on a test cluster with the root key.
 
-    `rng` chooses the nodes that get requests. A request is repeated for `retry_for_s` while they are unavailable. After
-    starting nodes, the operator pauses for `after_start_s`.
+    The methods raise `BrokenPromise` if the cluster refuses a request, or does not reach the expected state in time.
+
+    Args:
+        deployment: The cluster's machines.
+        rng: Chooses the node for each request.
+        retry_for_s: The time for which a request is retried while nodes are unavailable.
+        after_start_s: An additional pause after started nodes have become healthy.
     """
 
     members: Sequence[str] = ()
-    """The members of the cluster, if the caller keeps track of them."""
+    """The names of the cluster's members if the caller keeps track of them, and otherwise empty."""
 
     def __init__(
         self,
@@ -65,14 +76,26 @@ class Operator:
     # -- requests
 
     async def call(self, operation: str, /, at: str = "", **parameters: Any) -> Any:
-        """Execute an operation such as `admin:GetNode` at this node or any, and return its decoded response."""
+        """Execute an operation of the admin API, such as "admin:GetNode", and return its decoded response.
+
+        The request goes to the node `at`, or else to the node in the parameter `node`, or else to a random ready node.
+
+        Raises:
+            BrokenPromise: The operation failed, or the nodes were still unavailable after all retries.
+        """
         reply = await self._execute(operation, at, parameters)
         if reply.error:
             raise BrokenPromise(f"{operation} with {parameters!r:.300} fails with {reply.error}: {reply.message}")
         return reply.document
 
     async def poll(self, operation: str, fields: Document, /, at: str = "", **parameters: Any) -> Any:
-        """Repeat a `call` until its response has these fields, which may be patterns."""
+        """Repeat an admin operation until its response includes `fields`, and return that response.
+
+        The values of `fields` may be patterns, such as `Satisfying`.
+
+        Raises:
+            BrokenPromise: The operation failed, or no response matched within about a minute.
+        """
         return await eventually(operation, partial(self.call, operation, at, **parameters), Including(fields))
 
     async def _execute(self, operation: str, at: str, parameters: Document) -> Reply:
@@ -88,7 +111,7 @@ class Operator:
     # -- nodes (restarts.md)
 
     async def stop(self, *nodes: str) -> None:
-        """Stop these nodes together, as SIGTERM does."""
+        """Stop these nodes concurrently with SIGTERM. Raise `BrokenPromise` unless each exits with code 0."""
         codes = await asyncio.gather(*map(self._cluster.terminate, nodes))
         expect(f"the exit codes of {nodes}", codes, [0] * len(nodes))
 
@@ -97,14 +120,17 @@ class Operator:
         await asyncio.gather(*map(self.deployment.cut_power, nodes or self.deployment.running()))
 
     async def launch(self, *nodes: str) -> None:
-        """Start these nodes together, and wait only until they accept requests."""
+        """Start these nodes concurrently, and wait until they accept requests, but not until they are healthy."""
         try:
             await asyncio.wait_for(asyncio.gather(*map(self._cluster.start_node, nodes)), START_S)
         except TimeoutError:
             raise BrokenPromise(f"it takes more than {START_S:g} s to start {nodes}") from None
 
     async def start(self, *nodes: str) -> None:
-        """Start these nodes together, and wait until they are healthy, or all running `members` if those are known."""
+        """Start these nodes concurrently, and wait until they are healthy.
+
+        If `members` is set, wait for the health of all running members instead.
+        """
         await self.launch(*nodes)
         await self.await_health(*([node for node in self.members if node in self.deployment.running()] or nodes))
         await asyncio.sleep(self._after_start_s)
@@ -142,21 +168,27 @@ class Operator:
             await until(f"{node} is healthy", partial(self.is_healthy, node), POLL_S)
 
     async def is_healthy(self, node: str) -> bool:
-        """Return whether a load balancer would use a node."""
+        """Return whether a node answers its health check with status 200, so that a load balancer would use it."""
         response = await send_once(self._cluster, node, "GET", HEALTH, None, {}, HEALTH_S)
         return response is not None and response.status == 200
 
     # -- members and copies (membership.md)
 
     async def change_members(self, **change: Any) -> Any:
-        """Begin a change of nodes or of replication, with the fields of ChangeMembership. Return its plan."""
+        """Begin a change of the cluster's nodes or replication, and return the server's plan without waiting for it.
+
+        The keyword arguments are the fields of the admin operation ChangeMembership.
+        """
         plan = await self.call("admin:ChangeMembership", **change)
         if plan["epoch"] > self._membership["epoch"] and not change.get("dry_run"):
             self._membership = {**self._membership, "epoch": plan["epoch"], "is_stable": False}
         return plan
 
     async def membership(self) -> Document:
-        """Ask a node for the membership, and return the newest status so far: a node may be behind, or not respond."""
+        """Ask a node for the membership status, and return the status with the highest epoch seen so far.
+
+        An earlier status is therefore returned if the node is behind, or does not respond.
+        """
         with suppress(Unavailable):
             self._membership = max(
                 await self.call("admin:GetMembership"), self._membership, key=lambda each: each["epoch"]
@@ -164,7 +196,7 @@ class Operator:
         return self._membership
 
     async def unfinalized(self) -> list[str]:
-        """Return why the slots are not where they should be; nothing if they are."""
+        """Return the reasons why the latest membership change is unfinished, or an empty list if all data has moved."""
         if (status := await self.membership())["is_stable"]:
             return []
         progress = {each["member"]["node"]: each["progress"] for each in status["members"] if each["progress"]}
@@ -172,7 +204,10 @@ class Operator:
         return [f"epoch {status['epoch']} is not stable", *reasons]
 
     async def count_copies(self, node: str, *, repairs: bool = False) -> Any:
-        """Have a node verify all copies, as `amberio durability` does, and return its report."""
+        """Have a node count the copies of all objects, as `amberio durability` does, and return its final report.
+
+        If `repairs` is true, the node also repairs the objects that lack copies.
+        """
         is_over = Satisfying("over", lambda count: count["ended_ms"] or count["trouble"] or not count["began_ms"])
         report = partial(self.call, "admin:GetDurability", node, node=node)
         await eventually("an earlier count", report, is_over)
@@ -180,14 +215,14 @@ class Operator:
         return await eventually("a count", report, is_over)
 
     async def count_until(self, fields: Document, *, repairs: bool = False) -> Any:
-        """Have the first running member count all copies, until its report has these fields."""
+        """Repeat `count_copies` at the first running member until its report includes `fields`. Return that report."""
         node = next(node for node in self.members or self.deployment.ready() if node in self.deployment.running())
         return await eventually(
             "the count of copies", partial(self.count_copies, node, repairs=repairs), Including(fields)
         )
 
     async def heal(self) -> None:
-        """Do what `amberio cluster heal` does, until nothing lacks a copy."""
+        """Make each member fetch what it has missed, as `amberio cluster heal` does, and repair all missing copies."""
         for node in self.members or self.deployment.ready():
             await self.call("admin:HealNode", node=node)
             await self.poll("admin:GetNode", {"healing": Including({"is_running": False})}, node=node)
@@ -200,7 +235,7 @@ class Operator:
         await self.call("admin:DrainDisk", node=node, disk=str(number))
 
     async def add_disk(self, node: str, path: str, weight: float) -> int:
-        """Add the empty disk at this path, and return its number."""
+        """Add the empty disk at `path` to a node, and return the number that the node gives the disk."""
         return int((await self.call("admin:AddDisk", node=node, path=path, weight=weight))["disk"])
 
     async def replace_disk(self, node: str, number: int, path: str) -> None:
@@ -209,7 +244,7 @@ class Operator:
         await self.call("admin:ReplaceDisk", node=node, disk=str(number))
 
     async def await_rebalancing(self, node: str) -> Any:
-        """Return the reports of a node's disks, once all are healthy and nothing is left to move or to recover."""
+        """Wait until a node's disks are healthy and have no data left to move or recover, and return their reports."""
         are_healthy = Satisfying("healthy", lambda disks: {each["status"] for each in disks} == {"healthy"})
         fields = {"rebalancing": None, "slots_behind": 0, "disks": are_healthy}
         return (await self.poll("admin:GetNode", fields, node=node))["disks"]
@@ -217,27 +252,41 @@ class Operator:
     # -- origins (origins.md)
 
     async def attach(self, bucket: str, url: str, **settings: Any) -> None:
-        """Attach a bucket to an origin. In an exclusive mode, this begins a transfer."""
+        """Attach a bucket to the origin at `url`. `settings` are further fields of the admin operation AttachOrigin.
+
+        In an exclusive mode, where the cluster is the origin's only writer, this begins a transfer in the background.
+        """
         await self.call("admin:AttachOrigin", bucket=bucket, url=url, **settings)
 
     async def change_origin(self, bucket: str, **settings: Any) -> None:
-        """Change the settings of a bucket's origin, once its last transfer is over. A new `url` begins a move."""
+        """Wait for a bucket's current transfer to end, and then change the settings of its origin.
+
+        A new `url` begins to move the bucket's objects to that origin.
+        """
         await self.await_transfer(bucket)
         await self.call("admin:ChangeOrigin", bucket=bucket, **settings)
 
     async def flush(self, bucket: str) -> dict[str, str]:
-        """Ship all that a bucket's origin lacks, once its last transfer is over. Return the errors by path."""
+        """Wait for a bucket's current transfer to end, and then upload everything that its origin lacks.
+
+        Returns:
+            The error of each object that could not be uploaded, by path.
+        """
         await self.await_transfer(bucket)
         return dict((await self.call("admin:FlushOrigin", bucket=bucket))["failed"])
 
     async def detach(self, bucket: str, objects: str = "fetch", *, waits: bool = True) -> None:
-        """Detach a bucket from its origin. `objects` is fetch, leave or abandon."""
+        """Detach a bucket from its origin and, if `waits` is true, wait until that is complete.
+
+        `objects` is "fetch" to download the objects first, "leave" to leave them at the origin, or "abandon" to send no
+        more requests to the origin and keep only what the cluster stores.
+        """
         await self.call("admin:DetachOrigin", bucket=bucket, objects=objects)
         if waits:
             await self.await_detached(bucket)
 
     async def await_transfer(self, bucket: str) -> None:
-        """Wait until a bucket that stays attached has no transfer."""
+        """Wait until no transfer between a bucket and its origin is in progress. The bucket must stay attached."""
         await self.poll("admin:GetCacheStatus", {"transfer": None}, bucket=bucket)
 
     async def await_detached(self, bucket: str) -> None:
@@ -260,8 +309,9 @@ class Operator:
         await self.launch(*nodes)
 
     async def recover_site(self, url: str) -> None:
-        """Launch the founders of a lost site, as `amberio recover` does once it has verified the checkpoint.
+        """Start a cluster that has lost all its disks, so that it recovers from the checkpoint at its origin.
 
+        The initial members start with a higher site epoch, as after `amberio recover` has verified the checkpoint.
         `url` is the origin that has the checkpoint, or "" for the default origin.
         """
         deployment = self.deployment

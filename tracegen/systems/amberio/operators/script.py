@@ -38,7 +38,11 @@ Send = Callable[[Request], Awaitable[object]]
 
 
 class MembershipScript(Workload):
-    """Follows the `changes` of the deployment's shape. After `stop`, `late` has what the load's end has cut short."""
+    """A workload that changes the cluster's membership during a run, following `deployment.shape.changes`.
+
+    The module's docstring lists the steps. After `stop`, `late` has a message if the load ended too early for the
+    script.
+    """
 
     timeout_s = 180.0
 
@@ -54,20 +58,28 @@ class MembershipScript(Workload):
         self._script: asyncio.Task[None]
 
     async def change(self, request: Request) -> Any:
-        """Ask one node for a change of members, and return its plan. Raises BrokenPromise unless it confirms."""
+        """Send a membership change to one random node, without retries, and return the server's plan.
+
+        Raises:
+            BrokenPromise: The node did not confirm the change.
+        """
         return await self.operator.change_members(**request)
 
     async def present(self) -> Collection[str]:
-        """Return the nodes that are not removed."""
+        """Return the names of all nodes of the deployment, except those that the membership lists as removed."""
         members = (each["member"] for each in (await self.operator.membership())["members"])
         return set(self.shape.node_ids).difference(each["node"] for each in members if each["state"] == "removed")
 
     async def unfinalized(self) -> list[str]:
-        """Return why the slots are not where they should be; nothing if they are."""
+        """Return the reasons why the latest membership change is unfinished, or an empty list if all data has moved."""
         return await self.operator.unfinalized()
 
     async def follow(self, script: str) -> None:
-        """Take these steps now. Raises BrokenPromise if one does not end in time."""
+        """Execute a script of steps that are separated by semicolons, such as "add n4; finalize".
+
+        Raises:
+            BrokenPromise: A step did not end within `TIMEOUT_S`.
+        """
         for step in map(str.strip, script.split(";")):
             try:
                 async with asyncio.timeout(TIMEOUT_S):
@@ -76,11 +88,11 @@ class MembershipScript(Workload):
                 raise BrokenPromise(f"`{step}` does not end: {await self.unfinalized()}") from None
 
     async def unfinished(self) -> list[str]:
-        """The work that must finish by the end of the run, and is still pending."""
+        """Return descriptions of the membership work that is still pending, and must finish before the run ends."""
         return await self.unfinalized()
 
     async def run_step(self, step: str) -> None:
-        """Take one step of the script. Raises HarnessError if it is invalid."""
+        """Execute one step, such as "add n4" or "finalize". Raise `HarnessError` if the step is unknown."""
         match step.split():
             case ["random"]:
                 await asyncio.gather(self._improvise(), self._improvise())
@@ -108,11 +120,17 @@ class MembershipScript(Workload):
         return self.late
 
     async def set_up(self) -> None:
-        """Start the script."""
+        """Start to execute the scenario's membership changes in a background task."""
         self._script = asyncio.create_task(self._follow_changes())
 
     async def stop(self) -> list[str]:
-        """Stop it, once all faults are healed, and add all nodes. Returns one line for each finding."""
+        """End the script, make all nodes members with the original replication, and wait until the data has moved.
+
+        Call this after all faults are healed.
+
+        Returns:
+            A message for each problem that the script found, or one message if the cluster did not finish in time.
+        """
         if any(step.startswith(("finalize", "removed", "plan")) for step in self._steps_left):
             self.late = [f"the load ended during `{self._steps_left[0]}`: {'; '.join(await self.unfinalized())}"]
         self._is_over, shape = True, self.shape
@@ -150,7 +168,10 @@ class MembershipScript(Workload):
                 await asyncio.sleep(self.rng.uniform(0, THINK_S_MAX / 2))
 
     def _added(self, node: str) -> Request:
-        """The address is never dialled: all configurations of a run have all nodes."""
+        """Return the entry of a membership change that adds a node.
+
+        Its address is a placeholder that is never used, because every configuration of a run lists all nodes.
+        """
         return {"node": node, "state": "active", "address": f"{node}:1", "rack": self.shape.rack_of(node), "weight": 1}
 
     def _parsed(self, step: str) -> Request:

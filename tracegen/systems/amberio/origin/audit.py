@@ -27,7 +27,9 @@ from tracegen.systems.amberio.scripting import BrokenPromise
 from tracegen.systems.amberio.workload.client import Shared
 
 SHIPPED_S: Final = 60.0
-"""Covers a node's longest wait before it retries an origin that was down (half a minute), its later check of objects
+"""The time within which the origin must match the cluster after all faults are healed.
+
+This covers a node's longest wait before it retries an origin that was down (half a minute), its later check of objects
 that it left to another node, and one more check after the maximum lifetime of a request.
 """
 POLL_S: Final = 0.2
@@ -36,14 +38,14 @@ LINES_MAX: Final = 20
 STATE: Final = "/_/api/v1/archive"
 BLOBS: Final = "/_/api/v1/blobs"
 SIMULTANEOUS_US: Final = 10
-"""Times this close may be equal: the history has whole microseconds."""
+"""The tolerance within which two times may be equal, because the history rounds times to microseconds."""
 FOREVER_US: Final = 1 << 62
 DELETES: Final = ("delete", "mark")
 
 
 @dataclass(frozen=True)
 class Current:
-    """What clients can read at a path now; `sha256` is None if it is deleted."""
+    """The state of an object as clients currently read it from the cluster. `sha256` is None if it is deleted."""
 
     generation: int
     sha256: str | None
@@ -67,7 +69,12 @@ class _Listing(msgspec.Struct):
 
 
 async def audit(shared: Shared, scenario: AmberioScenario, operations: Sequence[ObjectOperation]) -> list[str]:
-    """One line for each problem in the origin. Call it once all faults are healed and clients have stopped writing."""
+    """Check the origin at the end of a run, and return a message for each problem, shortened after `LINES_MAX`.
+
+    Within `SHIPPED_S`, the origin must hold what clients can read. It must never have gone back to an older object, and
+    no write-through write may have been acknowledged before it reached the origin. Call this after all faults are
+    healed and the clients have stopped writing.
+    """
     origin = shared.cluster.origin
     if origin is None:
         return []
@@ -130,7 +137,7 @@ async def _state(shared: Shared, node: str) -> _State:
 
 
 async def _read_everything(shared: Shared, prefix: str) -> dict[str, Current]:
-    """What clients can read from the first node, for each path that was ever written."""
+    """Return the state of each path with this prefix, including deleted paths, as read from the first node."""
     node = shared.cluster.nodes[0]
     items: list[_Item] = []
     first = target = f"{BLOBS}?prefix={quote(prefix, safe='')}&limit=1000&include_deleted=true"
@@ -162,10 +169,16 @@ def compare(
     keys: OriginKeys,
     imported: Collection[str] = (),
 ) -> list[str]:
-    """Return a line for each difference between what clients read and what the origin holds after shipping.
+    """Return a message for each difference between the cluster's objects and the origin's, after all uploads.
 
-    The paths in `imported` may have an object from before the cluster at any generation: a lookup continues above
-    those that are forgotten, and new tags of an imported object are not shipped.
+    Args:
+        current: The objects as clients read them from the cluster, by path.
+        held: The objects in the origin, by key.
+        shape: The origin's settings, which say which paths are uploaded.
+        keys: The mapping from paths to the origin's keys.
+        imported: The paths at which the origin may still hold an object from before the cluster, whatever their
+            generation. A lookup numbers such an object above any forgotten generations, and new tags of an imported
+            object are not uploaded.
     """
     lines = []
     for path, head in sorted(current.items()):
@@ -189,7 +202,10 @@ def compare(
 
 
 def _difference(head: Current, held: OriginEntry | None, mode: str, *, may_be_older: bool) -> str:
-    """What is wrong with an object; "" if nothing. `may_be_older`: it may have been there before the cluster."""
+    """Return how the origin's copy of an object disagrees with the cluster's state, or "" if it does not.
+
+    If `may_be_older` is true, the origin's object may date from before the cluster.
+    """
     if held is not None and held.generation is not None and foreign.is_protected(held.metadata):
         return "is a foreign object, and was rewritten without its properties"
     is_older = may_be_older and held is not None and held.generation is None
@@ -215,10 +231,13 @@ def _difference(head: Current, held: OriginEntry | None, mode: str, *, may_be_ol
 
 
 class Past:
-    """The history of each object in an origin, in order."""
+    """The sequence of changes that the cluster made to each object in an origin, for queries about earlier times."""
 
     def __init__(self, changes: Iterable[OriginChange], prefix: str, zero_s: float) -> None:
-        """`zero_s` is the start of the run's clock, on the clock of the changes."""
+        """Index an origin's changes by path, which is the key without `prefix`.
+
+        `zero_s` is the time, on the clock of the changes, at which the run's clock was 0.
+        """
         self._of: defaultdict[str, list[OriginChange]] = defaultdict(list)
         self._zero_s = zero_s
         for change in changes:
@@ -227,10 +246,11 @@ class Past:
             self._of[change.key.removeprefix(prefix)].append(change)
 
     def steps_back(self) -> list[str]:
-        """One line for each object that was replaced by an older one although a precondition could have prevented it.
+        """Return a message for each time that an older generation replaced a newer one in the origin.
 
-        S3's preconditions cannot stop a late write in two cases: a newer object existed but has been deleted, or the
-        current object has the same bytes as an earlier one. The final audit checks that such a write does not last.
+        Two cases are excused, because S3's preconditions cannot stop a late write in them: the newer object has been
+        deleted, or the current object has the same bytes as an earlier one. The final audit checks that such a write
+        does not last.
         """
         lines = []
         for path, changes in sorted(self._of.items()):
@@ -238,11 +258,11 @@ class Past:
         return lines
 
     def newest(self, path: str, at_us: int) -> int:
-        """The highest generation of the path that the origin had held by then."""
+        """Return the highest generation of a path that the origin had held by `at_us` on the run's clock, or 0."""
         return max((change.generation or 0 for change in self._until(path, at_us)), default=0)
 
     def kept(self, path: str, from_us: int, to_us: int) -> int:
-        """The newest generation that it held during this period; 0 if it held none at some moment."""
+        """Return the highest generation of a path in the origin during a period, or 0 if it was ever absent then."""
         before = self._until(path, from_us - 2 * SIMULTANEOUS_US)
         seen = [*before[-1:], *self._until(path, to_us)[len(before) :]]
         if not before or not all(change.is_there for change in seen):
@@ -268,9 +288,11 @@ def _steps_back(changes: Sequence[OriginChange]) -> Iterator[str]:
 
 
 def finalized_early(events: Sequence[OriginEvent], request_lifetime_s: float) -> list[str]:
-    """One line for each `Finalize` that cannot have waited as long as it claims. The nodes' clocks must be right.
+    """Return a message for each `Finalize` event that came too early, or overstates how long its node waited.
 
-    Older requests may be sent until a generation is first looked at, and stay alive for `request_lifetime_s`.
+    `Finalize` asserts that no request for an older generation can still reach the origin. Such requests may be sent
+    until the generation's first event other than `Stage`, and can take effect for `request_lifetime_s` after that. The
+    check is valid only if no node's clock was skewed.
     """
     first_ms: dict[tuple[str, int], int] = {}
     lines = []
@@ -287,10 +309,10 @@ def finalized_early(events: Sequence[OriginEvent], request_lifetime_s: float) ->
 
 
 def acknowledged_too_early(operations: Sequence[ObjectOperation], past: Past, shape: OriginShape) -> list[str]:
-    """One line for each write_through write that was acknowledged before the origin had it, or after it lost it.
+    """Return a message for each write or deletion in write-through mode that was acknowledged before the origin had it.
 
-    There are exceptions. A write need not have reached the origin if a concurrent deletion overtook it, or, when a
-    retry is acknowledged, a later one. A deleted object may reappear for a while because of a late write.
+    A write need not have reached the origin if a concurrent deletion overtook it or, when a retry is acknowledged, a
+    later deletion did. A deleted object may reappear for a while because of a late write.
     """
     deleted: defaultdict[str, list[tuple[int, int, int]]] = defaultdict(list)
     made: Counter[tuple[str, int | None]] = Counter()

@@ -10,7 +10,10 @@ RECORDS: Final = RESERVED + "versions/"
 
 
 class OriginVersion(NamedTuple):
-    """`body` is None if the origin does not have the bytes that the record describes."""
+    """A version of an object, as read from the record that the cluster has stored at the origin.
+
+    `body` is None if the origin does not have the bytes that the record describes.
+    """
 
     path: str
     id: int
@@ -19,17 +22,17 @@ class OriginVersion(NamedTuple):
 
 
 def is_reserved(key: str) -> bool:
-    """Is this key, with any prefix, no object of a client?"""
+    """Return whether an origin's key contains ".amberio/", which marks the cluster's own data instead of a client's."""
     return RESERVED in key
 
 
 def is_record_of(key: str, path: str) -> bool:
-    """Is this the key of a version of that path?"""
+    """Return whether an origin's key names the record of one of the versions of the object at `path`."""
     return RECORDS in key and f"/{hashlib.sha256(path.encode()).hexdigest()[:32]}/" in key
 
 
 def versions_in(contents: Mapping[str, bytes]) -> list[OriginVersion]:
-    """All versions among these objects, which are by key."""
+    """Return the object versions that are recorded at an origin, given the bytes of all its objects by key."""
     found = []
     for key in sorted(key for key in contents if RECORDS in key):
         inline, text, _ = contents[key].rsplit(b"\n", 2)

@@ -16,13 +16,20 @@ FENCE_KEY: Final = ".amberio/site/fence"
 
 
 class ResponseLog:
-    """The responses of the origin itself. A response that a fault has made up must not be recorded."""
+    """A log of the origin's responses to nodes, with which the checker verifies what their traces claim.
+
+    Record only responses of the origin itself, and never one that a fault has made up.
+    """
 
     def __init__(self) -> None:
         self._lines = bytearray()
 
     def record(self, node: str, key: str, request_headers: Mapping[str, str], response: Response) -> None:
-        """Add a response, if its request names an exchange and it shows whether the key has an object."""
+        """Log a response of the origin if it shows whether `key` exists: a success with an ETag, a 204 or a 404.
+
+        Responses are ignored if their request lacks the header `x-amberio-exchange`, which links it to the node's
+        trace.
+        """
         etag = response.headers.get(b"etag", b"").decode("latin-1").strip('"')
         is_present, is_missing = etag and response.status in (200, 206), response.status in (204, 404)
         if key and EXCHANGE in request_headers and (is_present or is_missing):

@@ -35,7 +35,7 @@ READY_S: Final = 120.0
 POLL_S: Final = 0.02
 READ_S: Final = 30.0
 SOMEBODY: Final = (("authorization", "AWS4-HMAC-SHA256 Credential=harness/20260101/us-east-1/s3/aws4_request"),)
-"""Requests need some identity; moto accepts any, without checking the signature."""
+"""A dummy authorization header. The mock S3 server (moto) needs an identity, but does not check signatures."""
 _XML: Final = "{http://s3.amazonaws.com/doc/2006-03-01/}"
 
 
@@ -43,7 +43,11 @@ Address = tuple[str, int]
 
 
 class S3Server(NamedTuple):
-    """How the origin's server is run, and the local IP address at which nodes reach its proxies."""
+    """The settings for running the mock S3 server that is a run's origin.
+
+    `runner` starts the server with the interpreter `python` and the variables in `environment`, to listen at `address`.
+    `proxies_at` is the local IP address at which nodes reach the proxies in front of it.
+    """
 
     runner: NodeRunner
     address: Address
@@ -53,27 +57,38 @@ class S3Server(NamedTuple):
 
 
 def location(prefix: str) -> dict[str, str]:
-    """Return the fields of AttachOrigin for the keys below a prefix in the run's S3, on any backend.
+    """Return the `url` and `endpoint_url` with which AttachOrigin attaches a bucket to a prefix in the run's S3.
 
-    Nothing listens at the endpoint. Each node has its own route to the origin, as its HTTP proxy.
+    The result is valid on any backend. Nothing listens at the endpoint, because each node reaches the origin through
+    its own HTTP proxy.
     """
     return {"url": f"s3://{BUCKET}/{prefix}", "endpoint_url": "http://127.0.0.1:9"}
 
 
 def process_server(log: Path) -> S3Server:
-    """A server on this machine."""
+    """Return the settings for running the origin's S3 server as a local process on a free port, without starting it."""
     return S3Server(ProcessTree(log), (HOST, free_ports(1)[0]))
 
 
 def container_server(cluster: DockerCluster, image: str, changes: Path) -> S3Server:
-    """A server in a container of this image, which has moto."""
+    """Return the settings for running the origin's S3 server in a container, without starting it.
+
+    The image must contain moto. `changes` is the file to which the server logs changes of objects.
+    """
     binds = [f"{package_directory('tracegen')}:/harness/tracegen:ro", f"{changes}:{changes}"]
     environment = {"PYTHONPATH": "/harness:/opt/rig/packages:/opt/amberio/packages"}
     return S3Server(*cluster.origin_container(image, binds), "python3", environment, cluster.gateway)
 
 
 async def request(address: Address, target: str, deadline_s: float, put: ExistingObject | None = None) -> Response:
-    """Send a GET, or a PUT, to an S3 server or proxy, on a new connection. Raises NotSent and Lost."""
+    """Send a GET to an S3 server or its proxy, or a PUT of the object `put` if given, and return the response.
+
+    Each request uses a new connection, and times out after `deadline_s`.
+
+    Raises:
+        NotSent: The request did not reach the server.
+        Lost: No response arrived.
+    """
     connection = HttpConnection(*address)
     try:
         if put is None:
@@ -85,7 +100,11 @@ async def request(address: Address, target: str, deadline_s: float, put: Existin
 
 
 class ProxiedOrigin:
-    """See `ControlledOrigin`. Call `start` first and `stop` at the end."""
+    """The `ControlledOrigin` for real nodes: a mock S3 server, with a proxy for each node that injects faults.
+
+    Call `start` first, and `stop` at the end. `log` has the server's output, and `changes` its log of changed objects.
+    The proxies refuse requests that were signed more than `request_lifetime_s` ago.
+    """
 
     def __init__(
         self, nodes: Sequence[str], server: S3Server, log: Path, changes: Path, request_lifetime_s: float
@@ -100,9 +119,10 @@ class ProxiedOrigin:
         self._proxies: dict[str, OriginProxy] = {}
 
     async def start(self, existing: Sequence[ExistingObject] = ()) -> None:
-        """Start the server with these objects, and the proxies.
+        """Start the S3 server, store the `existing` objects in it, and start the nodes' proxies.
 
-        Raises HarnessError with the server's output.
+        Raises:
+            HarnessError: The server does not start, or refuses an object.
         """
         self._changes.write_bytes(b"")
         command = [self._server.python, "-m", SERVER, *map(str, self._address), BUCKET, str(self._changes)]
@@ -125,7 +145,7 @@ class ProxiedOrigin:
             await self._server.runner.end(signal.SIGKILL, READ_S)
 
     def place(self, node: str) -> dict[str, object]:
-        """The origin's address and credentials, as the section `archive` of a node's configuration has them."""
+        """Return the entry `s3` for a node's `archive` settings: the bucket, the node's proxy and the credentials."""
         return {
             "s3": {
                 "bucket": BUCKET,
@@ -137,14 +157,17 @@ class ProxiedOrigin:
         }
 
     def environment(self, node: str) -> dict[str, str]:
-        """With these variables, a node finds this server at any origin's address."""
+        """Return environment variables that route a node's requests for any HTTP origin to this server.
+
+        The variables name the node's proxy, and provide credentials.
+        """
         proxy = {"http_proxy": "http://{}:{}".format(*self._proxies[node].address), "no_proxy": ""}
         return proxy | {"AWS_ACCESS_KEY_ID": "harness", "AWS_SECRET_ACCESS_KEY": "harness-secret"}
 
     # -- what a run sees
 
     def connection(self) -> HttpConnection:
-        """A connection to the server, past the proxies."""
+        """Return a direct connection to the S3 server, which bypasses the proxies and their faults."""
         return HttpConnection(*self._address)
 
     @property

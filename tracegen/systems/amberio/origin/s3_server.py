@@ -24,12 +24,12 @@ from tracegen.core.cluster import OriginChange
 from tracegen.systems.amberio.origin.metadata import GENERATION, SHIP
 
 _VARIABLE: Final = "HTTP_X_AMZ_META_{}"
-"""The WSGI variable of a metadata header."""
+"""The format of the name of the WSGI variable that holds a user metadata header."""
 _FAILED: Final = "<?xml version='1.0' encoding='UTF-8'?><Error><Code>{}</Code><Message>{}</Message></Error>"
 
 
 class OriginBucket:
-    """A WSGI application: moto's S3, one request at a time."""
+    """A WSGI application that serves an S3 bucket with moto, one request at a time, and logs each change to `log`."""
 
     def __init__(self, bucket: str, log: BinaryIO) -> None:
         self._bucket = bucket
@@ -69,11 +69,14 @@ class OriginBucket:
             return response
 
     def _object(self, key: str) -> Any:
-        """The object that moto has under this key."""
+        """Return moto's object for a key, or None if there is none."""
         return s3_backends[DEFAULT_ACCOUNT_ID]["aws"].buckets[self._bucket].keys.get(key)
 
     def _failed_precondition(self, environ: dict[str, Any], found: Any) -> tuple[str, str] | None:
-        """S3's response if a precondition does not hold when an upload is completed; moto does not check it there."""
+        """Return the status and error code if the precondition of a CompleteMultipartUpload fails, or else None.
+
+        moto does not check the preconditions of this operation.
+        """
         if environ["REQUEST_METHOD"] != "POST" or "uploadId" not in parse_qs(environ["QUERY_STRING"]):
             return None
         if_match = environ.get("HTTP_IF_MATCH")
@@ -109,7 +112,7 @@ class OriginBucket:
 
 
 def _sent_at_s(signed: str) -> float:
-    """When a request was signed, to the second, on the clock of the changes; 0 if unknown."""
+    """Convert a request's `x-amz-date` to the monotonic clock of the change log. Return 0 if it is invalid."""
     try:
         at = datetime.strptime(signed, "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
     except ValueError:
@@ -118,7 +121,7 @@ def _sent_at_s(signed: str) -> float:
 
 
 def main() -> None:
-    """Serve until killed."""
+    """Run the S3 server with the arguments HOST PORT BUCKET LOG until the process is killed."""
     host, port, bucket, log = sys.argv[1:]
     logging.getLogger("werkzeug").setLevel(logging.CRITICAL)
     with open(log, "ab", buffering=0) as file:

@@ -1,4 +1,4 @@
-"""Sequences that are directed at goals: of the steps that the usual generator draws, they keep those that reach one."""
+"""Sequences that aim at coverage goals (`goals.py`), by keeping only the drawn steps that reach a missing goal."""
 
 import random
 from collections.abc import Callable, Iterable, Iterator, Set
@@ -61,9 +61,14 @@ def _rehearse(setup: Setup, missing: Set[Goal]) -> Set[Goal]:
 
 
 class DirectedGenerator(Generator):
-    """Tries operations and features first, and then the operator actions that they have not yet come before.
+    """A generator that selects the steps which the model expects to reach the `missing` coverage goals.
 
-    If `known_errors` has pairs of an operation and an error, it also takes steps that are predicted to get others.
+    It first tries the missing operations and features, and then the operator actions that have yet to follow those
+    features.
+
+    Args:
+        known_errors: The (operation, error) pairs already seen. If there are any, the generator also takes steps that
+            are predicted to fail with a new error.
     """
 
     def __init__(self, setup: Setup, missing: Set[Goal], known_errors: Iterable[tuple[str, str]] = ()) -> None:
@@ -112,7 +117,11 @@ class DirectedGenerator(Generator):
                     yield from self._try(rng.choice(operations), state, rng)
 
     def _try_for_error(self, operation: str, state: State, rng: random.Random) -> Iterator[Steps]:
-        """Draw one request, and take it if it must fail with just one error, which is new. Raises Prerequisite."""
+        """Draw one request, and yield it if its only possible outcome is an error that has not been seen yet.
+
+        Raises:
+            Prerequisite: Another operation must come first.
+        """
         step = self.draw_step(draw := Draw(rng, state), operation)
         if step.api in ("fault", "operator") or (prediction := predict(state, step)).state:
             return
@@ -122,7 +131,11 @@ class DirectedGenerator(Generator):
             yield [self._record(step, draw)]
 
     def _try(self, operation: str, state: Callable[[], State], rng: random.Random) -> Iterator[Steps]:
-        """Draw one step, and take it if the model says that it reaches something. Raises Prerequisite."""
+        """Draw one step, and yield it if it is predicted to reach a missing goal or to use an unused feature.
+
+        Raises:
+            Prerequisite: Another operation must come first.
+        """
         step = self.draw_step(draw := Draw(rng, state()), operation)
         prediction = None if step.api == "fault" else predict(draw.state, step)
         if not prediction or step.api == "invalid" or (prediction.state and not draw.must_fail):

@@ -1,4 +1,4 @@
-"""Executes the steps of a sequence, and has the oracle check each response.
+"""The driver, which executes the steps of a sequence and checks each response against the model.
 
 Faults, and operator actions that keep the cluster in service, continue in the background while later steps are taken.
 """
@@ -42,23 +42,32 @@ from tracegen.systems.amberio.sequences.requests import NotLearned, Requests
 POLLS_S: Final = (0.1, 0.2, 0.3, 0.5, 0.5, 1, 1, 2, 4, 8, 16, 32)
 """The pauses between reads that wait for a background job."""
 THINK_S: Final = 0.1
-"""The pause between steps during an operator action, so that they meet all its phases."""
+"""The pause between steps during a background operator action, so that steps occur in all its phases."""
 HEALED_S: Final = 3.0
-"""By then, replicas have found a write that only one of them had accepted."""
+"""The time within which replicas discover a write that only one of them has accepted."""
 EVENTS_S: Final = 0.3
-"""How long a step waits for its `at_event`."""
+"""The usual limit on the time for which a step waits for its trace event (`Step.at_event`)."""
 LONG_WAITS_MAX: Final = 4
-"""So many rivals of a run wait longer, until an eviction is due. Even idle nodes cost processor time."""
+"""The maximum number of concurrent writes in a run that wait for a trace event until an eviction is due.
+
+Long waits are limited because even idle nodes cost processor time.
+"""
 HOLD_S: Final = 0.2
-"""How long a task is held at the event that a rival has waited for."""
+"""The time for which a node's task is suspended at a trace event, so that a concurrent write can overtake it."""
 WRITES: Final = ("s3:PutObject", "s3:CopyObject", "s3:CompleteMultipartUpload")
 SUBJECT: Final = ("Bucket", "Key", "name", "UserName", "RoleName", "GroupName")
 LINKS, MACHINES, ACTION = "links", "machines", "action"
-"""The kinds of work in the background. There is at most one of each, and never both of the last two."""
+"""The kinds of background work: a fault of the network, a fault of machines, and an operator action.
+
+At most one of each kind runs at a time, and a fault of machines never overlaps an action.
+"""
 
 
 class Driver:
-    """`taken` has the steps so far. All methods raise Mismatch or BrokenPromise."""
+    """The executor of a sequence, which sends steps to a deployment and checks the responses against the model.
+
+    Call `take` for each group of steps, then `finish`, and in any case `abandon`. `taken` lists the steps so far.
+    """
 
     def __init__(self, setup: Setup, deployment: Deployment, context: RunContext) -> None:
         self.deployment = deployment
@@ -72,11 +81,18 @@ class Driver:
 
     @property
     def state(self) -> State:
-        """One of the possible states."""
+        """The first of the model's states that explain all responses so far. There may be others."""
         return self._oracle.states[0]
 
     async def take(self, concurrent: Sequence[Step]) -> None:
-        """Execute one step, or several at once, and wait for the jobs that they cause."""
+        """Execute one step or a group of concurrent steps, check the responses, and wait for the jobs they cause.
+
+        A fault or an online operator action continues in the background after this method returns.
+
+        Raises:
+            Mismatch: The model does not allow a response.
+            BrokenPromise: An operator action, a fault or a check of the cluster's reports has failed.
+        """
         self.taken += concurrent
         if not all(each.operation in WRITES or is_read(each.name) for each in concurrent):
             self._last_write = None
@@ -93,13 +109,18 @@ class Driver:
             await self._request(concurrent)
 
     async def finish(self) -> None:
-        """Wait for all that is in the background, and check the whole cluster."""
+        """Wait for background faults and actions to end, then check the cluster's reports and read everything back.
+
+        Raises:
+            Mismatch: The model does not allow a response.
+            BrokenPromise: An operator action, a fault or a check of the cluster's reports has failed.
+        """
         await self._join(MACHINES, ACTION)
         await self._check_all()
         await check_verification(ModelOperator(self.deployment, self.requests, self.state))
 
     async def abandon(self) -> None:
-        """End all that is still in the background."""
+        """Cancel the faults and operator actions that still run in the background, and ignore their errors."""
         for task in self._background.values():
             task.cancel()
         await asyncio.gather(*self._background.values(), return_exceptions=True)
@@ -128,14 +149,17 @@ class Driver:
             await self._read_subject_of(concurrent[0])
 
     async def _read_subject_of(self, write: Step) -> None:
-        """Read back what a step names, before a later write hides a wrong effect."""
+        """Read back the object, bucket or entity that a write names, before a later write hides a wrong effect."""
         subject = [*map(write.parameters.get, SUBJECT)]
         for step in self._oracle.read_back():
             if [*map(step.parameters.get, SUBJECT)] == subject:
                 await self._observe([step])
 
     async def _retry_last_write(self, newer: Observation) -> None:
-        """A retry may arrive after the next write, and must change nothing. An object that has expired forgets it."""
+        """Retry the previous write after the newer one, and check that the retry returns its original result.
+
+        This is skipped if the server may have forgotten the write, for example because the object has expired.
+        """
         last, self._last_write = self._last_write, newer
         may_forget = {"lifecycle", "collection"} <= self.state.features or self.state.forgets_registers
         if last and not last.reply.error and not may_forget:

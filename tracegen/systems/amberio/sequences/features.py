@@ -21,13 +21,16 @@ from tracegen.systems.amberio.sim.small_limits import draw_short_heads, draw_sma
 
 JOBS_EVERY_S: Final = 0.5
 CLUSTER_LIFECYCLE: Final[Sections] = {"s3": {"rules": {"lifecycle_every_s": 2 * JOBS_EVERY_S}}}
-"""Each pass of each node scans all nodes, which takes much of a simulation's time."""
+"""The configuration that makes lifecycle passes less frequent on several nodes.
+
+Each pass of each node scans all nodes, which takes much of a simulation's time.
+"""
 DURABLE: Final = {"engine": "sqlite"}
-"""The `shape` of a feature that restarts nodes: a single one otherwise keeps everything in memory."""
+"""The `shape` of a feature that restarts nodes. Without it, a single node keeps everything in memory."""
 MACHINES: Final = ("n1", "n2", "n3", "n4")
-"""With the features `membership` and `resizing`, those that are not members are spares."""
+"""The nodes of a run with the feature `membership` or `resizing`. Any that are not members are spares."""
 DISKS: Final = 4
-"""Of each node, with the feature `disk_changes`: a single node can spare one of them for its code."""
+"""The number of disks per node with the feature `disk_changes`: one more than a single node's code needs."""
 FENCE_LEASE_S: Final = 2.0
 DOMAIN: Final = "s3.test"
 _TARGET: Final = {"accounts": ["*"], "url": "http://targets.test", "allow_http": True}
@@ -62,9 +65,14 @@ LOG: Final[Sections] = {
 
 
 class Feature(NamedTuple):
-    """`share` of the seeds have it. One that `is_configured` applies to all requests, and the others to some.
+    """An optional aspect of a generated run, such as versioning or faults.
 
-    The features that it `needs` or `excludes` must come before it in the table.
+    Attributes:
+        share: The probability that a seed selects the feature.
+        sections: The settings that the feature adds to the nodes' configuration.
+        is_configured: Whether the feature applies to all requests of a run, and not just to the steps that use it.
+        needs: The features that the run must also have. They must come earlier in `FEATURES`.
+        excludes: The features that the run must not have. They must come earlier in `FEATURES`.
     """
 
     share: float = 0.4
@@ -74,7 +82,7 @@ class Feature(NamedTuple):
     excludes: tuple[str, ...] = ()
     nodes_min: int = 1
     shape: Mapping[str, Any] = NO_SECTIONS
-    """Fields of `ClusterShape`."""
+    """The fields of `ClusterShape` that the feature overrides."""
 
 
 FEATURES: Final[Mapping[str, Feature]] = {
@@ -197,7 +205,10 @@ FEATURES: Final[Mapping[str, Feature]] = {
 
 @dataclass(frozen=True)
 class Setup:
-    """All that determines a run besides its steps. In a simulation, `seed` also draws timings and the server's ids."""
+    """The seed, cluster size and features of a run: everything that determines the run besides its steps.
+
+    In a simulation, `seed` also determines timings and the ids that the server chooses.
+    """
 
     seed: int
     nodes: int = 1
@@ -205,13 +216,20 @@ class Setup:
 
     @classmethod
     def draw(cls, seed: int, nodes: int) -> "Setup":
-        """Each feature has a generator of its own, so that adding one does not change the others."""
+        """Return a setup with the compatible features that a seed selects at random.
+
+        Each feature has its own random generator, so that adding a feature does not change the selection of others.
+        """
         wanted = (name for name, each in FEATURES.items() if random.Random(f"{seed}/{name}").random() < each.share)
         return cls(seed, nodes, tuple(wanted)).permitted()
 
     @classmethod
     def named(cls, seed: int, nodes: int, names: str) -> "Setup":
-        """With these features, separated by commas, and those that they need. Raises HarnessError."""
+        """Return a setup with the comma-separated features in `names`, and the features that they need.
+
+        Raises:
+            HarnessError: A feature is unknown, needs more nodes, or excludes another of the features.
+        """
         wanted = set(filter(None, names.split(",")))
         if unknown := wanted - FEATURES.keys():
             raise HarnessError(f"there is no feature {min(unknown)!r}; use some of {', '.join(FEATURES)}")
@@ -227,7 +245,7 @@ class Setup:
         return setup
 
     def permitted(self) -> "Setup":
-        """Without the features that cannot be had with the others."""
+        """Return a copy without the features that lack a prerequisite, conflict with another, or need more nodes."""
         kept: list[str] = []
         for name, each in FEATURES.items():
             fits = self.nodes >= each.nodes_min and set(each.needs) <= set(kept) and set(each.excludes).isdisjoint(kept)
@@ -242,7 +260,7 @@ class Setup:
 
     @property
     def sets_clocks(self) -> bool:
-        """If so, real nodes need libfaketime."""
+        """Whether the run changes the nodes' clocks, for which real nodes need libfaketime."""
         return "days" in self.features or "wrong_clocks" in self.features
 
     @property
@@ -275,7 +293,7 @@ class Setup:
 
     @property
     def sections(self) -> Sections:
-        """What the nodes' configuration has beyond `shape` and `archive`."""
+        """The nodes' configuration for this setup, apart from the settings that `shape` and `origin` determine."""
         limits = {"advanced": draw_small(self.seed)} if "small_limits" in self.features else NO_SECTIONS
         pace = CLUSTER_LIFECYCLE if self.nodes > 1 and "lifecycle" in self.features else NO_SECTIONS
         return merged(

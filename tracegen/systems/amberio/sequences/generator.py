@@ -1,4 +1,4 @@
-"""Draws the steps of a sequence, each from the state that the model has by then. Pure."""
+"""The generator of a sequence's random steps, each drawn from the model's current state. It does no I/O."""
 
 import importlib
 import pkgutil
@@ -33,37 +33,50 @@ ATOMIC: Final = (
 """Sets of operations that are linearizable among each other: each takes effect in one register or transaction."""
 STEPS: Final = 250
 FEW_FEATURES: Final = 6
-"""With so few, their requests get more weight, or plain puts and gets would fill the run."""
+"""The largest number of features for which a run gives extra weight to the requests of those features.
+
+Without the extra weight, plain puts and gets would fill the run.
+"""
 PHASE_STEPS: Final = 50
 PHASE_FEATURES: Final = 4
 PHASE_FACTOR: Final = 8
-"""With `phases`, a few features at a time get most of the steps: a bug needs several that build on each other."""
+"""The weight multiplier for the few features that each phase favours, in runs with the feature `phases`.
+
+Steps are concentrated in this way because a bug often needs several steps that build on each other.
+"""
 CONCURRENT_SHARE: Final = 0.3
 EVEN_SHARE: Final = 0.7
-"""Of the rivals of a step, which are drawn without weights, so that rare operations race too."""
+"""The share of concurrent steps whose operation is drawn without weights, so that rare operations race too."""
 KEPT_SHARE: Final = 0.5
-"""Of the steps that the model refuses."""
+"""The probability of keeping a drawn request for which the model predicts an error."""
 KEPT_IF_ABSENT_SHARE: Final = 0.1
-"""The same if what they name does not exist, which is true of most steps early in a run."""
+"""The probability of keeping a request that is predicted to fail with 404, as most do early in a run."""
 BUILD_UP_SHARE: Final = 0.3
-"""With `every_action`, this share of a run's steps is drawn as usual, so that the actions find data to work on."""
+"""The share of a run's steps that come before `every_action` forces actions, so that these find data."""
 MISSING_ACTION_SHARE: Final = 0.3
 """The probability that a later step is an operator action which the run has not taken yet."""
 
 KINDS_OF_A_WRITE: Final = 6
+"""The approximate number of kinds of trace events that a write causes."""
 KINDS_OF_A_SHIPMENT: Final = 6
-"""About so many kinds of events are logged for a write, and then for its way to an origin."""
+"""The approximate number of further kinds of trace events that sending a write to an origin causes."""
 RIVAL_SHARE: Final = 0.3
 SUDDEN_SHARE: Final = 0.8
 LAST_WRITES_MAX: Final = 3
 DRAWS_MAX: Final = 20
 
 Steps = Sequence[Step]
-"""One step, or several concurrent ones."""
+"""A group of steps that are executed together: a single step, or several concurrent steps."""
 
 
 class Generator:
-    """`used` has the features that each step exercises, by its number. For `forks`, see `SequencePlan`."""
+    """The source of about `count` random steps for a run with the given setup.
+
+    Attributes:
+        used: The features that each generated step exercises, by step number.
+        forks: Pairs of a number of steps and a seed. After that many steps, the sequence continues from the new seed
+            (see `SequencePlan`).
+    """
 
     forks: Sequence[tuple[int, int]] = ()
 
@@ -78,7 +91,7 @@ class Generator:
         self._weights = self._weights_for(setup.features if len(setup.features) <= FEW_FEATURES else (), 3)
 
     def seeded_sequence(self, state: Callable[[], State]) -> Iterator[Steps]:
-        """Yield the `sequence` that the setup's seed and the `forks` determine."""
+        """Yield the groups of steps of a run, as `sequence` does, with randomness from the setup's seed and `forks`."""
         rng, forks = random.Random(f"{self._setup.seed}/steps"), list(self.forks)
         for steps in self.sequence(state, rng):
             yield steps
@@ -86,7 +99,11 @@ class Generator:
                 rng.seed(forks.pop(0)[1])
 
     def sequence(self, state: Callable[[], State], rng: random.Random) -> Iterator[Steps]:
-        """All steps of a run. `state` returns the model's state after those so far."""
+        """Yield all steps of a run, in groups that are executed concurrently.
+
+        Args:
+            state: A function that returns the model's state after the steps yielded so far.
+        """
         features = sorted({DRAWS[name].feature for name in self.operations})
         for start in range(0, self._count, PHASE_STEPS):
             if start and "phases" in self._setup.features:
@@ -95,11 +112,11 @@ class Generator:
                 yield self._missing_action(state(), rng) or self.steps(state(), rng)
 
     def any_operation(self, rng: random.Random) -> str:
-        """One of the run's operations, by their weights."""
+        """Draw the name of one of the run's operations, according to their current weights."""
         return rng.choices(self.operations, cum_weights=self._weights)[0]
 
     def steps(self, state: State, rng: random.Random) -> list[Step]:
-        """The next step, or several concurrent ones."""
+        """Draw the next step or group of concurrent steps, and record it as part of the sequence."""
         steps = [self._next(state, rng)]
         if steps[0].api == "operator":
             return self._with_last_writes(state, rng, steps[0])
@@ -122,7 +139,7 @@ class Generator:
         return self._record(step.but(is_concurrent=True, at_event=at_event), draw) if _is_kept(draw, step) else None
 
     def _with_last_writes(self, state: State, rng: random.Random, action: Step) -> list[Step]:
-        """Return an action that was just recorded. With `sudden_loss`, LoseSite comes after concurrent writes."""
+        """Return the group for a recorded step: the step alone, or concurrent writes and then a sudden LoseSite."""
         if action.name != "LoseSite" or "sudden_loss" not in state.features or rng.random() >= SUDDEN_SHARE:
             return [action]
         used, writes = self.used.pop(action.number), dict[object, Step]()
@@ -144,7 +161,7 @@ class Generator:
         return [*writes.values(), action]
 
     def _weights_for(self, favoured: Sequence[str], factor: int) -> list[float]:
-        """The cumulative weights of the operations, with this factor for the requests of some features."""
+        """Return the operations' cumulative weights, with the favoured features' requests multiplied by `factor`."""
 
         def weight(name: str) -> float:
             is_favoured = DRAWS[name].feature in favoured and not name.startswith(("operator", "fault"))
@@ -172,7 +189,10 @@ class Generator:
                 return self._record(step, draw)
 
     def _missing_action(self, state: State, rng: random.Random) -> list[Step]:
-        """With the feature `every_action`, sometimes return a permitted operator action that the run still lacks."""
+        """Return a permitted operator action that the run has not taken yet, or [].
+
+        An action is returned only sometimes, and only with the feature `every_action`.
+        """
         is_due = "every_action" in self._setup.features and len(self.used) >= BUILD_UP_SHARE * self._count
         if not is_due or rng.random() >= MISSING_ACTION_SHARE:
             return []
@@ -190,7 +210,11 @@ class Generator:
         return step
 
     def draw_step(self, draw: Draw, operation: str) -> Step:
-        """A candidate for the next step, which may succeed or fail. Raises Prerequisite."""
+        """Draw the caller and arguments of a candidate step, without recording it or predicting whether it succeeds.
+
+        Raises:
+            Prerequisite: A step of another operation should come first.
+        """
         drawn, (api, name) = DRAWS[operation], operation.split(":")
         draw.uses(drawn.feature, 1.0)
         arguments = dict(drawn.parameters(draw))
@@ -213,7 +237,10 @@ def _is_kept(draw: Draw, step: Step) -> bool:
 
 
 def _may_race(step: Step) -> bool:
-    """May a step race with others? Not with a date, which the model compares only with that of one version."""
+    """Return whether a step may be concurrent: its operation must be atomic, and it must have no date condition.
+
+    The model can compare a date only with the one version from which it was taken.
+    """
     has_date = any(name.endswith("Since") for name in step.parameters)
     return not has_date and any(each.fullmatch(step.operation) for each in ATOMIC)
 

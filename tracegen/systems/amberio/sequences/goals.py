@@ -1,4 +1,8 @@
-"""What generated sequences must show: each operation succeeding and denied, and each permitted pair in one run."""
+"""The coverage goals of generated sequences.
+
+Each operation must both succeed and be denied. Each permitted pair of two features, or of a feature and an operator
+action, must occur in one run.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import combinations, product
@@ -24,14 +28,17 @@ TABLES: Final = {
 OPERATOR_ACTIONS: Final = [
     f"operator:{name}" for name in (*ACTIONS, *SCRIPTS) if not name.startswith(("Check", "Create"))
 ]
-"""Without the steps that only check something, or prepare a feature."""
+"""The operator actions that count for coverage: all but those that only check something or prepare a feature."""
 SUCCEEDS, DENIED = "succeeds", "is denied"
 DENIALS: Final = frozenset(("403", "403 AccessDenied", "403 MissingAuthenticationToken"))
-"""A response to HEAD has no code. IAM has the last for anonymous callers."""
+"""The errors that count as a denial. A response to HEAD has no code, and IAM sends the last to anonymous callers."""
 
 
 class Goal(NamedTuple):
-    """An operation and its outcome; two features; or an operator action and a feature that was used before it."""
+    """A pair of things that some generated run must cover.
+
+    The pair is an operation and its outcome, two features, or an operator action and a feature used before it.
+    """
 
     first: str
     second: str
@@ -52,7 +59,7 @@ EXCEPTIONS: Final[Mapping[str, list[Goal]]] = {
 
 
 def all_goals() -> dict[str, list[Goal]]:
-    """By the line of the report."""
+    """Return all coverage goals, grouped by the title of their line in the coverage report."""
     pairs = {
         "feature × feature": combinations(sorted(FEATURES), 2),
         "feature × operator action": product(OPERATOR_ACTIONS, FEATURES),
@@ -88,12 +95,12 @@ def goals_of(setup: Setup, outcomes: Iterable[tuple[Step, str]], used_by: Mappin
 
 
 def configured(setup: Setup) -> set[str]:
-    """Its features that apply to all requests."""
+    """Return the features of a setup that apply to all requests, and not just to some steps."""
     return {name for name in setup.features if FEATURES[name].is_configured}
 
 
 def setup_for(names: Iterable[str]) -> Setup | None:
-    """The smallest one for these operations and features; None if that is not permitted."""
+    """Return the smallest setup that allows all the named operations and features, or None if they conflict."""
     features = {DRAWS[name].feature if name in DRAWS else name for name in names} & FEATURES.keys()
     try:
         return Setup.named(0, max((FEATURES[name].nodes_min for name in features), default=1), ",".join(features))

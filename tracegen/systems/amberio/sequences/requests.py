@@ -1,4 +1,4 @@
-"""Executes a step as a client would: at any node, and again until there is a definite response."""
+"""The execution of a step as a client would do it: at any node, with retries until the response is definite."""
 
 import zlib
 from collections import Counter
@@ -22,11 +22,16 @@ from tracegen.systems.amberio.sequences.features import Setup
 
 
 class NotLearned(Exception):
-    """A step needs a value that no response has shown, as when the step that made it was left out."""
+    """A step needs a server-chosen value that no response has shown, for example because its step was removed."""
 
 
 class Requests:
-    """`counts` has the number of operations, and of attempts whose outcome was unknown."""
+    """The client that sends steps to the cluster, retries them, and records them. It does not check responses.
+
+    Attributes:
+        counts: Statistics by name, such as "operations" and "unknown outcomes".
+        observed: The completed steps with their responses.
+    """
 
     def __init__(self, setup: Setup, deployment: Deployment, recorder: Recorder) -> None:
         self.setup = setup
@@ -37,9 +42,16 @@ class Requests:
         self.observed: list[Observation] = []
 
     async def execute(self, step: Step, state: State, node: str = "", invocation: int = 0) -> Observation:
-        """At this node, or at any member; as a retry of an earlier `invocation`, or as a new one.
+        """Send a step, retry it until the response is definite, and return that response, which may be an error.
 
-        Raises NotLearned; and Mismatch if the cluster stays unavailable.
+        Args:
+            state: The model's state, which supplies the cluster's members and the values of `Chosen` placeholders.
+            node: The node to send to, or "" to choose a member for each attempt.
+            invocation: The `Observation.invocation` of an earlier execution to retry, or 0 for a new request.
+
+        Raises:
+            NotLearned: The step needs a value that no response has shown.
+            Mismatch: The cluster stayed unavailable for `RETRY_FOR_S`.
         """
         parameters, key = self._resolved(dict(step.parameters), state.learned), self._key(step.caller, state.learned)
         invocation, deployment = invocation or next(self._invocations), self._deployment
@@ -77,7 +89,7 @@ class Requests:
         return self.observed[-1]
 
     def _record(self, step: Step, node: str, invoke_us: int, outcome: Outcome, error: str) -> None:
-        """For the report's timeline."""
+        """Record one attempt of a step in the history, for the report's timeline."""
         operation = Operation(
             id=self._recorder.operations,
             client=str(step.caller),

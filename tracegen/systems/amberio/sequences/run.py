@@ -1,4 +1,4 @@
-"""Runs a sequence in the simulator, and reduces one that fails to a short test."""
+"""The functions that run a sequence in the simulator, and reduce a failing sequence to a short test."""
 
 import tempfile
 from collections import Counter
@@ -20,12 +20,23 @@ from tracegen.systems.amberio.sequences.workload import as_test, kind_of
 
 SHRINK_RUNS_MAX: Final = 300
 SHRINK_CPU_S_MAX: Final = 300.0
-"""One run of a cluster can take half a minute, so the number of runs alone does not bound the time."""
+"""The limit on the processor time for shrinking a failure.
+
+One run of a cluster can take half a minute, so the number of runs alone does not bound the time.
+"""
 
 
 @dataclass(frozen=True)
 class SequenceResult:
-    """`failure` is "" if all was as the model says."""
+    """The outcome of running a sequence in the simulator.
+
+    Attributes:
+        steps: The steps that were taken, up to any failure.
+        failure: The description of what went wrong, or "" if the run passed.
+        kind: A value that is equal for failures with the same cause.
+        observed: The completed steps with their responses.
+        counts: Statistics by name, such as "operations".
+    """
 
     setup: Setup
     steps: Sequence[Step]
@@ -35,14 +46,21 @@ class SequenceResult:
     counts: Counter[str]
 
     def as_test(self) -> str:
-        """The source of a test that fails in the same way."""
+        """Return the source of a Python test module that replays this run, and so reproduces any failure."""
         return as_test(self.setup, self.steps)
 
 
 def run_sequence(
     setup: Setup, steps: Sequence[Step] | Generator | None = None, run_paths: RunPaths | None = None
 ) -> SequenceResult:
-    """Take these steps, or generated ones. Without `run_paths`, the run's directory is not kept."""
+    """Run steps on a simulated cluster, and check each response against the reference model.
+
+    A failure is reported in the result, and not raised. Traces are not checked; see `check_sequence`.
+
+    Args:
+        steps: A list of steps, a generator, or None to generate steps from the setup's seed.
+        run_paths: The directory for the run's files. If it is None, the files are discarded.
+    """
     if run_paths is None:
         with tempfile.TemporaryDirectory(dir=IN_MEMORY) as scratch:
             return run_sequence(setup, steps, RunPaths(Path(scratch)))
@@ -54,7 +72,10 @@ def run_sequence(
 
 
 def check_sequence(setup: Setup, steps: Sequence[Step] | Generator | None = None) -> SequenceResult:
-    """Like `run_sequence`, but the run also fails if the spec does not allow its traces."""
+    """Run steps in the simulator, and check the responses against the model and the traces against the TLA+ spec.
+
+    If `steps` is None, steps are generated from the setup's seed. A failure is reported in the result, and not raised.
+    """
     with tempfile.TemporaryDirectory(dir=IN_MEMORY) as scratch:
         result = run_sequence(setup, steps, run_paths := RunPaths(Path(scratch)))
         if result.failure or not setup.is_traced or not (anomalies := check_run(run_paths)[0].anomalies):
@@ -63,13 +84,20 @@ def check_sequence(setup: Setup, steps: Sequence[Step] | Generator | None = None
 
 
 def replay(setup: Setup, *steps: Step) -> None:
-    """Raises AssertionError unless the server does what the model and the spec say."""
+    """Run the given steps on a simulated cluster as a test, and read everything back at the end.
+
+    Raises:
+        AssertionError: The reference model does not allow a response, or the TLA+ spec does not allow the traces.
+    """
     failure = check_sequence(setup, steps).failure
     assert not failure, failure
 
 
 def shrink(failing: SequenceResult) -> SequenceResult:
-    """Leave out the steps, parameters and features that a failure does not need."""
+    """Rerun a failed sequence with fewer steps, parameters and features, and return the smallest failure found.
+
+    Only failures of the same `kind` count. The search is limited by `SHRINK_RUNS_MAX` and `SHRINK_CPU_S_MAX`.
+    """
     best, runs, end_s = failing, iter(range(SHRINK_RUNS_MAX)), own_cpu_s() + SHRINK_CPU_S_MAX
 
     def fails(steps: Sequence[Step], setup: Setup | None = None) -> bool:

@@ -52,16 +52,18 @@ _SIMULATED: Final = (
     "rivals",
     "sudden_loss",
 )
-"""There is no real OpenID Connect issuer. A real directory has the nodes' time, and not one of its own.
-Only the simulator tells clients where the log ends, has an origin that the model predicts, and swaps disks or sites.
-It alone can act at trace events."""
+"""The features that only the simulator supports.
+
+There is no real OpenID Connect issuer, and a real directory has the nodes' time instead of its own. Only the simulator
+tells clients where the log ends, has an origin that the model predicts, swaps disks or sites, and acts at trace events.
+"""
 _LACKING: Final = {"process": _SIMULATED, "docker": (*_SIMULATED, "tables", "sharing", "select")}
-"""The features that real nodes run without. The image of a run lacks the large extras."""
+"""The features that each backend with real nodes runs without. The container image lacks the large extras."""
 
 
 @dataclass(frozen=True)
 class SequenceScenario(Scenario):
-    """Its faults are steps of the sequence."""
+    """The scenario of a generated sequence. It lists no faults, because faults are steps of the sequence."""
 
     setup_of: Callable[[int], Setup] = Setup
 
@@ -74,9 +76,10 @@ class SequenceScenario(Scenario):
 
 
 class SequenceSystem(Amberio):
-    """`features` are those of `sequences/features.py`, with commas; by default the seed draws them.
+    """The plug-in `amberio_model`, which runs a generated sequence and checks it against the reference model.
 
-    `config` is YAML that is added to the configuration of real nodes.
+    The option `steps` is the sequence's length. `features` lists names from `sequences/features.py`, separated by
+    commas; by default, the seed selects them. `config` is YAML that is added to the configuration of real nodes.
     """
 
     options: Mapping[str, str] = {**Amberio.options, "steps": str(STEPS), "features": DRAWN, "config": "{}"}
@@ -94,12 +97,12 @@ class SequenceSystem(Amberio):
 
     @classmethod
     def of(cls, setup: Setup) -> Self:
-        """The plug-in for a setup, with the mutants of this process."""
+        """Return the plug-in for a setup's nodes and features, with the mutants (planted bugs) of this process."""
         options = {"nodes": str(setup.nodes), "features": ",".join(setup.features), "mutant": "\n".join(mutants_here())}
         return cls(NAME, Path(), options)
 
     def setup(self, seed: int) -> Setup:
-        """The setup of the run with this seed."""
+        """Return the setup for a seed, with the features in the plug-in's options, or else with random features."""
         nodes, features = int(self.options["nodes"]), self.options["features"]
         return Setup.draw(seed, nodes) if features == DRAWN else Setup.named(seed, nodes, features)
 
@@ -143,7 +146,7 @@ class SequenceSystem(Amberio):
     def simulate(
         self, setup: Setup, steps: Sequence[Step] | Generator, run_paths: RunPaths
     ) -> tuple[SequenceWorkload, list[str]]:
-        """Run in the simulator, in this process. Returns the finished workload, and all problems."""
+        """Run steps in the simulator, in this process, and return the finished workload and the problems found."""
         made: list[SequenceWorkload] = []
         problems: list[str] = []
 
@@ -165,7 +168,7 @@ class SequenceSystem(Amberio):
 
 
 def simulated_deployment(setup: Setup, sim: Simulation, run_paths: RunPaths) -> SimDeployment:
-    """Return the simulated machines of a setup, with a cloud if its features need one."""
+    """Return the simulated machines of a setup, with a simulated S3 store if buckets get origins of their own."""
     cloud = None
     if {"origins", "exclusive_origins"} & {*setup.features}:  # first, as the last cluster times the loop's work
         machine = simulated_deployment(Setup(setup.seed), sim, RunPaths(run_paths.root / "cloud"))
@@ -182,7 +185,11 @@ def simulated_deployment(setup: Setup, sim: Simulation, run_paths: RunPaths) -> 
 def simulate_system(
     system: SequenceSystem, scenario: Scenario, run_paths: RunPaths, notify: Notify | None
 ) -> RunReport:
-    """The plug-in's `System.simulator`."""
+    """Simulate the sequence of the scenario's seed, and return the run's report (`System.simulator`).
+
+    Raises:
+        HarnessError: The setup writes no traces, the option `config` is set, or the run left no report.
+    """
     if not system.setup(scenario.seed).is_traced:
         raise HarnessError("a single node with these features writes no trace; use `tracegen sim --target model`")
     if system.options["config"] != SequenceSystem.options["config"]:

@@ -23,7 +23,10 @@ _IMPORTS: Final = {
 
 
 class SequenceWorkload(Workload):
-    """Takes these steps, or those of a generator. It ends at the first `failure`, whose `kind` names the cause."""
+    """The workload that executes given or generated steps, and checks them against the reference model.
+
+    It stops at the first failure, which `failure` then describes. `kind` is equal for failures with the same cause.
+    """
 
     def __init__(
         self, setup: Setup, deployment: Deployment, context: RunContext, steps: Sequence[Step] | Generator
@@ -61,7 +64,7 @@ class SequenceWorkload(Workload):
 
 
 def as_test(setup: Setup, steps: Sequence[Step]) -> str:
-    """The source of a test module that takes these steps in the simulator."""
+    """Return the source of a Python test module that replays these steps in the simulator."""
     lines = "".join(f"        {each!r},\n" for each in (setup, *steps))
     test = f"\n\ndef test_sequence() -> None:\n    replay(\n{lines}    )\n"
     used = {module: ", ".join(name for name in names if f"{name}(" in test) for module, names in _IMPORTS.items()}
@@ -72,12 +75,12 @@ def as_test(setup: Setup, steps: Sequence[Step]) -> str:
 
 
 def kind_of(failure: str) -> str:
-    """What failures of the same cause have in common."""
+    """Return a key that groups failures by cause: the start of the failure's message, without digits."""
     return re.sub(r"\d", "", failure)[:50]
 
 
 def _grouped(steps: Sequence[Step]) -> Iterator[Steps]:
-    """A step whose predecessor was left out is concurrent with nothing before it."""
+    """Split steps into concurrent groups. A step whose predecessor was removed begins a new group."""
     first = 0
     for at, step in enumerate(steps[1:], start=1):
         if not step.is_concurrent or step.number != steps[at - 1].number + 1:

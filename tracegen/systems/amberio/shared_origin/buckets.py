@@ -31,18 +31,28 @@ from tracegen.systems.amberio.scripting import BrokenPromise, texts, until
 SITES: Final = ("east", "west")
 DIRECT: Final = "origin"
 STAMP: Final = f"x-amz-meta-{GENERATION}"
-"""The origin logs this header of each version."""
+"""The metadata header that gives each write a unique number. The origin logs it for each version."""
 MIX: Final = {"get": 8, "range": 3, "head": 2, "revalidate": 2, "bypass": 2, "list": 2}
 WRITE_MIX: Final = {"put": 3, "swap": 3, "copy": 1, "delete": 1}
 FINAL_DEADLINE_S: Final = 10.0
-"""With small limits, a large object takes more fetches than fit into the deadline of the load."""
+"""The timeout of each request in the final checks.
+
+It is longer than during the load, because a node with small limits needs many fetches for a large object.
+"""
 _EXPLAINED_BY: Final = {403: ("origin_refuse",), 500: ("disk_error",), 507: ("disk_full", "glitches")}
-"""As in any bucket, a read may have to write a register first."""
+"""The kinds of fault that excuse each unusual HTTP status.
+
+They excuse reads too because, as in any bucket, a read may have to write a register first.
+"""
 
 
 @dataclass
 class _Request:
-    """`argument` has fields of `Access`. `span` is the part of the body that a read wants."""
+    """A client's request to a shared bucket or to its origin.
+
+    `argument` has the fields of the checker's `Access` for the history. `span` is the slice of the body that a read
+    expects.
+    """
 
     function: str
     method: str
@@ -56,7 +66,10 @@ class _Request:
 
 
 class SharedBucketClients(Workload):
-    """The clients of both buckets, and one that writes to the origin past the cluster and all faults."""
+    """A workload with clients of two buckets that cache the same origin, and a client that writes there directly.
+
+    The direct client bypasses the cluster and all faults.
+    """
 
     def __init__(
         self,
@@ -111,7 +124,11 @@ class SharedBucketClients(Workload):
         await until_connected(self._cluster)
 
     async def final(self) -> list[str]:
-        """Both sites serve every key again. Once the origin denies access, they serve nothing that has expired."""
+        """Check that both buckets can read and write every key after the faults are healed.
+
+        If the TTL is at most a second, also make the origin deny access, and check that expired entries are not served.
+        The result is always empty, because `post_mortem` reports the problems.
+        """
         origin = self._cluster.origin
         assert origin is not None
         for site, key in itertools.product(SITES, self._load.key_names):
@@ -205,7 +222,10 @@ class SharedBucketClients(Workload):
         return request
 
     async def _perform(self, client: str, site: str, node: str, request: _Request) -> int:
-        """Send a request once, and record it; a list for each key. Returns the status, or 0."""
+        """Send a request once, record it in the history, and return its status, or 0 if there was no response.
+
+        A listing is recorded as one operation for each key.
+        """
         invoke_us, status = self._recorder.clock.now_us(), 0
         results: Mapping[str, object] = {request.key: None} if request.key else {}
         try:

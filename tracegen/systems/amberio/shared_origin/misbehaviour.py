@@ -25,7 +25,7 @@ from tracegen.systems.amberio.shared_origin.buckets import SITES
 PRESENT: Final = "guarded/present"
 MISSING: Final = "guarded/missing"
 ALIASES: Final = ("guarded//present", "guarded/./present", "guarded/other/../present")
-"""Keys that S3 keeps apart from PRESENT, but a file system does not."""
+"""The keys that S3 distinguishes from `PRESENT`, but that a file system resolves to the same path."""
 _BODY: Final = b"the guarded object"
 _ETAG: Final = hashlib.md5(_BODY, usedforsecurity=False).hexdigest().encode()
 _OTHER_ETAG: Final = f'"{"1" * 32}"'
@@ -33,7 +33,7 @@ _OTHER_ETAG: Final = f'"{"1" * 32}"'
 
 @dataclass
 class ReadLimitAudit(Workload):
-    """Reports each node that has gone on reading an endless response of the origin."""
+    """A final check that reports each node which has read `READ_BYTES_MAX` of an endless response of the origin."""
 
     cluster: Cluster
 
@@ -48,10 +48,11 @@ class ReadLimitAudit(Workload):
 
 @dataclass
 class FlawClients(Workload):
-    """Clients of a shared bucket that send false conditions, and keys that a flawed store takes for another.
+    """A workload that checks that the cluster protects objects from an origin's deviation from S3.
 
-    The nodes may refuse these requests or forward them. Either way, no request may read or change PRESENT, or create
-    MISSING.
+    Its clients send writes with false preconditions, and use keys that a flawed store confuses with another key. The
+    nodes may refuse these requests or forward them. Either way, no request may read or change the object `PRESENT`, or
+    create the object `MISSING`.
     """
 
     scenario: AmberioScenario

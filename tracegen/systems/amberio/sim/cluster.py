@@ -70,7 +70,7 @@ FSYNC_S: Final = (0.0003, 0.003)
 WATCH_EVERY_S: Final = 0.04
 LATE_SHARE: Final = 0.1
 LATE_S_MAX: Final = 0.004
-"""How often and how late a node's event loop learns that a thread has finished its work."""
+"""The longest delay before a node's event loop learns that a thread has finished. `LATE_SHARE` says how often."""
 LATENCY_S: Final = (0.0001, 0.002)
 BYTES_PER_S: Final = 5e6
 TRY_AGAIN_S: Final = 0.01
@@ -79,11 +79,11 @@ PROBE_BYTES: Final = 64
 AUDITED_MAX: Final = 3
 """The maximum number of nodes whose responses to queries are compared with their rows in the end."""
 SHORT_GRACE_S: Final = 1.0
-"""With a shorter grace period, parts are collected while they are being written."""
+"""The grace period below which parts may be garbage-collected while their object is still being written."""
 
 
 class SimWire:
-    """The link from one node to another, which the harness controls: see `Wire` and `Frames`."""
+    """The harness's controls of the simulated link from one node to another. Implements `Wire` and `Frames`."""
 
     def __init__(self, network: SimNetwork, source: str, target: str) -> None:
         self._network = network
@@ -130,10 +130,15 @@ class SimWire:
 
 
 class SimCluster:
-    """One cluster for one run: see `Cluster` and `tracegen/faults`.
+    """A simulated cluster for one run, which also audits its nodes' disks and memory.
 
-    With `trace`, each incarnation writes its trace into `run_paths.traces`. `settings` replace those that follow from
-    the other arguments; the final audits of the disks, which rely on those, are then left out.
+    The class implements `Cluster`, and the further interfaces that the faults in `tracegen/faults` need. `stop` returns
+    the problems that the audits have found.
+
+    Args:
+        trace: Whether each incarnation of a node writes its trace into `run_paths.traces`.
+        settings: The nodes' settings, in place of those derived from the other arguments. If they are given, the final
+            audits are skipped, because these rely on the derived settings.
     """
 
     def __init__(
@@ -208,22 +213,22 @@ class SimCluster:
             if shape.later_code != "same":
                 node.later_bodies = body_settings(shape.later_code, shape)
         self.has_origin_faults = self._is_cache
-        """Do the faults of an origin hit the routes to `sim_bucket`?"""
+        """Whether origin faults hit the routes to `sim_bucket` even if the cluster has no default origin."""
         self.sim_bucket = self._bucket or SimBucket(loop, random.Random(f"{seed}/archive"), self._names)
-        """The S3 that nodes find at every origin's address."""
+        """The simulated S3 bucket, which nodes reach at the address of any origin."""
         self.transports = {
             name: SimTransport(self.sim_bucket, name, random.Random(f"{seed}/{name}")) for name in self._names
         }
         for name, transport in self.transports.items():
             self._nodes[name].open_transport = transport.open
         self.passed_on: set[bytes] = set()
-        """The bodies that an origin outside `sim_bucket` has stored. They need be on no disk."""
+        """The bodies that an origin other than `sim_bucket` has stored, and that need not be on any node's disk."""
         self.glitching = Glitching(loop, self._nodes)
         self.triggers = Triggers(loop, self._nodes)
         self._found(shape)
         self._quiescence = Quiescence(tuple(self._nodes.values()), shape, origin)
         self.pace = random.Random(f"{seed}/pace") if shape.limits == "small" else None
-        """Draws how slowly clients send and receive bodies; None if they do so at once."""
+        """The random generator for the speed at which clients transfer bodies, or None for instant transfers."""
 
     def _found(self, shape: ClusterShape) -> None:
         self.shape = shape
@@ -255,7 +260,7 @@ class SimCluster:
         return SimDisks(disks, random.Random(f"{seed}/bad-disk/{name}"))
 
     def _databases_of(self, node: NodeSettings) -> list[Callable[[], Engine]]:
-        """What opens the engine of each disk of a node, unless it leaves nothing there."""
+        """Return a function that opens the engine for each disk of a node, or none if the engine is not durable."""
         disk, name = self._disks[node.node_id], self._settings.storage.engine
         durable = node.disks if ENGINES[name].is_durable else ()
         return [
@@ -263,12 +268,12 @@ class SimCluster:
         ]
 
     def numbered_disks(self, node: str) -> dict[int, SimDisk]:
-        """The disks of a node, by the numbers that the node gives them."""
+        """Return a node's disks by number. As in the node itself, they count from 1 in their configured order."""
         settings = next(each for each in self._settings.nodes if each.node_id == node)
         return {number: self._disks[node].at(disk.path) for number, disk in enumerate(settings.disks, 1)}
 
     def now_ms(self) -> int:
-        """The true time."""
+        """Return the simulated wall-clock time in milliseconds since the Unix epoch, without any node's skew."""
         return EPOCH_MS + int(self.loop.time() * 1000)
 
     @property
@@ -283,19 +288,23 @@ class SimCluster:
         return self._nodes[node]
 
     def _work_s(self, owner: Owner | None) -> float:
-        """How long a piece of work on a node's disk, or on one of its threads, takes."""
+        """Draw the duration of one piece of work on a node's disk, or on one of its threads."""
         work_s = self._draw.uniform(*FSYNC_S)
         return work_s if owner is None else work_s + self._disks[owner.name].next_delay_s()
 
     def _lateness_s(self, draw: random.Random, owner: Owner | None) -> float:
-        """How late the result of such work is: at random, and after slow syncs."""
+        """Draw the delay before a thread's result reaches the event loop, including the time of any slow syncs."""
         late_s = draw.uniform(0, LATE_S_MAX) if draw.random() < LATE_SHARE else 0.0
         return late_s if owner is None else late_s + self._disks[owner.name].syncs_took_s()
 
     def acknowledged(self, target: str, body: bytes, *, is_encrypted: bool) -> None:
-        """A write has been acknowledged to a client: check that its body is stored.
+        """Check that the body of a write that was just acknowledged is durable on enough disks.
 
-        The digests of an encrypted one are not known here; but that of its plaintext must be on no disk.
+        A violation is recorded for `stop` to return. The digests of an encrypted body are unknown here, so it is only
+        checked that no disk has the plaintext. Inline bodies, and the writes of a shared cache, are not checked.
+
+        Args:
+            target: The request's URL path, for messages.
         """
         if self._is_cache:
             return
@@ -320,7 +329,7 @@ class SimCluster:
             )
 
     def _note_named_stripes(self) -> None:
-        """For `untraced`, as most heads are replaced before the run ends."""
+        """Record the stripes of the current heads for the audit `untraced`, as most heads are later replaced."""
         for name, node in self._nodes.items():
             if inside := node.inside():
                 self._named_stripes[name] |= stripes.named_by([inside])
@@ -331,7 +340,7 @@ class SimCluster:
         node.violations |= dict.fromkeys(stripes.after_deletion(self._disks, insides, node.name, file))
 
     def asked(self, path: str) -> None:
-        """A client has sent a request for this path."""
+        """Record that a client has sent a request for a path, so that the periodic audit checks its parts."""
         self._paths[path] = None
 
     def _keep_watch(self) -> None:
@@ -359,7 +368,10 @@ class SimCluster:
                 self._problems += stripes.when_stable(self._disks, insides, membership)
 
     def _may_lack_parts(self, node: str, path: str, generation: int) -> bool:
-        """A node that recovers a register may take over a head that was replaced, and collected, meanwhile."""
+        """Return whether a node may lack a head's parts, because it has lost registers and the head is outdated.
+
+        A node that recovers a register may take over a head that has meanwhile been replaced and garbage-collected.
+        """
         rows = (row for other in self._nodes.values() if (inside := other.inside()) for row in inside.rows)
         newer = (row.path == path and row.register and row.register.generation > generation for row in rows)
         return node in self._lost_registers and any(newer)
@@ -375,7 +387,10 @@ class SimCluster:
         self._keep_watch()
 
     async def unrepaired(self) -> list[str]:
-        """See `suite.Inspected`. From now on, clients are prompt."""
+        """Wait for the nodes to repair all damage, and return messages about the rest (see `suite.Inspected`).
+
+        From this call on, clients transfer bodies without pauses.
+        """
         self.pace = None
         return await self._quiescence.repaired()
 
@@ -425,7 +440,7 @@ class SimCluster:
                     yield f"{name} serves {row.path} with {', '.join(forged)} from a forged label"
 
     async def _terminate_all(self) -> list[str]:
-        """Returns the problems so far."""
+        """Shut down all serving nodes gracefully, and return all problems that the run has recorded so far."""
         for node in self._nodes.values():
             if node.owner is not None and node.owner.is_paused:
                 self.resume(node.name)
@@ -435,7 +450,7 @@ class SimCluster:
         return [*problems, *self._problems, *(line for node in self._nodes.values() for line in node.violations)]
 
     def close(self) -> None:
-        """Release everything. The loop must have stopped."""
+        """Release the resources of all nodes and disks. The event loop must have stopped."""
         for node in self._nodes.values():
             node.bury_for_good()
         for disk in self._disks.values():
@@ -445,7 +460,14 @@ class SimCluster:
         return SimConnection(self, node)
 
     async def start_node(self, node: str) -> None:
-        """Wait until the node serves, or a script has removed it: on an empty disk, it then waits to be added."""
+        """Start a stopped node, and wait until it serves or turns out to have been removed from the cluster.
+
+        A removed node with an empty disk does not serve until it is added again, so its start continues in the
+        background.
+
+        Raises:
+            HarnessError: The node does not start.
+        """
         if self.shape.changes == "none":
             await self._nodes[node].start()
             return
@@ -467,7 +489,7 @@ class SimCluster:
         return self._disks[node].empty()
 
     def make_new(self, node: str) -> None:
-        """Empty all disks of a stopped node, which is to found a new cluster."""
+        """Empty all disks of a stopped node, so that it can take part in founding a new cluster."""
         self._removed_files[node].clear()
         self._named_stripes[node].clear()
         for disk in self.numbered_disks(node).values():
@@ -475,7 +497,7 @@ class SimCluster:
             disk.is_replaced = False
 
     def reshape(self, shape: ClusterShape) -> None:
-        """Have other founders among the same machines, all of which are stopped and new."""
+        """Configure the same machines to found a new cluster of another shape. All must be stopped and empty."""
         self._found(shape)
         for node in self._nodes.values():
             node.table = cluster_table(shape)
@@ -486,7 +508,11 @@ class SimCluster:
             disk.copy()
 
     async def restore_disk(self, node: str) -> int:
-        """Restores only disks whose copy is old enough: the server does not promise to notice others."""
+        """Roll a stopped node's disks back to their last `copy_disk`, and return how many files differed.
+
+        A disk is rolled back only if its copy is old enough, because the server does not promise to detect a recent
+        one.
+        """
         assert self._nodes[node].owner is None, f"{node} has its disk in use"
         self._lost_registers.add(node)
         ends_ms = [end_ms for other, end_ms in self._ends_ms if other != node]
@@ -502,7 +528,7 @@ class SimCluster:
         return sum(corrupt_table(opening(), self._disks[node], seed, table) for opening in self._databases[node])
 
     def corrupt_paths(self, node: str, *paths: str) -> None:
-        """Let these rows become corrupt on a node with one SQLite database, also while it runs."""
+        """Corrupt the rows of these paths on a node, which must have one SQLite database and may be running."""
         self._lost_registers.add(node)
         inside = self._nodes[node].inside()
         with nullcontext(inside.uncached_engine()) if inside else closing(self._databases[node][0]()) as engine:
@@ -550,7 +576,7 @@ class SimCluster:
         return SimWire(self.network, source, target)
 
     async def probe_link(self, source: str, target: str, timeout_s: float) -> ProbeResult:
-        """Check whether a request gets a response over a connection that the source opens."""
+        """Send a probe from `source` to `target`, and return whether it was answered, broken or stalled."""
         began_s = self.loop.time()
         there = self.network.ways[source, target]
         try:
@@ -561,7 +587,10 @@ class SimCluster:
         return ProbeResult("answered" if is_answered else "broken", (self.loop.time() - began_s) * 1000)
 
     async def _cross(self, source: str, target: str, dialled: Way | None = None) -> bool:
-        """Send a probe over a link, or its response over `dialled`'s connection. Returns False if that breaks."""
+        """Carry a probe or its response in one direction, and return whether it arrives. A stall blocks the call.
+
+        For a response, `dialled` is the link on which the connection was opened.
+        """
         way = self.network.ways[source, target]
         await asyncio.sleep(self.network.latency_s(way))
         deaf = self._nodes[target]
@@ -588,7 +617,7 @@ class SimCluster:
             disk.flush_trace()
 
     def under_way(self) -> list[str]:
-        """The requests that nodes are working on, whether or not a client still waits."""
+        """Return a description of each request that a node is working on, whether or not its client still waits."""
         return [request for node in self._nodes.values() for request in node.under_way()]
 
     def unexpected_deaths(self) -> list[str]:
@@ -620,7 +649,14 @@ class SimConnection:
     async def request(
         self, method: str, target: str, headers: Sequence[tuple[str, str]], body: bytes | None, deadline_s: float
     ) -> Response:
-        """Raises NotSent if the request certainly never reached the node, and Lost if it may have."""
+        """Send one HTTP request to the node, and return its response within `deadline_s` seconds.
+
+        The body of a successful PUT is also checked for durability (see `SimCluster.acknowledged`).
+
+        Raises:
+            NotSent: The complete request certainly never reached the node.
+            Lost: No response came, and the node may have executed the request.
+        """
         cluster, name = self._cluster, self._node
         cluster.asked(_path_in(target))
         end_s = cluster.loop.time() + deadline_s
@@ -659,11 +695,11 @@ class SimConnection:
 
 
 def _unless_killed_again(starting: asyncio.Task[None]) -> None:
-    """Raise the error of a start, which the loop reports."""
+    """Raise the error of a node's background start for the loop to report, unless another fault interrupted it."""
     with suppress(HitByAnotherFault, asyncio.CancelledError):
         starting.result()
 
 
 def _path_in(target: str) -> str:
-    """The path of the object that a request is about."""
+    """Return the object's path ("bucket/key") in the URL of an S3 or native request."""
     return unquote(target.partition("?")[0]).removeprefix(BLOBS).removeprefix("/")

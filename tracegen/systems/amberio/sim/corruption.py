@@ -16,11 +16,16 @@ from tracegen.systems.amberio.sim.disks import SimDisks
 
 LOG_HEADER_BYTES: Final = 32
 FRAME_HEADER_BYTES: Final = 24
-"""See https://sqlite.org/fileformat2.html#walformat"""
+"""The size of a frame's header in SQLite's write-ahead log (https://sqlite.org/fileformat2.html#walformat)."""
 
 
 def corrupt_table(engine: Engine, disks: SimDisk | SimDisks, seed: str, table: str) -> int:
-    """Corrupt rows of the table `registers`, or the first page of another; returns how many. It closes the engine."""
+    """Corrupt a table of a database, close its engine, and return the number of corrupted rows or pages.
+
+    Args:
+        table: "registers" corrupts random rows. Any other name, with or without the suffix "_root", corrupts the first
+            page of that table, and has no effect unless the engine is SQLite.
+    """
     disk = disks.at(engine.place.parent)
     if not isinstance(engine, Sqlite):
         engine.close()
@@ -35,10 +40,10 @@ def corrupt_table(engine: Engine, disks: SimDisk | SimDisks, seed: str, table: s
 
 
 def corrupt_log(disk: SimDisk, seed: str) -> int:
-    """Flip a bit in the log that a killed node left: in its header, or in its first frame. Returns 0 if there is none.
+    """Flip a bit in each SQLite write-ahead log that a killed node has left on a disk, and return their number.
 
-    Corruption in the last two commits looks like a power cut (docs/internals/bit-rot.md), so a frame is corrupted only
-    if it is before those.
+    The bit is in the log's header or in its first frame. Corruption in the last two commits looks like a power cut
+    (docs/internals/bit-rot.md), so the frame is chosen only if the log has more than two commits.
     """
     draw = random.Random(seed)
     logs = [disk.open(name).content for name, content in disk.files(".db-wal") if len(content) >= LOG_HEADER_BYTES]
@@ -62,16 +67,19 @@ def _corrupt_files(disk: SimDisk, within: str, seed: str) -> int:
 
 
 def page_of(connection: apsw.Connection, table: str) -> range:
-    """The place in the file of a table's first page."""
+    """Return the range of bytes that the root page of a table or an index occupies in the database file."""
     ((number,),) = connection.execute("SELECT rootpage FROM sqlite_master WHERE name = ?", (table,))
     size_bytes = int(connection.pragma("page_size"))
     return range((number - 1) * size_bytes, number * size_bytes)
 
 
 def corrupt_database(connection: apsw.Connection, seed: str, only: Sequence[str] = ()) -> int:
-    """Flip a bit in the head or body of up to ROWS_MAX rows, and in most of their summaries. Returns how many rows.
+    """Flip a bit in the head or the body of some rows, and in most of their summaries. Return the number of rows.
 
-    `only` names the rows. Simulated disks have no page checksums: the rows' own checksums detect it.
+    Simulated disks have no page checksums, so the rows' own checksums must detect the corruption.
+
+    Args:
+        only: The paths of the rows to corrupt. By default, up to `ROWS_MAX` rows are chosen at random.
     """
     draw = random.Random(seed)
     paths = [path for (path,) in connection.execute("SELECT path FROM registers WHERE head IS NOT NULL ORDER BY path")]
@@ -87,7 +95,7 @@ def corrupt_database(connection: apsw.Connection, seed: str, only: Sequence[str]
 
 
 def flipped(found: bytes, draw: random.Random) -> bytes:
-    """The same bytes, with one bit flipped."""
+    """Return a copy of non-empty bytes with one random bit flipped."""
     corrupt = bytearray(found)
     corrupt[draw.randrange(len(corrupt))] ^= 1 << draw.randrange(8)
     return bytes(corrupt)
@@ -98,9 +106,9 @@ def flipped(found: bytes, draw: random.Random) -> bytes:
 # the traces, independently of the watermarks by which nodes detect it.
 
 YOUNG_MS: Final = 100
-"""If a copy lacks only writes from this long before the node ended, that may go undetected (docs/operate/backup.md)."""
+"""The time before a node stops during which its writes may be rolled back undetected (docs/operate/backup.md)."""
 FORGOTTEN_MS: Final = 2_000
-"""A node may forget the watermarks of other nodes that it learned up to this long before it stopped."""
+"""The time before a node stops during which it may learn other nodes' watermarks without persisting them."""
 
 
 class _Durable(msgspec.Struct, gc=False):
@@ -112,9 +120,16 @@ class _Durable(msgspec.Struct, gc=False):
 def detectable_rollbacks(
     traces: Path, node: str, copied_ms: int, ended_ms: int, other_ends_ms: Collection[int]
 ) -> set[int]:
-    """The numbers of the disks that were written to after the copy, when all other nodes could learn and keep that.
+    """Return the numbers of a node's disks whose rollback to an earlier copy the cluster is required to detect.
 
-    `other_ends_ms` are the times at which any of those was killed or stopped.
+    A disk qualifies if the node's trace has a write to it after the copy, at a time when all other nodes could learn
+    and persist its new watermark.
+
+    Args:
+        traces: The directory with the nodes' trace files.
+        copied_ms: The time at which the copy was taken.
+        ended_ms: The time at which the node stopped.
+        other_ends_ms: The times at which any other node was killed or stopped.
     """
 
     def is_known(time_ms: int) -> bool:

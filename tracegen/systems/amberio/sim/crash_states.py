@@ -1,13 +1,14 @@
-"""The states that a crash may leave on a disk, by the rules of a conservative POSIX file system. Pure.
+"""Enumerates the states that a crash may leave on a disk, by the rules of a conservative POSIX file system.
 
-- Synced data is there: a file's bytes and size after its fsync, a directory's names after the directory's fsync. The
-  fsync of a new file does not make its name durable.
-- Of the rest, any subset may be there, in any order: a name without its file's bytes, a later write without an earlier
-  one, a size without the data. A rename is atomic; a write may be torn between sectors.
+- Synced data survives: a file's bytes and size after its fsync, and a directory's names after the directory's fsync.
+  The fsync of a new file does not make its name durable.
+- Any subset of the unsynced changes may survive, in any order: a name without its file's bytes, a later write without
+  an earlier one, or a size without the data. A rename is atomic. A write may be torn between sectors.
 
-There are too many subsets to try all. Before each sync and each response, `crashes` tries these of the unsynced
-changes: none, all, each prefix, all but one, only one, names without bytes, bytes without names, sizes without bytes,
-and the last write torn. The bugs that such tools found elsewhere needed no more than that.
+There are too many subsets to try all. Before each sync and each response, `crashes` tries the following subsets of the
+unsynced changes: none, all, each prefix, all but one, only one, names without bytes, bytes without names, sizes without
+bytes, and all with the last write torn. The bugs that similar tools have found in other programs needed no more than
+that. The enumeration itself does no I/O.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -30,12 +31,17 @@ from tracegen.systems.amberio.sim.recorder import (
 
 SECTOR_BYTES: Final = 512
 POSITIONS_MAX: Final = 8
-"""If there are many changes, only this many, evenly spaced, are used for the prefixes and the single changes."""
+"""The maximum number of unsynced changes, evenly spaced, from which prefixes and single-change subsets are made."""
 
 
 @dataclass
 class DiskImage:
-    """The content of a disk: directory -> name -> number, and number -> bytes. Bytes are never changed in place."""
+    """The contents of a disk in memory. Files and directories are identified by numbers, like inodes.
+
+    Attributes:
+        names: For each directory's number, the numbers of its entries by name.
+        files: The content of each file by number. A content is replaced, and never changed in place.
+    """
 
     names: dict[int, dict[str, int]] = field(default_factory=lambda: {ROOT: {}})
     files: dict[int, bytes] = field(default_factory=dict)
@@ -44,7 +50,10 @@ class DiskImage:
         return DiskImage({number: dict(names) for number, names in self.names.items()}, dict(self.files))
 
     def apply(self, changes: Iterable[Change]) -> "DiskImage":
-        """Apply these changes in order. If the creation of a file or directory is lost, it is treated as new."""
+        """Apply changes to this image in order, and return the image itself.
+
+        A file or directory whose creation is missing from the changes is treated as empty.
+        """
         for change in changes:
             match change:
                 case Create(number, parent, name, is_directory):
@@ -65,7 +74,10 @@ class DiskImage:
         return self
 
     def contents(self) -> tuple[tuple[str, bytes | None], ...]:
-        """All named files and directories, each directory before its content; None instead of bytes for a directory."""
+        """Return (relative path, content) for each file and directory that can be reached from the root.
+
+        A directory has the content None, and precedes its entries.
+        """
         return tuple(self._below(ROOT, ""))
 
     def _below(self, directory: int, at: str) -> Iterator[tuple[str, bytes | None]]:
@@ -90,7 +102,13 @@ class DiskImage:
 
 @dataclass(frozen=True)
 class Crash:
-    """A state that a crash may leave: after how many operations and responses, and which changes survive."""
+    """A state that a crash may leave on a disk.
+
+    Attributes:
+        after: The number of disk operations that preceded the crash.
+        left: A description of the unsynced changes that survived, such as "names without bytes".
+        responses: The number of responses that the workload had received.
+    """
 
     after: int
     left: str
@@ -99,10 +117,12 @@ class Crash:
 
 
 def crashes(operations: Sequence[DiskOperation]) -> Iterator[Crash]:
-    """The states that a crash may leave after the first mark; some may be repeated.
+    """Yield states that a crash may leave on a disk during the recorded operations. States may repeat.
 
-    After a failed sync of a file, its data is either on the disk or lost for good, although it can be read until the
-    crash, because the kernel treats it as written. Both cases are tried.
+    Everything before the first `Acknowledgement` counts as durable, and no crash is tried there.
+
+    After a failed sync, a file's data is either on the disk or lost for good, and both cases are tried. The data can be
+    read until the crash in either case, because the kernel treats it as written.
     """
     yield from _crashes(operations, is_failure_loss=False)
     if any(isinstance(operation, Sync) and operation.has_failed for operation in operations):
@@ -136,7 +156,7 @@ def _crashes(operations: Sequence[DiskOperation], *, is_failure_loss: bool) -> I
 
 
 def _is_kept(change: Change, synced: int) -> bool:
-    """Does a sync of this file or directory make the change durable?"""
+    """Return whether a sync of the file or directory with the number `synced` makes a change durable."""
     return synced == (change.number if isinstance(change, Write | Truncate) else change.parent)
 
 
@@ -161,14 +181,14 @@ def _subsets(pending: Sequence[Change]) -> Iterator[tuple[str, Sequence[Change]]
 
 
 def _blank(change: Change) -> Change:
-    """For a write, only its effect on the file's size."""
+    """Return a write reduced to its effect on the file's size. Any other change is returned as it is."""
     if isinstance(change, Write):
         return Write(change.number, change.offset + len(change.content), b"")
     return change
 
 
 def _torn(write: Change) -> Iterator[Write]:
-    """Both halves of a write, split at a sector; none if it is too short."""
+    """Yield the two halves of a write, split after whole sectors, or nothing if it is shorter than two sectors."""
     assert isinstance(write, Write)
     middle = len(write.content) // 2 // SECTOR_BYTES * SECTOR_BYTES
     if middle:
@@ -177,7 +197,7 @@ def _torn(write: Change) -> Iterator[Write]:
 
 
 def describe(operation: DiskOperation) -> str:
-    """A description of an operation."""
+    """Return a phrase for messages that describes a disk operation, such as "the sync of #3"."""
     match operation:
         case Create(number, _, name):
             return f"the new name {name} of #{number}"

@@ -1,4 +1,4 @@
-"""The way from a simulated node to the targets of notifications and replicas."""
+"""The simulated network between a node and the targets of its notifications and its replication."""
 
 import asyncio
 import contextvars
@@ -19,7 +19,11 @@ T = TypeVar("T")
 
 
 class Receiver(Protocol):
-    """A webhook and an S3 store."""
+    """The destination of simulated deliveries, which acts both as a webhook and as a remote S3 store.
+
+    `notified` is called with each notification, and `replicated` must answer each S3 request. Calls may come late and
+    out of order. While `is_down` is true, new deliveries fail without a call.
+    """
 
     @property
     def is_down(self) -> bool: ...
@@ -30,7 +34,10 @@ class Receiver(Protocol):
 
 
 class SimDeliveryClient:
-    """See `DeliveryClient`. If it `is_lossy`, some deliveries are lost, and some arrive long after their timeout."""
+    """A `DeliveryClient` that passes notifications and replication requests to a `Receiver` in the simulation.
+
+    If `is_lossy` is true, some deliveries are lost, and some fail for the sender but arrive up to `late_s_max` later.
+    """
 
     def __init__(self, receiver: Receiver, seed: str, *, is_lossy: bool = True, late_s_max: float = LATE_S_MAX) -> None:
         self.under_way: list[asyncio.Task[object]] = []
@@ -40,7 +47,7 @@ class SimDeliveryClient:
         self._late_s_max = late_s_max
 
     async def notify(self, target: TargetSettings, message: bytes) -> None:
-        """Hand the message to the receiver."""
+        """Deliver a notification to the receiver. Raises TargetUnavailable if the delivery is lost or late."""
 
         async def arrive() -> None:
             self._receiver.notified(message)
@@ -50,7 +57,14 @@ class SimDeliveryClient:
     async def request(
         self, target: TargetSettings, method: str, url: str, headers: Mapping[str, str], body: Body
     ) -> Reply:
-        """The requests that begin and abort an upload always arrive, or the store would be left with that upload."""
+        """Deliver an S3 request to the receiver, and return its reply.
+
+        Requests that begin or abort a multipart upload are never lost or late, because the store would be left with an
+        open upload.
+
+        Raises:
+            TargetUnavailable: The receiver is down, or the request is lost or will arrive late.
+        """
         whole = b"".join([piece async for piece in body.pieces()])
         is_lossy = self._is_lossy and "?uploads" not in url and not (method == "DELETE" and "?uploadId" in url)
         response = await self._deliver(
@@ -60,7 +74,10 @@ class SimDeliveryClient:
         return Reply(response.status, named, response.body)
 
     async def _deliver(self, arrive: Callable[[], Awaitable[T]], *, is_lossy: bool) -> T:
-        """A delivery in flight belongs to no node, so it outlives its sender."""
+        """Run `arrive` and return its result, or raise TargetUnavailable if the delivery is lost or late.
+
+        A delivery in flight belongs to no node, so it outlives its sender.
+        """
         if (is_lossy and self._rng.random() < LOST_SHARE) or self._receiver.is_down:
             raise TargetUnavailable("lost")
         late_s = self._rng.uniform(0, self._late_s_max) if is_lossy and self._rng.random() < LATE_SHARE else 0.0

@@ -1,8 +1,8 @@
 """The disks of a simulated node that has several: one `SimDisk` per data directory, selected by path.
 
-For the node it implements the Disk interface of `impl/base/environment.py`. A fault of the whole machine affects all
-disks. Faults of "the disk" (space, errors, slowness) affect one of them, the same one throughout a run, and the node
-must go on with the others.
+`SimDisks` implements the `Disk` interface of `impl/base/environment.py`. A fault of the whole machine affects all
+disks. A fault of a single disk (lack of space, errors, slowness) always affects the same "bad" disk throughout a run,
+and the node must continue with the others.
 """
 
 import random
@@ -14,7 +14,10 @@ from tracegen.backends.sim.vfs import SimDisk
 
 
 class SimDisks:
-    """Takes the place of the `SimDisk` of a node with one disk."""
+    """The simulated disks of one node, behind the same interface as a single `SimDisk`.
+
+    File operations go to the disk that the path is on. Faults of a single disk hit one randomly chosen "bad" disk.
+    """
 
     vfs: str | None = None
     log_pages_max: int | None = None
@@ -27,7 +30,7 @@ class SimDisks:
         self._mortal = draw.choice(((self._bad,), (self._bad,), self._all))
 
     def at(self, directory: Path) -> SimDisk:
-        """The disk of a data directory."""
+        """Return the disk that holds a data directory."""
         return self._disks[directory]
 
     def close(self) -> None:
@@ -37,38 +40,38 @@ class SimDisks:
     # -- faults of all disks
 
     def cut_power(self) -> int:
-        """The machine loses power. Returns the number of unsynced writes that are lost."""
+        """Cut the power of all disks, and return the number of unsynced writes. Each is lost, torn or kept."""
         return sum(disk.cut_power() for disk in self._all)
 
     def empty(self) -> int:
-        """Replace the bad disk by an empty one, or in a third of the runs all. Returns the number of files lost."""
+        """Erase the disk that faults hit, or in a third of the runs all disks. Return the number of files lost."""
         return sum(disk.empty() for disk in self._mortal)
 
     @property
     def is_replaced(self) -> bool:
-        """Has any of them been replaced, and its files lost?"""
+        """Whether any of the disks has been replaced, and has thereby lost files."""
         return any(disk.is_replaced for disk in self._all)
 
     def let_go(self) -> None:
-        """The process that had files open has ended."""
+        """Invalidate the open files on all disks, because the process that held them has ended."""
         for disk in self._all:
             disk.let_go()
 
     def break_off_after(self, writes: int) -> None:
-        """The process is being killed while it writes to one of the disks."""
+        """Simulate a kill during disk work: once any disk exceeds `writes` more writes, all discard the rest."""
         for disk in self._all:
             disk.break_off_after(writes, [other for other in self._all if other is not disk])
 
     def files(self, within: str = "") -> Iterator[tuple[str, bytes]]:
-        """See `SimDisk`."""
+        """Yield the path and the content of each file, on any disk, whose path contains `within`."""
         return (file for disk in self._all for file in disk.files(within))
 
     def is_durable(self, digest: str) -> bool:
-        """Would a file of this name survive a power cut, with its content as written?"""
+        """Return whether a file named `digest` is fully synced on any disk, or was removed by the node itself."""
         return any(disk.is_durable(digest) for disk in self._all)
 
     def durable_files(self, within: str) -> list[str]:
-        """See `SimDisk`."""
+        """Return the paths that contain `within` of all files that are fully synced, or that the node removed."""
         return [file for disk in self._all for file in disk.durable_files(within)]
 
     def has_part(self, digest: str) -> bool:
@@ -79,7 +82,7 @@ class SimDisks:
         return next(filter(None, (disk.flip_bit() for disk in self._all)), None)
 
     def make_unreadable(self) -> bool:
-        """Make the newest readable part of one disk unreadable, until it is written again. False if there is none."""
+        """Make the newest readable part of one disk unreadable until rewritten. Return whether there was one."""
         return any(disk.make_unreadable() for disk in self._all)
 
     @property
@@ -88,12 +91,12 @@ class SimDisks:
         return set[str]().union(*(disk.unreadable for disk in self._all))
 
     def is_corrupt(self, digest: str) -> bool:
-        """Does the content of this part no longer match its name?"""
+        """Return whether any disk has a copy of this part whose content no longer matches the digest."""
         return any(disk.is_corrupt(digest) for disk in self._all)
 
     @property
     def flipped(self) -> set[str]:
-        """The parts in which the harness flipped a bit."""
+        """The digests of the parts in which the harness has flipped a bit."""
         return set[str]().union(*(disk.flipped for disk in self._all))
 
     @property
@@ -150,11 +153,14 @@ class SimDisks:
         return self._bad.slowed
 
     def next_delay_s(self) -> float:
-        """The extra time that the next operation takes. Its disk is not known here."""
+        """Return the extra time that a slow-disk fault adds to the node's next operation.
+
+        The delay applies whichever disk the operation uses, because that disk is not known here.
+        """
         return self._bad.next_delay_s()
 
     def syncs_took_s(self) -> float:
-        """See `SimDisk`."""
+        """Return the extra time that slow syncs have taken since the last call, on the disk that faults hit."""
         return self._bad.syncs_took_s()
 
     # -- the node's operations

@@ -15,9 +15,11 @@ EPOCH_MS: Final = 1_800_000_000_000
 
 
 class SimClock:
-    """Virtual time, with a wall clock that may be off by `skew_ms`.
+    """A node's clock in virtual time, whose wall-clock reading can be skewed.
 
-    `last_skew_ms` is the skew when the node last read the clock; None if it never did.
+    Attributes:
+        skew_ms: The offset that is added to the wall clock. The monotonic clock is unaffected.
+        last_skew_ms: The skew when the node last read the wall clock, or None if it never has.
     """
 
     def __init__(self, loop: SimLoop) -> None:
@@ -37,7 +39,7 @@ class SimClock:
 
 
 class SimRandom:
-    """Randomness that follows from the seed."""
+    """A node's source of random numbers and tokens, which draws from a seeded generator so that runs repeat."""
 
     def __init__(self, draw: random.Random) -> None:
         self._draw = draw
@@ -50,7 +52,7 @@ class SimRandom:
 
 
 class Dialler:
-    """A node's network interface. Nodes use names as addresses."""
+    """The interface through which a node opens connections on the simulated network. Node names serve as hosts."""
 
     def __init__(self, network: SimNetwork, name: str) -> None:
         self._network = network
@@ -61,7 +63,10 @@ class Dialler:
 
 
 class SimLock:
-    """No other process can use a simulated disk, so this only notes when it was last released."""
+    """A stand-in for the lock on a data directory, which only records when it was last released.
+
+    No locking is needed, because no other process can use a simulated disk.
+    """
 
     def __init__(self, loop: SimLoop) -> None:
         self.released_s: float | None = None
@@ -72,12 +77,15 @@ class SimLock:
 
 
 TOTAL_BYTES: Final = 4 * 1024 * 1024
-"""Makes the reserve small enough for a run's deletes to use it up."""
+"""The size that a simulated disk reports. It is small, so that a run's deletes can use up the reserved space."""
 UNLIMITED_BYTES: Final = 1 << 40
 
 
 class SimSpace:
-    """Free and reserved space (`impl.storage.reserve.Space`). Like its disk, it outlives the node's incarnations."""
+    """The free and the reserved space of a simulated disk. Implements `impl.storage.reserve.Space`.
+
+    Like the disk, this object outlives the node's incarnations.
+    """
 
     def __init__(self, disk: SimDisk) -> None:
         self._disk = disk
@@ -86,7 +94,7 @@ class SimSpace:
 
     @property
     def is_short(self) -> bool:
-        """Is less reserved than once was?"""
+        """Whether the reserved space is currently below the largest size that it has had."""
         return self._reserved_bytes < self._most_bytes
 
     def total_bytes(self) -> int:

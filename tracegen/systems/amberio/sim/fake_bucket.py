@@ -15,7 +15,7 @@ from tracegen.systems.amberio.sim.environment import EPOCH_MS
 
 @dataclass
 class BucketFailure(Exception):
-    """An error as S3 answers it. Without a status, the connection was refused or broke."""
+    """An error of the simulated S3, with its HTTP status and code. No status means a refused or broken connection."""
 
     status: int | None = None
     code: str = ""
@@ -30,7 +30,11 @@ class _Upload:
 
 
 class FakeBucket:
-    """The content of the bucket. Each method is an S3 request, executed at one instant, and may raise BucketFailure."""
+    """An S3 bucket in memory, without latency or faults, which logs each write in `changes`.
+
+    The methods that are named after S3 requests execute atomically, and raise BucketFailure where S3 would return an
+    error. Those that store bytes return the ETag.
+    """
 
     def __init__(self, now_s: Callable[[], float], part_bytes: int = PART_BYTES) -> None:
         self._part_bytes = part_bytes
@@ -46,7 +50,7 @@ class FakeBucket:
         self._uploads_made = 0
         self._now_s = now_s
         self.sent_at_s = 0.0
-        """When the current request was sent."""
+        """The time at which the request that is being executed was sent. The caller sets it for the log of changes."""
 
     def put_object(self, key: str, body: bytes, label: ObjectLabel, condition: OriginCondition) -> str:
         return self._store(key, body, hashlib.md5(body, usedforsecurity=False).hexdigest(), label, condition)
@@ -79,13 +83,28 @@ class FakeBucket:
         return etag
 
     def copied(self, key: str, if_match: str | None, span: str) -> bytes:
-        """The bytes that a copy takes from its source; `span` is like "bytes=0-9", or "" for all."""
+        """Return the bytes that a copy request takes from its source object.
+
+        Args:
+            span: A range such as "bytes=0-9", or "" for the whole object.
+
+        Raises:
+            BucketFailure: The source is missing (404), or its ETag is not `if_match` (412).
+        """
         self._check(key, OriginCondition(if_match))
         first, _, last = span.removeprefix("bytes=").partition("-")
         return self._of(key)[1][int(first or 0) : int(last) + 1 if last else None]
 
     def complete_upload(self, upload: str, parts: Sequence[tuple[int, str]], condition: OriginCondition) -> str:
-        """`parts` has the number and the etag of each."""
+        """Assemble a multipart upload into an object, and return the object's ETag.
+
+        Args:
+            upload: The upload's id.
+            parts: The parts to assemble, in order, as pairs (part number, ETag).
+
+        Raises:
+            BucketFailure: The upload is unknown, a part does not match, or the condition fails.
+        """
         begun = self._upload(upload)
         bodies = []
         for number, named in parts:
@@ -103,7 +122,11 @@ class FakeBucket:
         del self.uploads[upload]
 
     def swap(self, key: str, new: tuple[OriginObject, bytes] | None) -> tuple[OriginObject, bytes] | None:
-        """As another writer, store this very object, or none. Returns what was there."""
+        """Replace an object behind the cluster's back, and return the previous object, or None if there was none.
+
+        Args:
+            new: The metadata and the body to store exactly as given, or None to delete the object.
+        """
         old = self.objects.pop(key, None)
         if new is not None:
             self.objects[key] = new
@@ -144,7 +167,7 @@ class FakeBucket:
         label: ObjectLabel | None,
         is_refused: bool = False,
     ) -> None:
-        """Log that a write arrived; one without a label is a deletion."""
+        """Append a write that has arrived to `changes`. A write without a label is a deletion."""
         metadata = {} if label is None else label.metadata
         self.changes.append(
             OriginChange(
@@ -182,5 +205,6 @@ def sha256_of(content: bytes) -> str:
 
 
 def generation_of(metadata: Mapping[str, str]) -> int | None:
+    """Return the generation that Amberio has recorded in an object's metadata, or None if there is none."""
     text = metadata.get(GENERATION, "")
     return int(text) if text.isdigit() else None

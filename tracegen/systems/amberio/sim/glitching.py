@@ -21,16 +21,22 @@ from tracegen.backends.sim.loop import SimLoop
 from tracegen.systems.amberio.sim.node import SimNode
 
 FRAMES: Final = 4
-"""How many of the innermost calls tell wait points apart."""
+"""The number of the server's innermost stack frames that identify a wait point."""
 KINDS: Final[tuple[Kind, ...]] = (*2 * ("late_call", "late_response", "failed_call"), "lost_response")
 SHORTEST: Final = 0.02
-"""Durations are log-uniform, from this share of the longest."""
+"""The shortest duration of a transient fault, as a fraction of the longest. Durations are drawn log-uniformly."""
 PROBABILITY_MAX: Final = 0.5
-"""Otherwise a task would never get past the first of several rare wait points."""
+"""The highest probability that a visit to a wait point is hit.
+
+Without this limit, a task would never get past the first of several rare wait points.
+"""
 
 
 class WaitPoints:
-    """Draws wait points, each about once in `period_s` if it is reached that often."""
+    """A sampler of wait points, the places in the server's code at which a task begins to wait.
+
+    Each point is selected about once in `period_s`, provided that it is reached that often.
+    """
 
     def __init__(self, loop: SimLoop, draw: random.Random, period_s: float) -> None:
         self._loop = loop
@@ -40,7 +46,7 @@ class WaitPoints:
         self._reached_s: dict[Hashable, float] = {}
 
     def is_drawn(self) -> bool:
-        """Is it the turn of the point at which the running task begins to wait?"""
+        """Record that the running task has reached a wait point, and return whether this visit is selected."""
         frames = (frame for frame, _ in walk_stack(sys._getframe()) if frame.f_globals["__name__"].startswith("impl."))
         point = tuple(
             (frame.f_globals["__name__"], frame.f_code.co_qualname, frame.f_lineno) for frame in islice(frames, FRAMES)
@@ -51,13 +57,20 @@ class WaitPoints:
 
 
 class Glitching:
-    """See `tracegen/faults`."""
+    """The injector of transient faults (late, failed or unanswered calls) where the nodes' tasks begin to wait.
+
+    The nemeses in `tracegen/faults` use this class.
+    """
 
     def __init__(self, loop: SimLoop, nodes: Mapping[str, SimNode]) -> None:
         self._loop = loop
         self._nodes = nodes
 
     async def run(self, nodes: Collection[str], period_s: float, longest_s: float, end_s: float, seed: str) -> int:
+        """Inject transient faults on these nodes until the loop's time `end_s`, and return how many hit a call.
+
+        Each wait point is hit about once in `period_s`, and each fault lasts up to `longest_s`.
+        """
         draw, glitches = random.Random(seed), list[Glitch]()
 
         def begin(node: str) -> None:
@@ -72,6 +85,7 @@ class Glitching:
         return sum(glitch.calls > 0 for glitch in glitches)
 
     async def wait_point(self, nodes: Collection[str], period_s: float, seed: str) -> None:
+        """Wait until a task of one of these nodes reaches a randomly selected wait point (see `WaitPoints`)."""
         reached = asyncio.Event()
         with self._at(WaitPoints(self._loop, random.Random(seed), period_s), nodes, lambda _: reached.set()):
             await reached.wait()
@@ -91,9 +105,11 @@ class Glitching:
 
 @contextmanager
 def _full(node: SimNode) -> Iterator[None]:
-    """Not while it starts: it may refuse to on a full disk, and nobody would start it again.
+    """Make a node's disks full for the duration of the context.
 
-    Nor a disk that another fault is filling, whose probe would count these refusals as its own effect.
+    A node that is not serving is spared, because it may refuse to start on a full disk, and nothing would start it
+    again. A disk that another fault is filling is spared too, because that fault's probe would count the refusals as
+    its own effect.
     """
     own = (node.disk.at(each.path) for each in node.settings.node(node.name).disks)
     disks = [disk for disk in own if node.is_serving and disk.free_bytes is None]

@@ -17,7 +17,11 @@ from tracegen.systems.amberio.sim.http import SimRequest, Transfer
 
 
 class SimCall(SimRequest):
-    """Once its `result` is a response, it has its `status`, `trailers` and the messages `received`."""
+    """A gRPC call that a simulated node serves like any other `SimRequest`.
+
+    Once `result` holds a response, `status` has the name of the gRPC status code, `trailers` has the trailing metadata,
+    and `received` has the encoded response messages.
+    """
 
     def __init__(self, server: Server, method: str, metadata: Mapping[str, str], messages: Sequence[bytes]) -> None:
         super().__init__("POST", f"/{schema.SERVICE}/{method}", (), None, Transfer())
@@ -58,5 +62,5 @@ class SimCall(SimRequest):
 
 
 async def _no_account(metadata: Mapping[str, str]) -> str:
-    """The account only decides whose share of memory a message takes."""
+    """Return "" as every caller's account. The account only decides whose share of memory a message takes."""
     return ""

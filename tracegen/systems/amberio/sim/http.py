@@ -18,29 +18,38 @@ from tracegen.core.cluster import Response
 from tracegen.systems.amberio.sim.small_limits import PIECE_BYTES
 
 PAUSES_S: Final = (0.0, 0.0, 0.002, 0.07)
-"""The longest is enough for a node to take back the memory that a body holds."""
+"""The choices for a client's pause between pieces of a body. The longest lets a node reclaim the body's memory."""
 HANGS_UP_SHARE: Final = 0.05
 
 
 @dataclass(frozen=True)
 class Transfer:
-    """The client pauses for `pause_s` after each piece. If it `hangs_up`, the body lacks its last piece at least."""
+    """The manner in which a simulated client sends and receives the bodies of one request.
+
+    Attributes:
+        pause_s: The client's pause after each piece of a large body.
+        hangs_up: Whether the client disconnects before the end of a large body.
+    """
 
     pause_s: float = 0.0
     hangs_up: bool = False
 
     def cuts_short(self, body: bytes | None) -> bool:
-        """Does the client hang up before it has sent this body?"""
+        """Return whether the client disconnects before it has sent all of this request body."""
         return self.hangs_up and body is not None and len(body) > INLINE_BODY_BYTES_MAX
 
 
 def draw_transfer(rng: random.Random | None) -> Transfer:
-    """How a client handles the bodies of one request; at once if there is no `rng`."""
+    """Draw a client's pauses for one request, and whether it disconnects. If `rng` is None, it does neither."""
     return Transfer() if rng is None else Transfer(rng.choice(PAUSES_S), rng.random() < HANGS_UP_SHARE)
 
 
 class SimRequest(HTTPConnection, ClientSocket):
-    """One request on a connection of its own. `result` is the response, or why there is none."""
+    """An HTTP request to a simulated node, which also stands in for the connection that carries it.
+
+    Attributes:
+        result: A future of the response. It holds "cut" if the connection broke, and "late" if the client timed out.
+    """
 
     def __init__(
         self, method: str, target: str, headers: Sequence[tuple[str, str]], body: bytes | None, transfer: Transfer
@@ -83,7 +92,7 @@ class SimRequest(HTTPConnection, ClientSocket):
         await self._ended.wait()
 
     def set_close_callback(self, callback: Callable[[], None] | None) -> None:
-        """Not needed: `abort` notifies the exchange."""
+        """Ignore the callback, because `abort` notifies the request's handler directly."""
 
     def write_headers(
         self, start_line: RequestStartLine | ResponseStartLine, headers: HTTPHeaders, chunk: bytes | None = None

@@ -1,6 +1,6 @@
-"""The inside of a running simulated node: what its disks hold, what it believes that they hold, and what it works on.
+"""A view of a running simulated node's internals: its disks' contents, its state in memory, and its current work.
 
-This is the only module that reads the server's private state. It checks nothing: see
+The audits read the server's private state through this module, which checks nothing itself. For the checks, see
 `tracegen/systems/amberio/sim/audits/quiescence.py`.
 """
 
@@ -26,7 +26,7 @@ from impl.storage.sqlite.engine import Sqlite
 from impl.storage.uses import Part
 
 COMMIT_PAGES_MAX: Final = 100
-"""By how much SQLite's log may exceed its limit: a checkpoint that has failed is tried again after the next commit."""
+"""The number of pages by which SQLite's log may exceed its limit, as a failed checkpoint waits for the next commit."""
 
 
 class StoredRow(NamedTuple):
@@ -38,16 +38,21 @@ class StoredRow(NamedTuple):
 
 
 class PartUse(NamedTuple):
-    """A head names a part. `is_archived`: only as its current body, of which the origin keeps a copy for good."""
+    """A reference to a part from the head of the object at `path`.
+
+    Attributes:
+        is_archived: Whether the part is only in the object's current body, and the origin has a lasting copy of that
+            body.
+    """
 
     path: str
     is_archived: bool
     has_own_origin: bool = False
-    """Whether that copy is at the origin of its bucket, for which eviction is always on."""
+    """Whether the object uses its bucket's own origin, for which eviction is always on, and not the default origin."""
 
 
 class CachedValue(NamedTuple):
-    """Something that a node keeps both in memory and on a disk."""
+    """A value that a node keeps both in memory and on a disk, with its description and both copies."""
 
     what: str
     in_memory: object
@@ -55,13 +60,16 @@ class CachedValue(NamedTuple):
 
 
 def part_in(file: str) -> Part | None:
-    """The slot and digest of the part in a file; None if it is another kind of file."""
+    """Return the slot and the digest in the path of a part's file, or None for any other kind of file."""
     *_, slot, folder, digest = PurePath(file).parts
     return (int(slot), digest) if folder == "parts" else None
 
 
 class Inside:
-    """A node at one instant. Disks that are out of service, or cannot be read just now, are left out."""
+    """A view of a running node's private state, for audits. A view is valid only at the instant of its creation.
+
+    The rows of disks that are out of service, or currently unreadable, are left out.
+    """
 
     def __init__(self, server: Server) -> None:
         self.server = server
@@ -73,58 +81,67 @@ class Inside:
 
     @property
     def is_whole(self) -> bool:
-        """Are all disks in service?"""
+        """Whether all of the node's disks are in service."""
         return not any(disk.is_failed for disk in self._all)
 
     @property
     def slots_behind(self) -> int:
-        """The number of slots that it has not caught up on after a lost disk."""
+        """The number of slots on which the node has not caught up after losing a disk."""
         return len(self.store.disks.behind)
 
     @property
     def is_ready_too_soon(self) -> bool:
-        """Does it pass its health check while it lacks slots, so that an operator would stop the next node?"""
+        """Whether the node wrongly passes its health check although it has not caught up on all its slots.
+
+        An operator who trusted the check would go on to stop the next node.
+        """
         node = self.running.node
         groups = node.membership().groups
         return any(node.node_id in groups[slot].nodes for slot in self.store.disks.behind) and node.not_ready() is None
 
     @property
     def is_ready_too_long(self) -> bool:
-        """Does it pass its health check while it leaves the cluster, or is out, so that clients keep coming?"""
+        """Whether the node wrongly passes its health check although it is leaving the cluster, or is not a member.
+
+        Clients would then keep coming to the node.
+        """
         node = self.running.node
         return node.node_id not in node.membership().nodes("active") and node.not_ready() is None
 
     @property
     def marks(self) -> Mapping[str, int]:
-        """The watermarks that it knows, by disk name."""
+        """The watermarks (write counters of disks) that the node knows, by disk name, such as "n2/1"."""
         return self.running.context.marks.all()
 
     @property
     def marks_on_disk(self) -> Mapping[str, int]:
-        """The watermarks of other nodes that it has persisted."""
+        """The watermarks of other nodes' disks that this node has persisted, by disk name."""
         return self.store.watermarks.known
 
     def disk_of(self, slot: int) -> int:
-        """The number of the disk that holds a slot."""
+        """Return the number of the node's disk that holds a slot."""
         return self.store.disks.by_slot[slot].number
 
     def uncached_engine(self) -> Engine:
-        """The engine of its first disk, whose cache is emptied, as other requests would do in time."""
+        """Empty the node's register cache, as other requests would in time, and return its first disk's engine."""
         self._registers._cache.drop(lambda _: True)
         return _engine_of(self._all[0])
 
     def cached(self, path: str) -> Register | None:
-        """The register of a path, if it is in memory."""
+        """Return a path's register from the node's cache, or None if it is not cached or its disk has failed."""
         entry = self._registers._cache._entries.get(path)
         return None if entry is None or self.store.disks.of_path(path).is_failed else entry[0]
 
     @cached_property
     def rows(self) -> list[StoredRow]:
-        """All rows on its disks."""
+        """All rows on the node's working disks, as of the first access to this property."""
         return [row for disk in self._all for row in _rows(disk)]
 
     def uses(self, slot: int | None = None) -> dict[Part, list[PartUse]]:
-        """The parts that the heads of objects name, in one slot or in all."""
+        """Return the references from the node's heads to each replicated part, keyed by (slot, digest).
+
+        If `slot` is given, only that slot is examined. Erasure-coded parts and those of open uploads are left out.
+        """
         uses: dict[Part, list[PartUse]] = {}
         rows = self.rows if slot is None else [row for disk in self._all for row in _rows(disk, slot)]
         for path, at, register in rows:
@@ -143,7 +160,10 @@ class Inside:
         return uses
 
     def copies(self) -> Iterator[CachedValue]:
-        """State kept both in memory and on disk. The two are equal, except during a commit or for a corrupt row."""
+        """Yield each value that the node keeps both in memory and on disk, with both of its copies.
+
+        The copies must be equal, except during a commit or for a corrupt row.
+        """
         backlog = self.store.registers.backlog
         waiting = zip(*(disk.engine.waiting() for disk in self._all), strict=True)
         yield CachedValue(
@@ -167,7 +187,7 @@ class Inside:
                 yield CachedValue(f"register of {path}", cached, register)
 
     def misplaced(self) -> Iterator[str]:
-        """What it keeps where it does not look for it, or without counting it."""
+        """Yield a phrase for each floor that is on the wrong disk, and for memory that the budget has not counted."""
         for disk in self._all:
             has_moved = self.running.context.directories.table.last_number > 0  # floors stay behind, unused
             foreign = [slot for slot in disk.state.floors if self.disk_of(slot) != disk.number and not has_moved]
@@ -178,7 +198,7 @@ class Inside:
                 yield "more in memory than its budget has counted"
 
     def beyond_bounds(self) -> Iterator[str]:
-        """What is wrong with its memory accounting for bodies, which must be right at all times."""
+        """Yield a phrase for each error in the node's accounting of memory for bodies. There must never be any."""
         uploads = self._requests.uploads
         for budget in (uploads._write_budget, uploads.read_budget):
             sizes = [loan.size_bytes for loan in budget._loans]
@@ -193,7 +213,10 @@ class Inside:
             yield "miscounts the parts being sent"
 
     def held(self) -> dict[str, int]:
-        """How much requests hold of each resource. A cache holds what it counts beyond the sizes of its entries."""
+        """Return the amount of each resource that the node's requests hold, by name. An idle node must hold none.
+
+        For the register cache, the amount is the number of bytes that it counts beyond the sizes of its entries.
+        """
         held = self.server.in_use()
         uploads = self._requests.uploads
         held["changes of leased paths"] = len(self._requests.coordinator._pinning._grants._changes)
@@ -230,12 +253,12 @@ def _rows(disk: DataDisk, slot: int | None = None) -> list[StoredRow]:
 
 
 def _engine_of(disk: DataDisk) -> Engine:
-    """Of a database with several copies, the one that is read."""
+    """Return the storage engine of a disk. For a mirrored database, return the copy that serves reads."""
     return next(iter(disk.engine.copies.values())) if isinstance(disk.engine, Mirror) else disk.engine
 
 
 def _paths(disk: DataDisk) -> list[tuple[str, int]]:
-    """Each path with its slot, in order, without reading its register."""
+    """Return (path, slot) for each row of a disk, sorted by path, without reading the registers."""
     if isinstance(engine := _engine_of(disk), Sqlite):
         return list(engine.connection.execute("SELECT path, slot FROM registers ORDER BY path"))
     assert isinstance(engine, KeyValueEngine)
@@ -250,5 +273,5 @@ def _read(disk: DataDisk, path: str) -> Register | None:
 
 
 def digests_in(head: Head) -> set[str]:
-    """The replicated parts of all versions of a head."""
+    """Return the digests of the replicated (not erasure-coded) parts of all versions in a head."""
     return {ref.digest for version in head.versions for ref in replicated(version.parts)}

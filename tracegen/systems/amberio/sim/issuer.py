@@ -16,7 +16,11 @@ PUBLISHED: Final = "published"
 
 
 async def fetch(url: str) -> bytes:
-    """See `IssuerClient`."""
+    """Return the simulated issuer's discovery document or its key set, as JSON. Implements `IssuerClient`.
+
+    Raises:
+        IDPCommunicationError: The URL is neither of the two.
+    """
     key = {**OKPAlgorithm.to_jwk(_key(PUBLISHED).public_key(), as_dict=True), "kid": PUBLISHED}
     documents = {
         f"{URL}/.well-known/openid-configuration": {"issuer": URL, "jwks_uri": f"{URL}/keys"},
@@ -28,7 +32,10 @@ async def fetch(url: str) -> bytes:
 
 
 def token(claims: Mapping[str, Any], signer: str = PUBLISHED, key_id: str = PUBLISHED) -> str:
-    """An ID token. With another `signer` or `key_id`, it is forged."""
+    """Return an OpenID Connect ID token (a JWT) with these claims, signed by the simulated issuer.
+
+    To get a forged token, pass another `signer` (the name of the signing key) or `key_id`.
+    """
     return jwt.encode(dict(claims), _key(signer), "EdDSA", {"kid": key_id})
 
 

@@ -21,10 +21,14 @@ from tracegen.systems.amberio.sim.recorder import (
 
 
 class MemoryFiles:
-    """Implements `impl.components.logtier.hot.files.LogFiles`, beginning with these durable contents.
+    """An implementation of the log tier's `LogFiles` in memory, which records each change for crash tests.
 
-    Each operation is followed by a mark with `responses`, so that `crash_states.crashes` tries a crash after every one.
-    While the disk `is_full`, a write fails after some of its bytes.
+    The initial `contents`, by file name, count as durable.
+
+    Attributes:
+        operations: The recorded changes and syncs. Each call is followed by an `Acknowledgement`, so that
+            `crash_states.crashes` tries a crash after every call.
+        is_full: Whether the disk is full. A write then stores half of its bytes and raises OSError.
     """
 
     def __init__(self, contents: Mapping[str, bytes] = {}) -> None:
@@ -90,12 +94,15 @@ class MemoryFiles:
         return None
 
     def acknowledge(self, count: int) -> None:
-        """The workload was promised this many steps."""
+        """Record that the workload's first `count` steps are acknowledged, and must survive any later crash."""
         self.responses = count
         self.operations.append(Acknowledgement(count))
 
     def after_power_cut(self, rng: random.Random) -> "MemoryFiles":
-        """What is synced, and a random choice of the other changes, of which writes may be torn."""
+        """Return new files as a power cut might leave these: with all synced changes and a random part of the rest.
+
+        Unsynced writes may also be torn.
+        """
         changes = [
             (at, each) for at, each in enumerate(self.operations) if not isinstance(each, Sync | Acknowledgement)
         ]
@@ -110,7 +117,7 @@ class MemoryFiles:
         return MemoryFiles.of(DiskImage().apply(left))
 
     def flip_bit(self, rng: random.Random) -> bool:
-        """Flip one bit; False if there is none."""
+        """Flip a random bit in a random file, and return True. Return False if no file has any content."""
         contents = [self._contents[name] for name in self.names() if self._contents[name]]
         if contents:
             content = rng.choice(contents)

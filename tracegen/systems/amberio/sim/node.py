@@ -1,4 +1,4 @@
-"""One simulated node: runs the server's own code in process, on a disk that outlives it."""
+"""A simulated node, which runs the server's real code in this process, on a disk that survives its restarts."""
 
 import asyncio
 import contextvars
@@ -52,9 +52,9 @@ from tracegen.systems.amberio.sim.workers import SimWorkers
 
 MOMENT_S: Final = 1e-6
 HALF_DONE_WRITES_MAX: Final = 8
-"""A kill during work on the disk lets fewer writes than this complete."""
+"""The exclusive upper bound on the number of writes that still complete when a kill interrupts work on a disk."""
 ACCEPT_S: Final = 0.3
-"""For how long after it has deleted a part a node is watched for a head that was being written, and names it."""
+"""The time after a node deletes a part during which it is checked for a newly accepted head that needs the part."""
 ENDLESS: Final = ("BackgroundTask._repeat", "Channel.keep", "Peers._watch")
 """The tasks that run as long as their node does."""
 
@@ -66,9 +66,9 @@ async def _examine(*_: object) -> list[Finding]:
 
 
 class _Incarnation:
-    """The state of a node that a kill ends, and its server's `Listeners`.
+    """The state of one run of a node's process, which a kill discards. It also serves as the server's `Listeners`.
 
-    `ended` is done after a kill, so that the harness does not wait for a dead node.
+    The future `ended` completes when the incarnation ends, so that the harness does not wait for a dead node.
     """
 
     def __init__(self, name: str, loop: SimLoop, network: SimNetwork) -> None:
@@ -100,7 +100,7 @@ class _Incarnation:
         return len(self.serving)
 
     def close_after_responses(self) -> None:
-        """Simulated clients keep no connections."""
+        """Do nothing, because simulated clients keep no connections open."""
 
     async def drain(self, drain_s: float, is_urgent: Callable[[], bool]) -> int:
         self.is_draining = True
@@ -124,10 +124,12 @@ class _StopSignals(StopSignals):
 
 
 class SimNode:
-    """A node of a simulated cluster. `disk` and `clock` outlive its incarnations.
+    """A node of a simulated cluster, which can be started and killed. Its `disk` and `clock` survive restarts.
 
-    `failed` has one line for each time that it stopped by itself, `violations` one for each invariant that it broke.
-    `is_dark`: its power was cut, so connections to it get no response.
+    Attributes:
+        failed: A message for each time that the node stopped by itself without an injected fault.
+        violations: A message for each invariant that the node has broken, as an ordered set.
+        is_dark: Whether the node's power is cut, so that connections to it get no response.
     """
 
     def __init__(
@@ -152,20 +154,23 @@ class SimNode:
         self.delivery_client: DeliveryClient = _NoTargets()
         self.open_transport: Callable[[], Awaitable[Transport]] = _no_origins
         self.log_tier: OpenLogTier = _not_simulated
-        """Opens its log tier, if its settings have one."""
+        """The function that opens the node's log tier, if its settings have one."""
         self.directory: Callable[[str, bool], DirectoryTree] | None = None
-        """Opens an origin that is a directory. It gets the node's name and `was_there`."""
+        """The function that opens a directory origin, given the node's name and whether the origin was used before."""
         self.reread: Callable[[], Settings] = lambda: self.settings
         self.is_guarded = False
-        """Do native writes look up their bucket, as on a real node? Faults then fail many before they take a step."""
+        """Whether writes through the native API first look up their bucket, as on a real node.
+
+        If they do, faults make many writes fail before they take any step of the protocol.
+        """
         self.later_bodies = settings.bodies
-        """The section `bodies` from its second start on."""
+        """The settings section `bodies` that the node uses from its second start on."""
         self.on_removed: Callable[[str], None] = lambda file: None
         self.on_line: Callable[[bytes], None] | None = None
         """Called with each line that the node adds to a trace, in the task that adds it."""
         self.relay: Callable[[Address, bytes], Awaitable[bytes]] = _not_simulated
         self.settings = settings
-        """Its configuration file, which it reads when it starts or reloads."""
+        """The settings that stand in for the node's configuration file, which it reads when it starts or reloads."""
         self.table = table
         self._lock = SimLock(loop)
         self._loop = loop
@@ -187,22 +192,25 @@ class SimNode:
 
     @property
     def is_serving(self) -> bool:
-        """Does it accept requests?"""
+        """Whether the node accepts requests: it has finished starting, and is not shutting down."""
         now = self._now
         return now is not None and now.server is not None and not now.is_draining
 
     @property
     def has_restarted(self) -> bool:
-        """Has an incarnation ended?"""
+        """Whether the node has been stopped or killed at least once."""
         return bool(self._buried)
 
     # -- start and stop
 
     def start(self, is_new: bool = False) -> Coroutine[Any, Any, None]:
-        """Begin an incarnation now; awaiting the result waits until it serves. Raises HarnessError if it does not.
+        """Begin a new incarnation of a stopped node, and return a coroutine that starts its server.
 
-        With `is_new`, its disk is known to be new. Otherwise a node with an empty disk serves requests only after it
-        has recovered from the others.
+        The coroutine completes when the node serves, and raises HarnessError if the node does not start.
+
+        Args:
+            is_new: Whether the node's disk is known to be new. If not, a node with an empty disk serves requests only
+                after it has recovered from the other nodes.
         """
         assert self._now is None, f"{self.name} is already running, and a simulated disk has no lock"
         self.is_dark = False
@@ -228,9 +236,12 @@ class SimNode:
         self._loop.create_task(self._watch(now, server), context=now.context.copy())
 
     def kill(self, *, power_cut: bool) -> int:
-        """Kill the incarnation at this instant. With `power_cut`, unsynced writes are lost too.
+        """Kill the node at this instant, if it is running.
 
-        Returns the number of writes lost.
+        If `power_cut` is true, each unsynced write is also lost, torn or kept at random.
+
+        Returns:
+            The number of writes that were unsynced at the power cut, or 0 without a power cut.
         """
         now = self._now
         if now is None:
@@ -249,7 +260,10 @@ class SimNode:
         return unsynced
 
     async def terminate(self) -> int:
-        """Drain and stop, as after SIGTERM; a node that has not started yet just stops. Returns the exit code."""
+        """Drain and stop the running node, as SIGTERM would, and return its exit code, which is always 0.
+
+        A node that is still starting is stopped at once.
+        """
         now = self._now
         assert now is not None, f"{self.name} does not run"
         if now.server is not None:
@@ -274,7 +288,7 @@ class SimNode:
             await self.terminate()
 
     def bury_for_good(self) -> None:
-        """The run is over: release what the dead incarnations held, without running their code."""
+        """At the end of a run, kill the node and release all its incarnations' resources without running their code."""
         if self._now is not None:
             self.kill(power_cut=False)
         for incarnation in self._buried:
@@ -284,7 +298,11 @@ class SimNode:
         self._buried.clear()
 
     def command(self, prepare: Callable[[Settings, ClusterTable, str, NodeEnvironment], None]) -> str:
-        """Do what `start --init` or `start --restored` does. Returns the refusal, or ""."""
+        """Run the preparation that `start --init` or `start --restored` performs on the node's disks.
+
+        Returns:
+            The error message if `prepare` refuses, or "" if it succeeds.
+        """
         try:
             prepare(self.settings, self.table, self.name, self._environment(is_new=False))
         except AmberioError as error:
@@ -384,7 +402,7 @@ class SimNode:
         self._loop.call_soon(self._after_failure, now, context=contextvars.Context())
 
     def _is_under_fault(self, now: _Incarnation) -> bool:
-        """Does a fault explain an error of its disk? One may arrive after the disk was repaired."""
+        """Return whether an injected fault explains a disk error now. Errors may arrive after the fault is healed."""
         return self.disk.is_failing or self._loop.time() < now.errors_until_s
 
     def _after_failure(self, now: _Incarnation) -> None:
@@ -414,7 +432,7 @@ class SimNode:
 
     @property
     def server(self) -> Server:
-        """That of the present incarnation, which must be serving."""
+        """The server of the node's current incarnation. The node must have finished starting."""
         assert self._now is not None and self._now.server is not None
         return self._now.server
 
@@ -432,43 +450,49 @@ class SimNode:
         now.serving[request] = self._loop.create_task(serve(), context=now.context.copy())
 
     async def run(self, work: Coroutine[Any, Any, Result]) -> Result | None:
-        """Run a coroutine as part of the present incarnation; None if that ends first."""
+        """Run a coroutine as a task of the running node, and return its result, or None if the node stops first."""
         assert self._now is not None, f"{self.name} does not run"
         return await self._unless_ended(self._now, work)
 
     async def complete(self, work: Coroutine[Any, Any, Result]) -> Result:
-        """Like `run`, while no fault is expected. Raises BrokenPromise if the incarnation ends."""
+        """Run a coroutine as a task of the running node, and return its result, which must not be None.
+
+        Use this method instead of `run` when no fault is expected.
+
+        Raises:
+            BrokenPromise: The node stopped before the coroutine finished.
+        """
         if (result := await self.run(work)) is None:
             raise BrokenPromise(f"{self.name} has stopped unexpectedly")
         return result
 
     def expect_inside(self) -> Inside:
-        """Like `inside`, while no fault is expected. Raises BrokenPromise unless it is running."""
+        """Return a view of the node's private state, and raise BrokenPromise if the node is not serving."""
         if (inside := self.inside()) is None:
             raise BrokenPromise(f"{self.name} has stopped unexpectedly")
         return inside
 
     def under_way(self) -> list[str]:
-        """The requests that this node is still working on, whether or not a client still waits."""
+        """Return a description of each request that the node is working on, whether or not its client still waits."""
         now = self._now
         return [] if now is None else [f"{self.name}: {request}" for request in now.serving]
 
     def inside(self) -> Inside | None:
-        """A view into the node; None unless it is running."""
+        """Return a view of the node's private state, or None if the node is not serving."""
         now = self._now
         return None if now is None or now.server is None or now.is_draining else Inside(now.server)
 
     @property
     def background(self) -> Sequence[BackgroundTask]:
-        """Its background tasks, started or not."""
+        """The background tasks of the node's server, started or not. There are none while the node is down."""
         return self._now.server.jobs.all_tasks() if self._now and self._now.server else ()
 
     def parts(self) -> dict[Part, bytes]:
-        """The parts on its disks."""
+        """Return the contents of the replicated parts on the node's disks, keyed by (slot, digest)."""
         return {part: content for name, content in self.disk.files("/parts/") if (part := part_in(name))}
 
     def unfinished(self) -> list[str]:
-        """Its tasks that should end, and have not."""
+        """Return a description of each running task of the node, except for the tasks that are meant to run forever."""
         tasks = self.owner.unfinished() if self.owner is not None else []
         named = ((_function_of(task), task.get_name()) for task in tasks)
         return [
@@ -477,11 +501,11 @@ class SimNode:
 
     @property
     def reserves_short(self) -> bool:
-        """Is less space reserved on a disk than once was?"""
+        """Whether any disk's space reserved for deletes is currently below the largest size that it has had."""
         return any(space.is_short for space in self._spaces.values())
 
     def check_marks(self) -> None:
-        """At any time, the watermarks that it knows have not fallen."""
+        """Record a violation if a disk watermark that the node knows has fallen since the previous call."""
         inside = self.inside()
         if inside is None or self._now is None:
             return
@@ -492,7 +516,14 @@ class SimNode:
                 self.violations[f"{self.name} has lowered its known watermark of disk {disk}"] = None
 
     def check_parts(self, paths: Iterable[str], is_excused: Callable[[str, str, int], bool]) -> None:
-        """At any time, it has the parts of its heads of these paths. `is_excused` gets node, path and generation."""
+        """Record a violation if the node lacks a part that its cached head of one of these paths needs.
+
+        The check runs only within `ACCEPT_S` after the node has deleted a file, and skips objects that were shipped.
+
+        Args:
+            is_excused: A function of the node's name, a path and a generation that returns whether that head may lack
+                parts.
+        """
         if self.settings.storage.engine == "memory":  # its parts are not on the disk
             return
         if self._loop.time() >= self._removed_s + ACCEPT_S or (inside := self.inside()) is None:
@@ -507,7 +538,10 @@ class SimNode:
                     self.violations[gone] = None
 
     def _removed(self, file: str) -> None:
-        """The node has deleted a file. If that was a part, only bodies that are in the origin may have needed it."""
+        """Handle the node's deletion of a file, and record a violation if it was a part that a head still needs.
+
+        The eviction of a body that is at the origin is allowed.
+        """
         if "/slots/" in file and any(self.disk.files(file[file.rindex("/slots/") :])):
             return  # it has moved to another disk, or has a copy there
         self._removed_s = self._loop.time()

@@ -1,8 +1,8 @@
 """The simulated origin: S3 in memory, in virtual time, with outages, throttling and lost responses.
 
-It belongs to no node: a request in flight survives its sender, and stored objects survive all nodes. Each node has its
-own route to it, which can be cut off separately, and uses it through the server's own client (`transport.py`).
-All randomness comes from one seeded source. `DirectoryOrigin` is the other kind of origin.
+The origin belongs to no node: a request in flight survives its sender, and stored objects survive all nodes. Each node
+has its own route to the origin, which can be cut off separately, and uses the server's real S3 client (`transport.py`).
+All randomness comes from one seeded source. This module also has `DirectoryOrigin`, an origin in a real directory.
 """
 
 import asyncio
@@ -37,12 +37,18 @@ BYTES_PER_S: Final = 20e6
 
 WRITES: Final = ("put_object", "delete_object", "complete_upload")
 FASTEST_LATE: Final = 0.3
-"""A late request is delayed by at least this share of `late_s`."""
+"""The shortest delay of a late request, as a fraction of its route's `late_s`."""
 FOR_EVER_S: Final = float("inf")
 
 
 class BucketRequest(NamedTuple):
-    """A request on its way. `step` executes it and returns its response, and `size_bytes` is the size of its body."""
+    """A request on its way to the simulated origin.
+
+    Attributes:
+        operation: The name of the S3 operation, such as "put_object".
+        step: A function that executes the request and returns its response.
+        size_bytes: The size of the request's body, which determines its transfer time.
+    """
 
     operation: str
     step: Callable[[], object]
@@ -54,14 +60,16 @@ class BucketRequest(NamedTuple):
 class BucketFaults:
     """The current faults of the origin for all nodes. Each node's route has its own faults in addition.
 
-    Probabilities are per request. `only` restricts them to these S3 operations; empty means all.
-
-    - `outage`: no request arrives, and responses to earlier requests are lost.
-    - `slow_s`: each request is delayed by a random time, up to this.
-    - `throttle`: refused with 503 SlowDown, which asks to retry after `retry_after_s` if that is not None.
-    - `fail`: an internal error, 500; half of these requests are executed all the same.
-    - `lose`: executed, but the response is lost; half of these connections break, the others stay silent.
-    - `refuse`: the access keys are no longer valid.
+    Attributes:
+        outage: The kind of outage, if any. No request arrives, and responses to earlier requests are lost.
+        slow_s: The upper bound of a random delay that is added to each request.
+        throttle: The probability that a request is refused with 503 SlowDown.
+        retry_after_s: The Retry-After of a throttled request, or None for no such header.
+        fail: The probability that a request gets a 500. Half of these requests are executed all the same.
+        lose: The probability that a request is executed but its response is lost. Half of these connections break, and
+            the others stay silent.
+        refuse: Whether all requests get a 403 because the access keys are no longer valid.
+        only: The S3 operations to which the three probabilities apply. If it is empty, they apply to all.
     """
 
     outage: Outage | None = None
@@ -75,12 +83,20 @@ class BucketFaults:
 
 
 class SimBucket:
-    """The bucket and its faults; see `tracegen.core.cluster.ControlledOrigin`.
+    """A simulated S3 origin with latency and injectable faults. Implements `tracegen.core.cluster.ControlledOrigin`.
 
-    Requests that were sent more than `request_lifetime_s` ago are refused. `late` counts the requests that are held
-    back now. `done` counts the effects of faults, by name; `requests` counts the requests that arrived, by S3
-    operation, without those that an outage stopped. `in_flight` is the number of requests in progress, `in_flight_most`
-    its maximum so far. `on_change` is called after each write.
+    A request that arrives more than `request_lifetime_s` after it was sent is refused.
+
+    Attributes:
+        on_change: A function that is called after each write.
+        late: The number of requests that are currently held back.
+        cut_off: The nodes whose requests get no response.
+        refused_keys: The keys for which the nodes' requests get 403 AccessDenied.
+        failing_keys: The keys for which requests get 500 InternalError.
+        done: The number of times that each fault has taken effect, by the fault's name.
+        requests: The number of requests that have arrived, by S3 operation, without those that an outage stopped.
+        in_flight: The number of requests in progress.
+        in_flight_most: The highest value of `in_flight` so far.
     """
 
     def __init__(
@@ -113,7 +129,11 @@ class SimBucket:
     # -- for the harness
 
     def hold(self, existing: Sequence[ExistingObject], metadata: Mapping[str, str] | None = None) -> None:
-        """Have these objects from the start, each with this metadata."""
+        """Store objects as if they had existed before the run, and clear the origin's log of changes.
+
+        Args:
+            metadata: User metadata that is added to each of the objects.
+        """
         for each in existing:
             headers = {name: value for name, value in each.headers.items() if not name.startswith(foreign.META)}
             own = {name.removeprefix(foreign.META): its for name, its in each.headers.items() if name not in headers}
@@ -122,12 +142,12 @@ class SimBucket:
         self.fake_bucket.changes.clear()
 
     def objects(self) -> dict[str, tuple[OriginObject, bytes]]:
-        """All objects by key, as stored."""
+        """Return a snapshot of the metadata and the body of every object, by key."""
         return dict(self.fake_bucket.objects)
 
     @property
     def uploads(self) -> int:
-        """Multipart uploads that have begun and are neither completed nor aborted."""
+        """The number of multipart uploads that have begun and are neither completed nor aborted."""
         return len(self.fake_bucket.uploads)
 
     def flip_bit(self, key: str) -> None:
@@ -179,7 +199,7 @@ class SimBucket:
         return entries_of(self.fake_bucket.objects)
 
     def had_part(self, digest: str) -> bool:
-        """Did any object ever have a part with this SHA-256, if split as nodes split bodies?"""
+        """Return whether any object ever stored here, if cut into parts as nodes do, has a part with this SHA-256."""
         return digest in self.fake_bucket.digests
 
     def changes(self) -> Sequence[OriginChange]:
@@ -188,9 +208,10 @@ class SimBucket:
     # -- a request in flight
 
     def send(self, name: str, request: BucketRequest) -> "asyncio.Future[object]":
-        """Send a request over the route of this node. The result is that of its step, or a BucketFailure.
+        """Send a request over the route of the named node, and return a future of its outcome.
 
-        In a silent outage, as for a node in `cut_off`, the result never comes.
+        The future's value is the result of `request.step`, or a BucketFailure, which is not raised. In a silent outage,
+        as for a node in `cut_off`, the future stays pending until `end_hanging_requests` is called.
         """
         asked = _Asked(name, request, self._loop.create_future(), self._loop.time())
         slow_s = self._draw.random() * self.faults.slow_s
@@ -257,7 +278,7 @@ class SimBucket:
             self._left_in_silence.append(asked)
 
     def _is_kept_away(self, asked: "_Asked") -> bool:
-        """Does an outage stop the request or its response here? If it is one that refuses, the sender gets an error."""
+        """Return whether an outage stops a request or its response. A refusing outage also fails the request."""
         outage = "silent" if asked.name in self.cut_off else self.faults.outage
         if outage is None and asked.name in self._ways:
             way = self._ways[asked.name]
@@ -280,7 +301,7 @@ class SimBucket:
         return way.faults.slow_s + self._draw.uniform(0, way.faults.slow_jitter_s)
 
     def _draw_fate_of_way(self, asked: "_Asked") -> "_Fate | None":
-        """What a fault on the node's own route does to this request; None if nothing."""
+        """Draw the effect that the faults of the sender's own route have on a request. Return None for no effect."""
         way = self._ways.get(asked.name)
         if way is None:
             return None
@@ -332,7 +353,7 @@ class SimBucket:
 
 
 def entries_of(objects: Mapping[str, tuple[OriginObject, bytes]]) -> dict[str, OriginEntry]:
-    """Stored objects, as the harness describes those of any origin."""
+    """Convert objects (metadata and body, by key) to the summaries that the harness uses for any kind of origin."""
     return {
         key: OriginEntry(len(content), sha256_of(content), generation_of(about.metadata), about.metadata)
         for key, (about, content) in objects.items()
@@ -341,10 +362,14 @@ def entries_of(objects: Mapping[str, tuple[OriginObject, bytes]]) -> dict[str, O
 
 @dataclass(frozen=True)
 class _Fate:
-    """What happens to a request that has arrived. `error` is returned instead of the response, unless `is_silent`.
+    """The treatment that a request gets when it arrives at the origin.
 
-    With `late_s`, the request is executed after that time. Its sender gets the error at once, or no response until
-    then.
+    Attributes:
+        is_done: Whether the request is executed.
+        error: The failure that the sender gets instead of the response, if any.
+        is_silent: Whether the sender gets no reply, not even the error.
+        late_s: The delay before the request is executed, if not 0. The sender gets the error at once or, if `is_silent`
+            is true, no response until then.
     """
 
     is_done: bool
@@ -354,7 +379,7 @@ class _Fate:
 
 
 class _Asked:
-    """A request, and the future of its sender, which may be gone."""
+    """A request in flight, with the future on which its sender waits. The sender may have died."""
 
     def __init__(self, name: str, request: BucketRequest, future: "asyncio.Future[object]", at_s: float) -> None:
         self.name = name
@@ -364,7 +389,7 @@ class _Asked:
         self.glitch = glitch_of_call(at_s)
 
     def held_s(self, kind: Kind) -> float:
-        """For how long a glitch of this kind holds it back."""
+        """Return the time for which a transient fault of the given kind delays this request, or 0 if it has none."""
         return self.glitch.until_s - self.at_s if self.glitch and self.glitch.kind == kind else 0.0
 
     def resolve(self, reply: object) -> None:
@@ -380,9 +405,9 @@ DIRECTORY_PAGE: Final = 2
 
 
 class DirectoryOrigin:
-    """An origin in a real directory, which simulated nodes share. Their work on it takes virtual time like any other.
+    """An origin in a real directory that simulated nodes share. Their file operations take virtual time.
 
-    Call `hold` first, and `close` last.
+    Call `hold` before the nodes start, and `close` at the end.
     """
 
     def __init__(self, root: Path, loop: SimLoop, seed: int) -> None:
@@ -393,21 +418,25 @@ class DirectoryOrigin:
         self._trees: dict[str, DirectoryTree] = {}
 
     def access(self, name: str, was_there: bool) -> DirectoryTree:
-        """The origin for a new process of this node. The locks of its last one have ended with that."""
+        """Open the origin for a new process of the named node, and release the locks of its previous process.
+
+        Args:
+            was_there: Whether the origin was used before, so that an empty directory means a missing mount.
+        """
         if name in self._trees:
             self._trees[name].close()
         self._trees[name] = DirectoryTree(self.root, RealDisk(), self._random, was_there)
         return self._trees[name]
 
     async def hold(self, existing: Sequence[ExistingObject]) -> None:
-        """Have these objects from the start."""
+        """Store objects in the directory, as if they had existed before the run."""
         bucket = DirectoryBucket(self.access(HARNESS, was_there=False), OriginLink(self._clock), self._clock)
         for each in existing:
             digest = hashlib.sha256(each.body).hexdigest()
             await bucket.put_object(each.key, each.body, digest, ObjectLabel(each.content_type, {}), ALWAYS)
 
     def objects(self) -> dict[str, tuple[OriginObject, bytes]]:
-        """All objects by key."""
+        """Return the metadata and the body of every object in the directory, by key."""
         if HARNESS not in self._trees:
             self.access(HARNESS, was_there=False)
         tree = self._trees[HARNESS]
@@ -417,6 +446,6 @@ class DirectoryOrigin:
         return {each.key: tree.read(each.key, 0, each.size_bytes + 1, None) for page in pages for each in page.objects}
 
     def close(self) -> None:
-        """Release all locks."""
+        """Close the directory for all nodes, which releases their file locks."""
         for tree in self._trees.values():
             tree.close()

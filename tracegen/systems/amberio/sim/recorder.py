@@ -1,7 +1,7 @@
 """Records every call that changes a disk's storage, in order, including those of SQLite.
 
-It takes the place of `tracegen.backends.disk.backing_store` below the FUSE mount, and passes all calls on. A file or
-directory is identified by a number from its creation on, whatever its names are.
+The recorder takes the place of `tracegen.backends.disk.backing_store` below the FUSE mount, and passes all calls on to
+real files. Each file or directory gets a number at its creation, which identifies it whatever its names are.
 """
 
 import errno
@@ -20,7 +20,10 @@ ROOT: Final = 0
 
 
 class Create(msgspec.Struct, frozen=True, tag=True):
-    """The file or directory `number` gets this name in the directory `parent`, as its first or as a further one."""
+    """The creation of the entry `name` in the directory `parent`, for a new or hard-linked file or a new directory.
+
+    `number` identifies the file or directory that the entry refers to.
+    """
 
     number: int
     parent: int
@@ -29,7 +32,7 @@ class Create(msgspec.Struct, frozen=True, tag=True):
 
 
 class Rename(msgspec.Struct, frozen=True, tag=True):
-    """`number` was renamed atomically from `old` in `old_parent` to `name` in `parent`."""
+    """The atomic rename of the file or directory `number`, from `old` in `old_parent` to `name` in `parent`."""
 
     number: int
     old_parent: int
@@ -39,14 +42,14 @@ class Rename(msgspec.Struct, frozen=True, tag=True):
 
 
 class Remove(msgspec.Struct, frozen=True, tag=True):
-    """The name was removed from the directory `parent`."""
+    """The removal of the entry `name` from the directory with the number `parent`."""
 
     parent: int
     name: str
 
 
 class Write(msgspec.Struct, frozen=True, tag=True):
-    """Bytes written at an offset of a file."""
+    """A write of bytes at an offset of the file that `number` identifies."""
 
     number: int
     offset: int
@@ -54,21 +57,21 @@ class Write(msgspec.Struct, frozen=True, tag=True):
 
 
 class Truncate(msgspec.Struct, frozen=True, tag=True):
-    """A file was set to this size."""
+    """A change of the size of the file that `number` identifies."""
 
     number: int
     size_bytes: int
 
 
 class Sync(msgspec.Struct, frozen=True, tag=True):
-    """An fsync or fdatasync of a file, or an fsync of a directory. One that failed returned EIO."""
+    """An fsync or fdatasync of the file or directory `number`. If `has_failed` is true, the call returned EIO."""
 
     number: int
     has_failed: bool = False
 
 
 class Acknowledgement(msgspec.Struct, frozen=True, tag=True):
-    """The workload has received this many responses by now. It does not affect the disk."""
+    """A marker among the disk's operations that the workload has received `count` responses. It changes nothing."""
 
     count: int
 
@@ -107,7 +110,7 @@ class DiskRecorder:
     # -- names
 
     def made(self, path: Path) -> None:
-        """A file or directory was created with this name, or a file has got it as a further name."""
+        """Record that a file, a directory or a hard link was just created at `path`."""
         about = path.stat()
         if path.name.endswith(NOT_FOR_DISKS):
             self._numbers.pop(about.st_ino, None)  # the number belonged to a deleted file
@@ -146,10 +149,11 @@ class DiskRecorder:
     # -- the workload
 
     def fail_sync(self, after: int) -> None:
-        """Let one sync fail, after this many that succeed."""
+        """Make one sync fail with EIO, once `after` more syncs have succeeded."""
         self._syncs_left = after
 
     def mark(self, count: int) -> None:
+        """Record, in order with the disk's operations, that the workload has received `count` responses."""
         self.operations.append(Acknowledgement(count))
 
     def _at(self, path: Path) -> int:

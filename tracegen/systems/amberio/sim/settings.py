@@ -48,10 +48,10 @@ KEYS: Final = Credentials(
     for key in ACCESS_KEYS
 )
 REPAIR_BYTES_PER_S: Final = 256 * 1024
-"""Slow enough that faults occur during repairs."""
+"""The rate limit of repairs, which is low enough that faults occur while a repair is running."""
 SCRUB_BYTES_PER_S: Final = 16 * 1024**2
 SCRUB_ROW_BYTES_PER_S: Final = 64 * 1024
-"""Fast enough for several passes in a run, and slow enough that these cost little."""
+"""The rate at which rows are scrubbed: fast enough for several passes in a run, and slow enough to cost little."""
 
 Section = TypeVar("Section", bound=msgspec.Struct)
 
@@ -65,7 +65,15 @@ def settings_of(
     *,
     advanced: AdvancedSettings,
 ) -> Settings:
-    """The settings that all nodes share. Without `traces`, they write none."""
+    """Return the server settings that all nodes of a simulated cluster share.
+
+    Args:
+        traces: The directory for the nodes' traces, or None to disable tracing.
+        disks: The directory under which each node has its data directories.
+
+    Raises:
+        HarnessError: The server would refuse the erasure code or the origin.
+    """
     nodes = tuple(
         NodeSettings(
             name,
@@ -100,7 +108,10 @@ def settings_of(
 
 
 def with_sections(settings: Section, sections: Sections) -> Section:
-    """Return the settings with these values replaced. Ranges are not checked, as simulations go below them."""
+    """Return a copy of the settings with some values replaced, given as in `{"cache": {"size_bytes": 1}}`.
+
+    The values' ranges are not checked, because simulations use values below the allowed minimums.
+    """
     types, changed = {field.name: field.type for field in msgspec.structs.fields(settings)}, {}
     for name, value in sections.items():
         is_section = isinstance(value, Mapping)
@@ -112,14 +123,18 @@ def with_sections(settings: Section, sections: Sections) -> Section:
 
 @functools.cache
 def cluster_table(shape: ClusterShape) -> ClusterTable:
-    """The cluster's configuration, which is the same for all runs of one shape."""
+    """Return a cluster's founding configuration and placement of slots, which depend only on its shape."""
     sites = tuple(Site(name, shape.rack_of(name)) for name in shape.founders)
     wanted = Wanted("sim", sites, shape.factor, shape.min_write_replicas, shape.slots or SLOTS)
     return ClusterTable(CLUSTER_ID, wanted, place(sites, shape.factor, shape.slots or SLOTS))
 
 
 def draw_limits(draw: random.Random, shape: ClusterShape) -> Limits:
-    """A small or large register cache, and request time-outs shorter or much longer than the clients'."""
+    """Draw the nodes' limits: the size of the register cache, and the timeout of requests.
+
+    The timeout may be shorter or much longer than the clients'. If the shape has small limits, the memory for uploads
+    and downloads may be small, too.
+    """
     limits = Limits(cache_bytes=draw.choice((0, 8_192, 1024 * 1024)), request_s=draw.choice((0.4, 1.0, 5.0)))
     if shape.limits == "small" and draw.random() < SMALL_SHARE:
         return msgspec.structs.replace(limits, uploads_bytes_max=3 * PIECE_BYTES, downloads_bytes_max=5 * PIECE_BYTES)
@@ -127,9 +142,10 @@ def draw_limits(draw: random.Random, shape: ClusterShape) -> Limits:
 
 
 def draw_origin_limits(draw: random.Random, shape: ClusterShape, request_lifetime_s: float) -> OriginLimits:
-    """Small or large parts, and short or long time-outs. Retries come soon, as runs are short.
+    """Draw the limits of the nodes' origin client: small or large upload parts, and a short or long timeout.
 
-    Where requests live as long as in production, nodes also wait as long for a response.
+    Back-offs are short, because runs are short. If `request_lifetime_s` is at least the production timeout, nodes use
+    that timeout.
     """
     usual = OriginLimits()
     part_bytes, attempt_s = draw.choice((64 * 1024, 8 * 1024 * 1024)), draw.choice((0.5, 2.0))
@@ -144,7 +160,7 @@ def draw_origin_limits(draw: random.Random, shape: ClusterShape, request_lifetim
 
 
 def _archive_settings(shape: OriginShape) -> ArchiveSettings:
-    """The nodes' origin settings, parsed as from a file. Raises HarnessError for what the server would refuse."""
+    """Return the section `archive` for an origin, parsed as from a file. Raises HarnessError if it is invalid."""
     if not shape.is_there:
         return ArchiveSettings()
 
@@ -153,7 +169,11 @@ def _archive_settings(shape: OriginShape) -> ArchiveSettings:
 
 
 def body_settings(code: str, shape: ClusterShape) -> BodySettings:
-    """The section `bodies`, parsed as from a file. Raises HarnessError for what the server would refuse."""
+    """Return the settings section `bodies` for an erasure code such as "rs 4+2", parsed as from a file.
+
+    Raises:
+        HarnessError: The server would refuse this code in a cluster of this shape.
+    """
     with _parsing("bodies", {**codes.node_config(code), "repair_bytes_per_s": REPAIR_BYTES_PER_S}) as source:
         settings = read(BodySettings, source)
         settings.check_cluster(source, shape.nodes, shape.disks_per_node)

@@ -1,4 +1,4 @@
-"""A log that belongs to no node, as one in etcd does, and the unreliable link from each node to it."""
+"""The simulated external log of the log tier, which stands in for etcd, and each node's unreliable link to it."""
 
 import asyncio
 import contextvars
@@ -17,15 +17,19 @@ from tracegen.systems.amberio.sim.memory_files import MemoryFiles
 SEGMENT_BYTES: Final = 5000
 FETCH_BYTES_MAX: Final = 3000
 LATE_S_MAX: Final = 3.0
-"""How long a request whose response is lost may be on its way."""
+"""The longest time that a request whose response is lost may take to reach the log."""
 
 T = TypeVar("T")
 
 
 class SharedLog:
-    """Nodes in `cut_off` cannot reach it, and the share `loss` of responses is lost.
+    """A simulated ordered log that belongs to no node, behind a network with injectable faults.
 
-    `on_append` gets each entry with its sequence number, and `on_trim` the watermarks after each trim.
+    Attributes:
+        cut_off: The nodes that cannot reach the log.
+        loss: The probability that a request's response is lost.
+        on_append: A function that is called with the sequence number and the payload of each appended entry.
+        on_trim: A function that is called with the log's watermarks after a node has trimmed it.
     """
 
     def __init__(self, loop: SimLoop, rng: random.Random, latency_s: float = 0.05) -> None:
@@ -40,7 +44,10 @@ class SharedLog:
         self.log = FileLog(self._files, SimClock(loop), SEGMENT_BYTES)
 
     def outside(self, work: Coroutine[Any, Any, T], owner: Owner | None = None) -> "asyncio.Task[T]":
-        """Run this outside any node's context, or in another node's."""
+        """Start a task that is independent of the calling node, so that it survives that node's death.
+
+        The task belongs to `owner` if one is given, and otherwise to no node.
+        """
         context = contextvars.Context()
         context.run(OWNER.set, owner)
         task = self._loop.create_task(work, context=context)
@@ -51,16 +58,23 @@ class SharedLog:
         return (await self.outside(self.log.fetch(0, 0))).marks
 
     def cut_power(self) -> int:
-        """Restart the log from what is left of its files, and return the number of its last entry.
+        """Cut the log's power, restart it from the surviving files, and return its last sequence number.
 
-        Calls that are in progress find no space in the old files, as its thread does one thing at a time.
+        Calls in progress on the old log fail as if its disk were full. None is half done, because the log's thread does
+        one thing at a time.
         """
         old, self._files = self._files, self._files.after_power_cut(self._rng)
         self.log, old.is_full = FileLog(self._files, SimClock(self._loop), SEGMENT_BYTES), True
         return LogContents(self._files, SEGMENT_BYTES).marks.last
 
     async def ask(self, node: str, call: Callable[[FileLog], Awaitable[T]]) -> T:
-        """A request outlives its sender, and may arrive after that has given up."""
+        """Execute a call on the log for a node, across the unreliable network, and return its result.
+
+        Raises:
+            LogUnavailable: The node is cut off, and the call is not executed.
+            OutcomeUnknown: The response is lost. The call is still executed, perhaps after this error and even after
+                the node has died.
+        """
         rng = self._rng
 
         async def travel() -> T:
@@ -81,7 +95,7 @@ class SharedLog:
 
 
 class SimLogClient:
-    """The log as one node reaches it; see `impl.components.logtier.log.interface.OrderedLog`."""
+    """A node's client of the `SharedLog`. Implements `impl.components.logtier.log.interface.OrderedLog`."""
 
     def __init__(self, shared: SharedLog, node: str) -> None:
         self._shared = shared

@@ -30,25 +30,37 @@ Result = TypeVar("Result")
 
 @dataclass(frozen=True)
 class Simulation:
-    """One run. `at_exit` registers what releases its nodes and disks once the loop has stopped."""
+    """A deterministic simulation, with its seed and its event loop in virtual time. `simulation` creates one.
+
+    Attributes:
+        at_exit: Registers a function to call at teardown, after the loop has stopped, such as one that closes disks.
+    """
 
     seed: int
     loop: SimLoop
     at_exit: Callable[[Callable[[], None]], object]
 
     def rng(self, purpose: str) -> random.Random:
-        """A random generator that depends only on the seed and its purpose."""
+        """Return a new random generator whose sequence depends only on the simulation's seed and on `purpose`."""
         return random.Random(f"{self.seed}/{purpose}")
 
     def run(self, main: Coroutine[Any, Any, Result]) -> Result:
-        """Run the loop until `main` returns. Raises HarnessError if it never would."""
+        """Run the event loop until `main` completes, and return its result.
+
+        Raises:
+            HarnessError: The simulation is deadlocked, or has exceeded its limit of time or steps.
+        """
         try:
             return self.loop.run_until_complete(main)
         except Stuck as error:
             raise HarnessError("\n".join([f"seed {self.seed}: {error}", *self.loop.errors])) from error
 
     def errors_of(self, main: Coroutine[Any, Any, None]) -> list[str]:
-        """Like `run`, for code that calls into the server: its exception, and any other uncaught one, is a finding."""
+        """Run the event loop until `main` ends, and return all errors as messages instead of raising them.
+
+        The messages cover an exception of `main`, a stuck simulation, and the uncaught exceptions of other tasks. Use
+        this method for code that calls into the server, where any such error is a finding.
+        """
         try:
             self.loop.run_until_complete(main)
         except (HarnessError, Stuck) as error:
@@ -60,7 +72,14 @@ class Simulation:
 
 @contextmanager
 def simulation(seed: int, end_s: float = float("inf"), steps_max: int = STEPS_MAX) -> Iterator[Simulation]:
-    """A simulation that may take `end_s` virtual seconds. Take its results within the context: teardown runs code."""
+    """Yield a new `Simulation`, and tear it down when the context ends.
+
+    Collect the results within the context, because the teardown runs code that may change them.
+
+    Args:
+        end_s: The limit on virtual time, beyond which the simulation counts as stuck.
+        steps_max: The corresponding limit on the event loop's steps.
+    """
     quiet_logs()
     loop = SimLoop(end_s, steps_max)
     with no_collection(), ExitStack() as teardown:

@@ -12,13 +12,13 @@ from typing import Final
 from impl.config.limits import AdvancedSettings
 
 SMALL_SHARE: Final = 0.6
-"""Each limit is small in this share of the runs with small limits: one that is always reached would hide others."""
+"""The probability that each limit is small in a run with small limits. One that always is would hide others."""
 PIECE_BYTES: Final = 33_000
-"""Bodies travel in pieces of this size, and a small part has two of them: just over what a head can hold."""
+"""The size of the pieces in which bodies travel. A small part has two pieces, just more than a head can hold."""
 FEW_KEYS: Final = 40
-"""With more keys, short scans would make lists too slow for clients."""
+"""The most keys that a workload may have for short scans to be used. With more, lists would be too slow."""
 SHORT_SCAN_BYTES: Final = 400
-"""One or two paths, so that each node's response to a scan ends at another one."""
+"""The size limit of a short scan's response. It fits one or two paths, so replicas' pages end at different paths."""
 
 _PAGE: Final = (2, 3, 5)
 _CONCURRENCY: Final = (1, 2)
@@ -86,19 +86,31 @@ SMALL: Final[Mapping[str, tuple[int, ...]]] = {
 
 
 def draw_small(seed: int) -> dict[str, int]:
-    """Some small settings. Each has a generator of its own, so that adding one does not change the others."""
+    """Return small values for a random subset of the advanced settings, by the settings' names.
+
+    Each setting has a random generator of its own, so that adding a setting does not change the others' values.
+    """
     generators = {name: random.Random(f"{seed}/{name}") for name in SMALL}
     return {name: rng.choice(SMALL[name]) for name, rng in generators.items() if rng.random() < SMALL_SHARE}
 
 
 def draw_short_heads(seed: int) -> dict[str, int]:
-    """Mostly so few versions in a head that every versioned key gets an index."""
+    """Return a value from 1 to 3 for the setting `head_versions_max`, or for a fifth of the seeds an empty dict.
+
+    With so few versions in a head, versioned keys soon need an index of their older versions.
+    """
     most = random.Random(f"{seed}/heads").choice((*SMALL["head_versions_max"], 1, None))
     return {"head_versions_max": most} if most else {}
 
 
 def draw_advanced(seed: int, *, is_small: bool, has_few_keys: bool) -> AdvancedSettings:
-    """The advanced settings of a run. With few keys, half of the seeds have short scans, and most short heads."""
+    """Return the server's advanced settings for a run, as drawn from its seed.
+
+    Args:
+        is_small: Whether a random subset of the limits gets small values.
+        has_few_keys: Whether the workload has few keys. If so, half of the seeds get tiny pages for scans, and most
+            seeds allow only a few versions in a head.
+    """
     drawn = (draw_short_heads(seed) if has_few_keys else {}) | (draw_small(seed) if is_small else {})
     if has_few_keys and random.Random(f"{seed}/scans").choice((False, True)):
         drawn["scan_bytes_max"] = SHORT_SCAN_BYTES

@@ -1,7 +1,7 @@
 """The HTTP API of the simulated S3 (`origin.py`), and the `Transport` by which a node reaches it.
 
-Every endpoint and bucket name leads to the one bucket. It checks no signatures, and has no versions or locks.
-Only PutObjectTagging gives an object tags.
+Every endpoint and every bucket name leads to the same bucket. The API checks no signatures, and has no versioning or
+Object Lock. Only PutObjectTagging gives an object tags.
 """
 
 import asyncio
@@ -51,9 +51,12 @@ _META: Final = "x-amz-meta-"
 
 
 class SimTransport:
-    """See `Transport`. `open_responses` are not closed yet.
+    """The `Transport` that carries one node's HTTP requests to the simulated origin, subject to its route's faults.
 
-    If `serve` is set, it gets each request that arrives, and its body, in place of the simulated bucket.
+    Attributes:
+        serve: An optional handler that answers each arriving request, given with its body, in place of the simulated
+            bucket.
+        open_responses: The responses that the node has not closed yet.
     """
 
     def __init__(self, bucket: SimBucket, node: str, rng: random.Random) -> None:
@@ -64,7 +67,7 @@ class SimTransport:
         self._rng = rng
 
     async def open(self) -> "SimTransport":
-        """A node's `open_transport`. The connections of its last incarnation are gone."""
+        """Forget the previous incarnation's open responses, and return this transport (a node's `open_transport`)."""
         self.open_responses.clear()
         return self
 
@@ -119,14 +122,18 @@ class SimTransport:
 def open_bucket(
     bucket: SimBucket, name: str, clock: Clock, rng: random.Random, limits: OriginLimits | None = None
 ) -> RemoteBucket:
-    """Return the simulated bucket as the server's own client presents it, for a client `name` that is no node."""
+    """Return the server's real S3 client, connected to the simulated bucket, for use outside a `SimNode`.
+
+    Args:
+        name: The client's name at the bucket, which selects its route if it has one.
+    """
     transport = SimTransport(bucket, name, rng)
     environment = replace(origin_environment(), open_transport=transport.open, limits=limits or OriginLimits())
     return Connector(environment, clock, SimRandom(rng)).open(Origin("", Location("simulated"), "anonymous"), None)
 
 
 class _Arriving:
-    """An `HttpResponse`. The connection breaks at a piece that is None."""
+    """An `HttpResponse` whose body arrives in the given pieces. A piece that is None breaks the connection."""
 
     def __init__(self, whole: Response, pieces: Iterable[bytes | None], open_responses: set[HttpResponse]) -> None:
         self.status = whole.status
@@ -161,7 +168,11 @@ class DirectConnection:
 
 
 def respond(bucket: FakeBucket, request: HttpRequest, body: bytes, flaw: str = "none") -> Response:
-    """Execute a request at this instant, as a store with this flaw would."""
+    """Execute an S3 request on a bucket at once, and return the HTTP response, which may be an error.
+
+    Args:
+        flaw: The name of a deviation from S3 (in `FLAWS`) to imitate, or "none".
+    """
     url = urlsplit(request.url)
     endpoint = f"{url.scheme}://{url.netloc}" if url.netloc else ""
     received = StoreRequest(request.method, request.url.removeprefix(endpoint), request.headers, body)
@@ -289,7 +300,7 @@ class _Request:
         return ObjectLabel(sent.get("content-type", "binary/octet-stream"), metadata, headers)
 
     def _sent(self, item: str, name: str) -> list[tuple[str, str]]:
-        """The name and the ETag of each item of the request's document."""
+        """Return, for each element `item` in the request's XML body, the text of its child `name` and its ETag."""
         items = parse(self._body).iter(item)
         return [(each.findtext(name, ""), each.findtext("ETag", "").strip('"')) for each in items]
 

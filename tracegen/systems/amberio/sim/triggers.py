@@ -21,7 +21,10 @@ from tracegen.systems.amberio.sim.glitching import PROBABILITY_MAX
 from tracegen.systems.amberio.sim.node import SimNode
 
 ANY_EVENT_PERIOD_S: Final = 5.0
-"""A busy node logs about ten kinds of events, so a fault that waits for any of them waits about half a second."""
+"""The period in which each kind of event is drawn about once, for a fault that waits for any kind.
+
+A busy node logs about ten kinds of events, so such a fault waits about half a second.
+"""
 HOLDS: Final[tuple[Kind, ...]] = ("late_call", "late_call", "late_response")
 
 
@@ -34,7 +37,10 @@ class LoggedEvent(msgspec.Struct):
     interval_s: float = 0.0
 
     def is_drawn(self, rng: random.Random, period_s: float) -> bool:
-        """Return true about once in `period_s` for each kind of event of each node, if it occurs that often."""
+        """Return whether this event is randomly selected as a trigger.
+
+        Each kind of event of each node is selected about once in `period_s`, provided that it occurs that often.
+        """
         return rng.random() < min(PROBABILITY_MAX, self.interval_s / period_s)
 
 
@@ -66,9 +72,11 @@ class Triggers:
         return event.node, event.kind
 
     async def nth_kind(self, count: int, path: str, hold_s: float) -> None:
-        """Wait until so many different kinds of events are logged.
+        """Wait until the nodes have logged `count` different kinds of trace events, starting now.
 
-        Unless `path` is "", only its events count. The task that logs the last event is held for `hold_s`.
+        Args:
+            path: The path whose events are counted, or "" to count all events.
+            hold_s: The time for which to delay the calls of the task that logs the last event, or 0 for no delay.
         """
         kinds: set[str] = set()
 
@@ -105,7 +113,7 @@ class Triggers:
             return await found
 
     def _hold(self, kind: Kind, for_s: float) -> None:
-        """Delay the calls of the running task. The rest of its node keeps running, and can take part in a rival."""
+        """Delay the calls of the running task. The rest of its node keeps running, and can serve a competing write."""
         GLITCH.set(Glitch(kind, self._loop.time() + for_s, self._nodes, nullcontext))
 
     def _notify(self, node: SimNode, line: bytes) -> None:

@@ -20,7 +20,7 @@ from impl.job_processes.frames import HostCall, Result
 
 
 class SimWorkers:
-    """Runs any number of jobs at once, without limits on their memory or time."""
+    """A stand-in for a node's worker processes that runs any number of jobs, without limits on memory or time."""
 
     async def run(self, job: Callable[[Any], Awaitable[Any]], host: object, *, is_long: bool = False) -> Any:
         await asyncio.to_thread(lambda: None)  # a job takes time
@@ -49,7 +49,14 @@ class _Worker:
         threading.Thread(target=self._run, args=(job,), daemon=True).start()
 
     def resume(self, result: Result) -> HostCall | Future[Any]:
-        """Run the job until its next call or its end. Its libraries get seeded random bytes, and no thread pools."""
+        """Pass the job the result of its last call to the host, and run it until its next call or its end.
+
+        For determinism, the job's libraries meanwhile get seeded random bytes, and their thread pools run
+        synchronously.
+
+        Returns:
+            The job's next call to the host, or a completed future with its outcome.
+        """
         with (
             patch.object(os, "urandom", self._rng.randbytes),
             patch.object(ThreadPoolExecutor, "submit", staticmethod(_completed)),

@@ -1,1 +1,4 @@
-"""What the simulator can test. `table.py` lists the targets; each turns a `Case` into a `RunResult`."""
+"""The targets of the simulator: the whole clusters and single subsystems that `tracegen sim` can test.
+
+`table.py` lists the targets. Each target runs a `Case` and returns a `RunResult`.
+"""

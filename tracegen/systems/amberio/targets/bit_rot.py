@@ -39,7 +39,10 @@ from tracegen.systems.amberio.targets.crash.origin import anomalies_after_damage
 
 
 def simulate(case: Case, run_paths: RunPaths) -> RunResult:
-    """Try the damages of a seed, up to the first that the store does not cope with."""
+    """Damage pages of a real database, then files of a directory origin, and check how the code handles each damage.
+
+    The case's seed chooses the damage. The run stops at the first page that the store handles incorrectly.
+    """
     quiet_logs()
     return asyncio.run(_try(run_paths.root, case.seed))
 
@@ -63,14 +66,14 @@ async def _try(directory: Path, seed: int) -> RunResult:
 
 REGISTERS: Final = 1500
 SIZES: Final = (0, 10, 300, 2000, 9000)
-"""Of bodies; the largest overflow their page."""
+"""The sizes of the bodies that are written, in bytes. The largest bodies overflow their database page."""
 TIERED: Final = "tiered/"
 CACHE_BYTES: Final = 64 << 10
 
 
 @dataclass(frozen=True)
 class StoreContents:
-    """What a store has acknowledged: its registers by path, and the last ballot round that it gave out."""
+    """The state that a store has acknowledged: its registers by path, and the last ballot round that it issued."""
 
     registers: dict[str, Register]
     rounds: int
@@ -78,7 +81,14 @@ class StoreContents:
 
 @asynccontextmanager
 async def started(directory: Path, *, is_only_copy: bool = False) -> AsyncIterator[Store]:
-    """The store in this directory. Raises AmberioError."""
+    """Open or create a SQLite store in a directory, yield it started, and close it afterwards.
+
+    Args:
+        is_only_copy: Whether the store is to assume that no other replica has its registers.
+
+    Raises:
+        AmberioError: The store cannot be opened or started.
+    """
     engine = open_engine("sqlite", directory, EngineOptions(RealDisk(), MemoryQuota(0)))
     options = StoreOptions("n1", CACHE_BYTES, is_only_copy=lambda: is_only_copy)
     store = Store([DataDisk(engine, options)], options)
@@ -97,7 +107,10 @@ async def started(directory: Path, *, is_only_copy: bool = False) -> AsyncIterat
 
 
 async def fill(directory: Path, rng: Random) -> StoreContents:
-    """Write objects, tombstones and promises; then overwrite some with less, which leaves free pages."""
+    """Fill a new store with objects, tombstones and promises, and return what it has acknowledged.
+
+    Some objects are then overwritten with empty ones, so that the database has free pages.
+    """
     paths = [f"{rng.choice((TIERED, 'local/'))}{rng.randbytes(12).hex()}" for _ in range(REGISTERS)]
     registers: dict[str, Register] = {}
     async with started(directory) as store:
@@ -108,7 +121,7 @@ async def fill(directory: Path, rng: Random) -> StoreContents:
 
 
 def writing(path: str, round: int, body: bytes | None) -> Decide:
-    """The step that accepts this body, or a deletion for None."""
+    """Return an acceptor's step that accepts `body` for a path in the given ballot round. None deletes the object."""
     etag = None if body is None else f"etag{round}"
     origin = "o" if path.startswith(TIERED) else ""
     head = Head(
@@ -132,7 +145,13 @@ ROWS: Final = "registers"
 
 @dataclass(frozen=True)
 class DatabasePage:
-    """`number` counts from 1. If it is corrupted, `lost_max` registers may be lost; None: the whole disk."""
+    """A page of a SQLite database, with the loss that is tolerated if the page is corrupted.
+
+    Attributes:
+        number: The page's position in the file, counted from 1.
+        kind: The page's role, such as "leaf of registers" or "free".
+        lost_max: The number of registers that may be lost. None means that the whole disk may be given up.
+    """
 
     number: int
     kind: str
@@ -141,7 +160,7 @@ class DatabasePage:
 
 @dataclass(frozen=True)
 class PageDamage:
-    """A page that gets `content` instead of its own."""
+    """The corruption of one database page, whose bytes are replaced by `content`."""
 
     page: DatabasePage
     how: How
@@ -156,11 +175,15 @@ class PageDamage:
             opened.write(self.content)
 
     def is_left_in(self, file: Path) -> bool:
+        """Return whether the page in this database file has the corrupted content."""
         return _content(file, self.page) == self.content
 
 
 def damages(file: Path, rng: Random) -> Iterator[PageDamage]:
-    """One for each kind of page in this database, and one of each sort for the pages that hold rows."""
+    """Yield corruptions of random pages that cover every kind of page in a database. The file is not changed.
+
+    Each kind of page that holds registers gets a flipped bit, zeros and noise. Every other kind gets one of the three.
+    """
     by_kind: dict[str, list[DatabasePage]] = {}
     for page in _pages(file):
         by_kind.setdefault(page.kind, []).append(page)
@@ -210,7 +233,7 @@ TIMEOUT_S: Final = 60.0
 async def _anomaly_after(
     directory: Path, contents: StoreContents, damage: PageDamage, rng: Random, is_only_copy: bool
 ) -> str | None:
-    """What the store in this directory gets wrong after the damage, which is inflicted here; None if nothing."""
+    """Corrupt the database in a directory, run a store on it, and describe its first mistake, or return None."""
     damage.inflict(directory / DATABASE)
     try:
         async with asyncio.timeout(TIMEOUT_S):
@@ -225,7 +248,10 @@ async def _anomaly_after(
 
 
 class _Trial:
-    """Two incarnations of a store: the first finds the damage, and the second must agree with it."""
+    """A test that starts a store twice on a damaged database.
+
+    The first incarnation finds the damage, and the second must agree with the first about what was lost.
+    """
 
     def __init__(self, directory: Path, contents: StoreContents, damage: PageDamage, is_only_copy: bool) -> None:
         self._directory = directory
@@ -237,7 +263,12 @@ class _Trial:
         self._store: Store
 
     async def run(self, rng: Random) -> None:
-        """Raises BrokenPromise, AmberioError."""
+        """Read, list, write and scrub in a random order, then restart the store and compare its state.
+
+        Raises:
+            BrokenPromise: The store gave a wrong result, or lost more than the damaged page held.
+            AmberioError: The store failed.
+        """
         uses: tuple[Callable[[], Awaitable[object]], ...] = (self._read, self._list, self._write, self._scrub)
         async with started(self._directory, is_only_copy=self._is_only_copy) as self._store:
             self._store.registers.report_lost(self._reported.add)
@@ -259,7 +290,7 @@ class _Trial:
                 raise BrokenPromise(f"round {first} is issued again, after {self._rounds}")
 
     async def _read(self) -> set[str]:
-        """Read all registers; returns the paths of those that are lost."""
+        """Check that each register reads back as written or is reported as lost, and return the lost paths."""
         expected = self._registers | {"never written": UNPROMISED}
         found = await asyncio.gather(*map(self._store.registers.read, expected), return_exceptions=True)
         lost = set()
@@ -273,7 +304,10 @@ class _Trial:
         return lost
 
     async def _list(self) -> None:
-        """A list has all registers, or is refused. The only copy may leave out those that are lost."""
+        """Check that a list returns all registers, or is refused because some are lost.
+
+        A store that is the only copy must not refuse the list, but may leave out the lost registers.
+        """
         listed: list[str] = []
         try:
             while True:
@@ -314,7 +348,7 @@ class _Trial:
             )
 
     async def _await_digests(self, lost: set[str]) -> None:
-        """Healing compares digests, which must be those of the registers that are left once they are counted again."""
+        """Wait until the slots' digests, which healing compares, are recomputed from the surviving registers."""
         expected: dict[int, int] = {}
         for path, register in self._registers.items():
             if register.accepted and path not in lost:

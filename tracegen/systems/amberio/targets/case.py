@@ -18,13 +18,15 @@ NAME_CHARACTERS_MAX: Final = 100
 
 
 class SequencePlan(NamedTuple):
-    """A generated sequence that the search has chosen, in the place of the one that a seed draws.
+    """The recipe for a sequence of operations that the search has chosen, instead of the one that a seed draws.
 
-    - `seed`, `nodes`, `features`: its `Setup`.
-    - `goals`: if there are any, the sequence is directed at them (`sequences/directed.py`).
-    - `known_errors`: pairs of an operation and an error. A directed sequence prefers steps that get other errors.
-    - `steps`: the length of a sequence that is not directed; 0 for the usual one.
-    - `forks`: pairs of a number of steps, and the seed from which the steps after those are drawn.
+    Attributes:
+        seed, nodes, features: The sequence's `Setup`: its random seed, the number of nodes, and the features in use.
+        goals: The coverage goals at which the sequence is directed (`sequences/directed.py`). If there are none, the
+            sequence is not directed.
+        known_errors: Pairs of an operation and an error. A directed sequence prefers steps that get other errors.
+        steps: The length of a sequence that is not directed, or 0 for the default length.
+        forks: Pairs of a number of steps and a seed. After that many steps, further steps are drawn from that seed.
     """
 
     seed: int
@@ -38,7 +40,14 @@ class SequencePlan(NamedTuple):
 
 @dataclass(frozen=True)
 class Case:
-    """What determines a run. A cluster's scenario is generated from the seed unless one is given."""
+    """The inputs that determine one run of a simulator target.
+
+    Attributes:
+        target: The target's name in `TARGETS`.
+        scenario: A scenario, or its name or file. If it is "", a cluster target generates a scenario from the seed.
+        backend: Where the nodes run; "sim" is the simulator.
+        plan: The sequence of operations to run instead of the one that the seed draws, if any.
+    """
 
     seed: int
     target: str = "cluster"
@@ -48,7 +57,7 @@ class Case:
 
     @property
     def name(self) -> str:
-        """Identifies the run in reports, and names its directory."""
+        """The name of the run in reports and of its directory, such as "incidents-deletion-is-late-3"."""
         scenario = Path(self.scenario).stem if isinstance(self.scenario, str) else self.scenario.name
         if len(scenario) > NAME_CHARACTERS_MAX:  # a long list of features
             scenario = f"{zlib.crc32(scenario.encode()):08x}"
@@ -57,22 +66,25 @@ class Case:
 
 
 class TargetScenario(NamedTuple):
-    """One of the fixed scenarios of a target, such as an incident, and the seeds that it gets by default."""
+    """The summary and the default seeds of a target's fixed scenario, such as an incident."""
 
     summary: str
     seeds: Sequence[int]
 
 
 class RunResult(msgspec.Struct, frozen=True, kw_only=True):
-    """The verdict on one case, and what its run has exercised.
+    """The verdict on one case, with statistics on what its run has exercised.
 
-    - `counts`: how often things happened that the target cares about, such as operations or power cuts.
-    - `injected`, `effective`: the faults of each kind, and those that a probe saw take effect.
-    - `reached`: the parts of the spec that its traces reached.
-    - `exercised`: for a generated sequence, its features and the operator actions that it executed.
-    - `goals`: for a generated sequence, its outcomes of operations and pairs of features (`sequences/goals.py`).
-    - `probe_hits`: see `tracegen/mutants/probes.py`.
-    - `kept`: the run directory, if it was kept.
+    Attributes:
+        counts: The target's own counters by name, such as the number of operations or of power cuts.
+        injected: The number of injected faults, by kind.
+        effective: The number of faults that a probe saw take effect, by kind.
+        reached: The parts of the spec that the run's traces reached.
+        exercised: The features of a generated sequence, and the operator actions that it executed.
+        goals: The outcomes of operations and the pairs of features that a generated sequence covered
+            (`sequences/goals.py`).
+        probe_hits: The hits of the mutants' probes (see `tracegen/mutants/probes.py`).
+        kept: The path of the run directory, or "" if the directory was not kept.
     """
 
     verdict: Verdict
@@ -90,38 +102,47 @@ class RunResult(msgspec.Struct, frozen=True, kw_only=True):
 
     @staticmethod
     def of(found: Sequence[str], counts: Mapping[str, int] | None = None, by: str = RUN) -> "RunResult":
-        """The result of a run with only one check."""
+        """Return the result of a run that has only one check.
+
+        Args:
+            found: A description of each anomaly; empty if the check passed. Only the first `FINDINGS_MAX` are kept.
+            counts: The target's own counters by name.
+            by: The name of the check.
+        """
         check = Check(by, [Anomaly("problem", text) for text in found[:FINDINGS_MAX]])
         return RunResult(verdict=Verdict(checks=[check]), counts=dict(counts or {}))
 
     @property
     def found(self) -> tuple[str, ...]:
-        """See `findings`."""
+        """The run's first `FINDINGS_MAX` anomalies, each as the text "check: explanation"."""
         return findings(self.verdict)
 
     @property
     def by(self) -> tuple[str, ...]:
-        """The checks that have findings."""
+        """The names of the checks that found anomalies."""
         return self.verdict.refused_by
 
     @property
     def is_crash(self) -> bool:
-        """Did the harness itself fail?"""
+        """Whether the harness itself failed, as opposed to the system under test."""
         return HARNESS in self.by
 
     @property
     def is_adequate(self) -> bool:
-        """Is the run evidence? It is not if a fault had no effect, for example."""
+        """Whether the run counts as evidence.
+
+        It does not if, for example, a fault had no effect or the harness failed.
+        """
         return not self.verdict.reasons and not self.is_crash
 
     @property
     def headline(self) -> str:
-        """The first finding in one line; "" if there is none."""
+        """A one-line summary of the first anomaly, or "" if there is none."""
         lines = self.found[0].strip().splitlines() if self.found else [""]
         return lines[-1] if "Traceback" in lines[0] else lines[0]
 
 
 def findings(verdict: Verdict) -> tuple[str, ...]:
-    """The first anomalies of a verdict as text, each with the name of its check."""
+    """Return the first `FINDINGS_MAX` anomalies of a verdict, each as the text "check: explanation"."""
     texts = (f"{check.name}: {anomaly.explanation}" for check in verdict.checks for anomaly in check.anomalies)
     return tuple(texts)[:FINDINGS_MAX]

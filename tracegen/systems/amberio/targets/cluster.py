@@ -17,7 +17,7 @@ from tracegen.systems.amberio.targets.case import Case, RunResult
 
 
 def simulate(case: Case, run_paths: RunPaths) -> RunResult:
-    """Execute the run, write its directory, and check it."""
+    """Run a case's scenario on a simulated or real cluster, write the run directory, and return the checked result."""
     scenario = scenarios.find(case.scenario) if isinstance(case.scenario, str) else case.scenario
     check_backend(case.backend, scenario)
     if case.backend != "sim":

@@ -1,4 +1,7 @@
-"""Generated sequences against the reference model, on one node or on a cluster. TLC checks their traces."""
+"""The targets `model` and `model-cluster`, which check generated sequences against the reference model.
+
+A sequence of operations runs on one node or on a cluster, and TLC checks its traces.
+"""
 
 import asyncio
 from collections import Counter
@@ -20,7 +23,15 @@ from tracegen.systems.amberio.targets.case import Case, RunResult
 
 
 def setup_of(case: Case) -> Setup:
-    """Every fourth cluster has more nodes than replicas. A scenario lists features. Raises HarnessError."""
+    """Return the seed, the number of nodes and the features with which a case's sequence runs.
+
+    If the case has a plan, the plan decides. Otherwise the case's scenario lists the features, separated by commas, or
+    the seed draws them. A cluster has three nodes, or four for every fourth seed, so that it has more nodes than
+    replicas.
+
+    Raises:
+        HarnessError: The scenario is not a valid list of features.
+    """
     if case.plan:
         return Setup(case.plan.seed, case.plan.nodes, case.plan.features)
     nodes = 1 if case.target == "model" else 3 if case.seed % 4 else 4
@@ -39,7 +50,7 @@ def generator_of(case: Case) -> Generator:
 
 
 def simulate(case: Case, run_paths: RunPaths) -> RunResult:
-    """Execute the run, write its directory, and check it."""
+    """Run a case's sequence against the reference model, write the run directory, and return the checked result."""
     if case.backend != "sim":
         system = SequenceSystem.of(setup_of(case))
         scenario = system.bound(Scenario("", "", seed=case.seed))

@@ -16,11 +16,15 @@ from tracegen.systems.amberio.targets.case import Case, SequencePlan
 from tracegen.systems.amberio.targets.model import setup_of
 
 PAIRS: Final = 3
-"""The number of missing pairs whose features a plan tries to switch on."""
+"""The number of uncovered pairs (of two features, or an operator action and a feature) that a plan tries to cover."""
 CLUSTER_STEPS: Final = 130
-"""With few features, more steps are operator actions, each of which costs about a CPU-second on a cluster."""
+"""The length of a focused sequence on a cluster.
+
+The length is limited because, with few features, more steps are operator actions. Each of those costs about a
+CPU-second on a cluster.
+"""
 OPERATIONS_MAX: Final = 80
-"""The number of missing outcomes at which one sequence is directed."""
+"""The maximum number of uncovered outcomes of operations at which one sequence is directed."""
 ALWAYS_KEPT: Final = (
     "small_limits",
     "large_bodies",
@@ -36,14 +40,19 @@ Pair = tuple[str, str]
 
 
 def forked(rng: random.Random, parent: Case, seed: int) -> SequencePlan:
-    """Keep the first steps of a sequence, and draw the others from `seed`."""
+    """Return a plan that repeats a random number of the first steps of `parent`, and draws the rest from `seed`."""
     setup, kept = setup_of(parent), rng.randrange(1, STEPS // 2)
     plan = parent.plan or SequencePlan(setup.seed, setup.nodes, setup.features)
     return plan._replace(forks=(*(fork for fork in plan.forks if fork[0] < kept), (kept, seed)))
 
 
 def focused(rng: random.Random, drawn: Case, reached: Set[tuple[str, ...]]) -> SequencePlan:
-    """Plan a sequence with little more than the features of some missing pairs, so that their steps meet often."""
+    """Return a plan with little more than the features of a few uncovered pairs, so that these often interact.
+
+    Args:
+        drawn: The case that supplies the seed, the number of nodes, and any features in `ALWAYS_KEPT`.
+        reached: The coverage goals that earlier runs have reached.
+    """
     setup = setup_of(drawn)
     kept = [name for name in setup.features if name in ALWAYS_KEPT]
     plan = _with_features(setup, [*_missing_pairs(rng, reached), *zip(kept)])
@@ -51,7 +60,13 @@ def focused(rng: random.Random, drawn: Case, reached: Set[tuple[str, ...]]) -> S
 
 
 def directed(rng: random.Random, drawn: Case, reached: Set[tuple[str, ...]]) -> SequencePlan:
-    """Add the features of some missing pairs to those of a seed, and direct the steps at missing outcomes."""
+    """Return a plan whose steps are directed at outcomes of operations that no run has reached.
+
+    Args:
+        drawn: The case that supplies the seed, the number of nodes and the features. The plan adds the features of a
+            few uncovered pairs.
+        reached: The coverage goals that earlier runs have reached.
+    """
     setup, pairs = setup_of(drawn), _missing_pairs(rng, reached)
     plan = _with_features(setup, [*pairs, *zip(setup.features)])
     operations = Generator(Setup(plan.seed, plan.nodes, plan.features)).operations
@@ -73,7 +88,7 @@ def _missing_pairs(rng: random.Random, reached: Set[tuple[str, ...]]) -> list[Pa
 
 
 def _with_features(setup: Setup, wanted: list[tuple[str, ...]]) -> SequencePlan:
-    """Switch on each group of features or actions that is permitted together with the groups before it."""
+    """Return a plan that enables each wanted group of features or actions, unless it conflicts with earlier groups."""
     features: tuple[str, ...] = ()
     for group in wanted:
         names = (DRAWS[name].feature if name in DRAWS else name for name in group)

@@ -1,7 +1,10 @@
-"""All targets of the simulator. To add one, write a module with `simulate(case, run_paths)`, and add a row here.
+"""The table of the simulator's targets.
 
-A module may also have `SCENARIOS`, if it runs fixed scripts and a seed only varies them. Modules are imported on first
-use: they import the server, which a process must not do before it has its mutants.
+To add a target, write a module with `simulate(case, run_paths)`, and add a row to `TARGETS`. The module may also have
+`SCENARIOS`, if it runs fixed scripts that a seed only varies.
+
+The modules are imported on first use. They import the server, which a process must not do before its mutants are
+installed.
 """
 
 import importlib
@@ -21,7 +24,14 @@ from tracegen.systems.amberio.targets.case import Case, RunResult, TargetScenari
 
 @dataclass(frozen=True)
 class SimTarget:
-    """`seeds` is how many it gets by default. A target that simulates a cluster has a `generator` of scenarios."""
+    """A system that `tracegen sim` can test: a whole cluster or one subsystem.
+
+    Attributes:
+        summary: The one-line description that users see in the list of targets.
+        module: The module with the target's function `simulate`, relative to this package.
+        seeds: The number of seeds that are run by default.
+        generator: The function that draws a cluster scenario from a seed, if the target runs such scenarios.
+    """
 
     summary: str
     module: str = "cluster"
@@ -29,14 +39,18 @@ class SimTarget:
     generator: Callable[[int], AmberioScenario] | None = None
 
     def simulate(self, case: Case, run_paths: RunPaths) -> RunResult:
-        """Run a case in this process. Raises HarnessError if this machine cannot."""
+        """Run a case of this target in the current process, and return its checked result.
+
+        Raises:
+            HarnessError: This machine cannot run the case, for example because FUSE is missing.
+        """
         if self.generator and not case.scenario:
             case = replace(case, scenario=self.drawn_scenario(case.seed) or "")
         result: RunResult = self._imported().simulate(case, run_paths)
         return result
 
     def scenarios(self) -> Mapping[str, TargetScenario]:
-        """Its fixed scenarios, if it has any."""
+        """Return the target's fixed scenarios by name, or an empty mapping if it has none."""
         return {} if self.generator else getattr(self._imported(), "SCENARIOS", {})
 
     def drawn_scenario(self, seed: int) -> AmberioScenario | None:
@@ -47,7 +61,7 @@ class SimTarget:
         return draw(seed) if draw else None
 
     def shrunk_test(self, case: Case) -> str:
-        """The source of a short test that fails like this case, if the target can make one."""
+        """Return the source of a short test that fails like this case, or "" if the target cannot make one."""
         return str(getattr(self._imported(), "shrunk_test", lambda _: "")(case))
 
     def _imported(self) -> ModuleType:
@@ -78,14 +92,22 @@ TARGETS: Final[Mapping[str, SimTarget]] = {
 
 
 def find_target(name: str) -> SimTarget:
-    """Raises HarnessError if there is none."""
+    """Return the simulator target with the given name. Raises HarnessError if there is none."""
     if name not in TARGETS:
         raise HarnessError(f"no target is called {name!r}; there are: {', '.join(TARGETS)}")
     return TARGETS[name]
 
 
 def cases_of(name: str, chosen: Sequence[str] = (), seeds: Sequence[int] = ()) -> list[Case]:
-    """The cases of a target: its chosen scenarios or all, with these seeds or the default ones. Raises HarnessError."""
+    """Return the cases to run for the named target, one for each combination of a scenario and a seed.
+
+    Args:
+        chosen: The scenarios to run. If it is empty, all fixed scenarios run, or the seeds generate the scenarios.
+        seeds: The seeds to run. If it is empty, each scenario gets its default seeds.
+
+    Raises:
+        HarnessError: The target or a chosen scenario does not exist.
+    """
     target = find_target(name)
     if target.generator:
         defaults: dict[str, Sequence[int]] = {each: [scenarios.find(each).seed] for each in chosen}

@@ -1,8 +1,8 @@
-"""Simulates a volume on the cluster and under the faults that a swarm's seed draws.
+"""The target `volumes`, which simulates a block volume on a random cluster under random faults.
 
-Two hosts compete for the volume, each through any node. An operator meanwhile takes snapshots, reads them and their
-clones, follows the volume, compacts it, and collects garbage. At the end all nodes lose power, and everything is read
-again. The run's directory has the clients' history, and the events for `checker verify`.
+Two hosts compete for the volume, each through any node. Meanwhile, an operator takes snapshots, reads the snapshots,
+their clones and the live volume, compacts the volume, and collects garbage. At the end, all nodes lose power, and
+everything is read again. The run's directory receives the clients' history, and the events for `checker verify`.
 """
 
 import asyncio
@@ -45,7 +45,7 @@ from tracegen.systems.block.load import BLOCK_BYTES, WEIGHTS, BlockLoad, DeviceE
 MANIFEST: Final = "spec/volume/manifest.toml"
 NAME: Final = "disk"
 BLOCKS: Final = 20
-"""Together just too large for a head, so that some extents are stored in parts."""
+"""The number of blocks in the volume. Together they are just too large for a head, so some extents become parts."""
 THINK_S: Final = 0.25
 RECOVERY_S: Final = 60.0
 
@@ -58,7 +58,7 @@ def drawn_scenario(seed: int) -> AmberioScenario:
 
 
 def simulate(case: Case, run_paths: RunPaths) -> RunResult:
-    """Execute a run, write its directory, and check it."""
+    """Simulate a block volume under a case's faults, write the run directory, and return the checked result."""
     scenario = drawn_scenario(case.seed) if isinstance(case.scenario, str) else case.scenario
     run_paths.make()
     needs_traces = any(fault.nemesis == "disk_restored" for fault in scenario.faults)
@@ -79,7 +79,10 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
 
 
 class _Device:
-    """Turns a function into a device."""
+    """A block device that passes each request to a function, and converts the server's errors to DeviceError.
+
+    A checksum mismatch is also recorded in `problems`.
+    """
 
     abilities: Collection[str] = (*WEIGHTS, "fua")
 
@@ -112,7 +115,7 @@ class _Run:
         self._is_over = False
 
     async def execute(self) -> None:
-        """The whole run."""
+        """Create the volume, use it under the scenario's faults, cut the power of all nodes, and read it back."""
         cluster, pick = self._cluster, self._rng.choice
         await cluster.start()
         layout = VolumeLayout(
@@ -150,7 +153,11 @@ class _Run:
             await self._at_any_node(work)
 
     async def _insist(self, work: Work) -> None:
-        """With all faults healed, the work must succeed in time."""
+        """Retry work on random nodes until it succeeds, which it must because no fault is active.
+
+        Raises:
+            HarnessError: The work still fails after `RECOVERY_S`, or fails in a run that already has problems.
+        """
         end_s = self._cluster.loop.time() + RECOVERY_S
         while why := await self._at_any_node(work):
             if self._cluster.loop.time() > end_s or self.problems:
@@ -158,7 +165,7 @@ class _Run:
             await asyncio.sleep(1.0)
 
     async def _at_any_node(self, work: Work) -> str:
-        """Returns why the work failed, or ""."""
+        """Run work on a random node, and return the reason for its failure, or "" if it succeeded."""
         node = self._cluster.sim_node(self._rng.choice(self._cluster.nodes))
 
         async def attempt() -> str:
@@ -232,7 +239,7 @@ class _Run:
         await service.collector.collect()
 
     async def _read_back(self, service: VolumeService) -> None:
-        """The volume must become available without an operator, and no snapshot or clone may have changed."""
+        """Check that no snapshot or clone has changed, and that the volume is readable without an operator's help."""
         for export, content in self._kept.items():
             if await _read(service, export) != content:
                 self.problems.append(f"{export} has changed")

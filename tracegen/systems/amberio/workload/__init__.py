@@ -1,1 +1,5 @@
-"""Amberio's clients: their operations (mix), APIs (native, s3), state (client), and the final reads (final)."""
+"""The concurrent clients that put load on Amberio during a scenario, and record its history.
+
+`mix.py` chooses their operations, and `client.py` executes them through `native.py` or `s3.py`. `final.py` has the
+reads and writes that follow the load.
+"""

@@ -1,4 +1,4 @@
-"""The interface of the APIs that clients can use, and the choice for a scenario."""
+"""The interface between the workload's clients and an API, and the choice of the API for a scenario."""
 
 from typing import Protocol
 
@@ -11,12 +11,18 @@ from tracegen.systems.amberio.workload.s3 import S3
 
 
 class Api(Protocol):
-    """One API from a client's point of view. Requests raise what a Connection does.
+    """An adapter that turns the workload's reads and writes into the requests of one API, such as S3.
 
-    - `delete_kind`: how the history records a delete of the current object: `mark` if it leaves a delete marker.
-    - `is_versioned`: does each write make its own version?
-    - `lists`: the kinds of listings among the final reads.
-    - `is_id_traced`: do the nodes' traces have write ids as clients send them?
+    All clients of a run share one instance. The methods that take a connection do not retry or record anything. They
+    return a refusal as a `Result`, and let the connection's `NotSent` and `Lost` propagate. `deadline_s` is the timeout
+    of each request.
+
+    Attributes:
+        delete_kind: The history's kind for a delete of the current object: "mark" if it leaves a delete marker, and
+            otherwise "delete".
+        is_versioned: Whether each write currently creates a version of its own.
+        is_id_traced: Whether the nodes' traces have write ids as clients send them.
+        lists: The kinds of listings that the final reads include.
     """
 
     delete_kind: OperationKind
@@ -25,26 +31,45 @@ class Api(Protocol):
     lists: tuple[OperationKind, ...]
 
     async def begin(self, cluster: Cluster) -> None:
-        """Create what the load needs before any key is written."""
+        """Create whatever must exist before any key is written, such as the bucket."""
 
     async def begin_load(self, cluster: Cluster) -> None:
-        """Change the settings that must differ during the load."""
+        """Apply the settings for the load, such as versioning, after any initial writes and before clients start."""
 
     async def prepare(self, connection: Connection, write: Write, deadline_s: float) -> Write | Result:
-        """Send a write's preliminary requests, which change nothing by themselves. Returns the Result of a refusal."""
+        """Send a write's preliminary requests, such as the parts of an upload. They must not change the object.
+
+        Returns:
+            The `Write` to pass to `write`, or a failed `Result` if the node refused a request.
+        """
         ...
 
-    async def write(self, connection: Connection, write: Write, deadline_s: float) -> Result: ...
+    async def write(self, connection: Connection, write: Write, deadline_s: float) -> Result:
+        """Send a prepared write once, and return its result: ok, failed (no effect), or unknown.
 
-    async def read(self, connection: Connection, read: Read) -> Result: ...
+        Raises:
+            NotSent: The request was not sent, so it has no effect.
+            Lost: No response arrived, so the write may or may not take effect.
+        """
+
+    async def read(self, connection: Connection, read: Read) -> Result:
+        """Execute a get, or a listing with all its pages, and return its result. Finding no object counts as ok.
+
+        Raises:
+            NotSent: A request was not sent.
+            Lost: No response arrived.
+        """
 
     async def check_lists(self, connection: Connection, prefix: str, deadline_s: float) -> str:
-        """An error in listings that the history cannot show, or "". Called when no client writes."""
+        """Check the listings under `prefix` for errors that the history cannot show, and describe one or return "".
+
+        This method is called only while no client writes.
+        """
         ...
 
 
 def api_of(scenario: AmberioScenario) -> Api:
-    """The API that a scenario's clients use."""
+    """Return a new adapter for the API that a scenario's clients use: S3 or the native API."""
     if scenario.workload.api == "s3":
         return S3(scenario.bucket, scenario.workload.versioning)
     return Native()

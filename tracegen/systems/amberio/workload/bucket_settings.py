@@ -1,4 +1,4 @@
-"""One client changes a bucket's tag during the load, and others read it at every node."""
+"""A check for stale bucket settings: one client changes a bucket's tag, and others read it at every node."""
 
 import asyncio
 import itertools
@@ -18,10 +18,10 @@ _VALUE: Final = re.compile(rb"<Value>(\d+)</Value>")
 
 
 class SettingsRace(Workload):
-    """The tag counts upwards, a step about every `settings_every_s`.
+    """A workload that detects stale bucket settings, by counting up in a bucket tag and reading it at every node.
 
-    Nodes serve buckets from read leases, which leave no event for each read. So only clients can tell that none is
-    stale.
+    The tag changes about every `settings_every_s`. Nodes serve bucket settings from a cache under read leases, and log
+    no trace event for each read. Only clients can therefore tell whether a read was stale.
     """
 
     def __init__(self, shared: Shared, duration_s: float) -> None:
@@ -39,7 +39,7 @@ class SettingsRace(Workload):
         await asyncio.gather(self._write(end_s), *(self._read(node, end_s) for node in self._shared.cluster.nodes))
 
     async def stop(self) -> list[str]:
-        """One line for each node that served a tag older than one that was acknowledged or read before."""
+        """Return a message for each node that served an older tag than one already acknowledged or read."""
         return list(self._stale.values())
 
     async def _write(self, end_s: float) -> None:

@@ -1,4 +1,4 @@
-"""A client: draws an operation, executes it with retries, records it, and repeats until the load is over."""
+"""The workload's client, which draws operations, executes them with retries, and records them."""
 
 import hashlib
 import random
@@ -37,18 +37,18 @@ VERSIONS_KEPT: Final = 12
 MAKES_SHARE: Final = 0.5
 USED_ID_EVERY: Final = 5
 DISTINCT_BYTES: Final = 8
-"""Two bodies of this size are not the same by chance."""
+"""The size from which two random bodies can be assumed to differ."""
 REPEATED_OF: Final = 8
-"""One of this many of the newest bodies is sent again."""
+"""The number of most recent bodies from which a put chooses when it repeats a body."""
 NO_ETAG: Final = "0" * 32
 LIST_PAGES: Final = (2, 10, 1000)
 """The page sizes of listings."""
 KEY_LIST_EVERY: Final = 4
-"""One in this many listings uses a key as its prefix, with one path per page."""
+"""The interval, in a client's operations, at which a listing uses a key as its prefix, with one path per page."""
 AT_END_EVERY: Final = 2
-"""One in this many ranges begins at the last byte of the body, or just after it."""
+"""The interval, in a client's operations, at which a range begins at the body's last byte or just after it."""
 SUFFIX_EVERY: Final = 3
-"""One in this many ranges is counted from the end of the body."""
+"""The interval, in a client's operations, at which a range is counted from the end of the body."""
 
 
 @dataclass
@@ -66,7 +66,7 @@ class Shared:
     etags: dict[str, str] = field(default_factory=dict)
     generations: dict[str, int] = field(default_factory=dict)
     bodies: dict[str, tuple[str, int, int]] = field(default_factory=dict)
-    """etag -> client, operation and size of the body with it; see mix.py."""
+    """The client, operation number and size from which `mix.body` regenerates each written body, by ETag."""
     versions: defaultdict[str, deque[Version]] = field(
         default_factory=lambda: defaultdict(lambda: deque(maxlen=VERSIONS_KEPT))
     )
@@ -75,12 +75,18 @@ class Shared:
     unexpected: Counter[str] = field(default_factory=Counter)
 
     def note_unexpected(self, line: str) -> None:
+        """Count a response that the API does not allow, keeping at most `UNEXPECTED_KEPT` distinct messages."""
         if line in self.unexpected or len(self.unexpected) < UNEXPECTED_KEPT:
             self.unexpected[line] += 1
 
 
 class ObjectClient:
-    """A sequential client, whose own node is `home`. It follows `script`, or draws its operations."""
+    """A client that performs one operation on objects at a time, and records each in the run's history.
+
+    Args:
+        home: The node to which the client usually sends its requests.
+        script: The source of the operations, or None to draw them from the scenario's mix.
+    """
 
     def __init__(self, name: str, home: str, shared: Shared, script: OperationSource | None = None) -> None:
         self._name = name
@@ -92,11 +98,17 @@ class ObjectClient:
         self._shunned_until_us: dict[str, int] = {}
         self._finished: deque[Write] = deque(maxlen=REPLAYS_KEPT)
         self._made: dict[tuple[str, str, int | None], str] = {}
-        """(path, write id sent, generation returned) -> the id of the write that made it."""
+        """The id of the write that created each generation, by (path, write id sent, generation returned)."""
         self._count = 0
 
     async def run(self, until_us: int, pace: Pace, is_extended: Callable[[], bool] = lambda: False) -> None:
-        """Execute operations until none are left, or the load ends: at `until_us`, unless it is extended."""
+        """Execute operations until none are left or the load ends, and then close the connections.
+
+        Args:
+            until_us: The end of the load, on the recorder's clock.
+            pace: The function that waits before each operation.
+            is_extended: A function that returns true while the load must continue beyond `until_us`.
+        """
         now_us = self._shared.recorder.clock.now_us
         try:
             while (intention := self._source.next()) is not None:
@@ -213,7 +225,7 @@ class ObjectClient:
         )
 
     def _author(self, intention: Intention) -> tuple[tuple[str, int] | None, int]:
-        """Whose bytes a put sends, and how many: its own (None), or those of a known body."""
+        """Choose a put's body: return the (client, operation) whose body it repeats, or None, and the size."""
         known, share = self._shared.bodies, self._shared.workload.repeat_share
         if intention.listed and intention.listed.like:
             return _author_named(intention.listed.like), intention.size_bytes
@@ -229,13 +241,16 @@ class ObjectClient:
         return self._draw.randint(1, most) if most > 1 else 1
 
     def _with_used_id(self, path: str) -> Write | None:
-        """For some puts, an earlier put of the same path, whose id they use: the node must not mistake them for it."""
+        """Return an earlier put of the path whose write id the next put is to reuse, or usually None.
+
+        The node must not mistake the new put for a retry of the earlier one.
+        """
         if self._count % USED_ID_EVERY:
             return None
         return next((write for write in reversed(self._finished) if write.path == path), None)
 
     def _version(self, intention: Intention, path: str) -> Version:
-        """A version of this path that a client has seen; the null version if there is none."""
+        """Choose a version of the path that a client has seen, or the null version."""
         known = self._shared.versions.get(path, ())
         if intention.listed:
             return next((each for each in known if each.made_by == intention.listed.made_by), NULL)
@@ -247,10 +262,10 @@ class ObjectClient:
         return source, self._version(intention, source) if intention.kind == "copy_version" else None
 
     def _condition(self, intention: Intention) -> Condition:
-        """The condition for this kind of operation, based on the last state seen of the path.
+        """Return the precondition for an operation, based on the path's last seen state.
 
-        If no ETag is known, the condition either uses one that no object has, or becomes one under which the write can
-        create the object.
+        If no ETag is known, the condition either uses an ETag that no object has, or is replaced by a condition under
+        which the write can create the object.
         """
         operation, _, asked = intention.kind.partition("_if_")
         kind = CONDITION_OF.get(asked, "none")
@@ -264,7 +279,7 @@ class ObjectClient:
         return Condition(kind, etag or NO_ETAG)
 
     async def _copy_in_parts(self, intention: Intention) -> None:
-        """An upload whose parts are copied from an object whose bytes are known; if they are not, only read."""
+        """Make a multipart upload with parts copied from an object. If its bytes are unknown, do a read instead."""
         shared = self._shared
         source, _ = self._source_of_copy(intention)
         etag = shared.etags.get(source, "")
@@ -284,7 +299,7 @@ class ObjectClient:
         await self._write(write, intention)
 
     async def _replay(self, intention: Intention) -> None:
-        """Send a finished write again, like a client that has missed the answer: it must get the first answer again."""
+        """Send a finished write again, as if its response was lost. The node must repeat the first response."""
         window = self._shared.window
         known = [write for write in self._finished if window.may_send_again(write.path, write.bound)]
         if intention.listed:
@@ -299,10 +314,10 @@ class ObjectClient:
             window.release(write.path, write.bound)
 
     async def _replay_late(self, intention: Intention) -> None:
-        """Send a finished write again when nodes may have forgotten its id: they recognise it, or write once more.
+        """Send a finished write again when nodes may have forgotten its id, and so may apply it a second time.
 
-        After a retry without a response there is no third one: the retry may take effect at any time, even after the
-        third was recognised.
+        If this retry's outcome is unknown, the write is never sent again. The retry could take effect at any time, even
+        after a third attempt was recognized.
         """
         window = self._shared.window
         late = [each for each in self._finished if not window.may_send_again(each.path, each.bound)]
@@ -325,7 +340,7 @@ class ObjectClient:
             self._finished = deque((each for each in self._finished if each.sent_id != write.sent_id), REPLAYS_KEPT)
 
     async def _write(self, write: Write, intention: Intention, *, is_replay: bool = False) -> Outcome:
-        """Send a write until its outcome is known, or it must not be sent again. Records one line of history."""
+        """Send a write with any permitted retries, record it once in the history, and return its outcome."""
         recorder = self._shared.recorder
         invoke_us = recorder.clock.now_us()
         sent = await self._send(write, intention)
@@ -356,7 +371,7 @@ class ObjectClient:
         return SentWrite(write, tuple(tried), result, is_known)
 
     def _maker(self, sent: SentWrite) -> str:
-        """The id of the write that had this effect: an earlier one if the node recognised the id that both used."""
+        """Return the id of the write that had this effect: an earlier write's, if the node took this for its retry."""
         write, result = sent.write, sent.known
         if result is None or result.outcome != "ok" or write.kind != "put":
             return write.write_id
@@ -451,16 +466,17 @@ _SENT_AGAIN: Final = ("put", "copy", "mark", "delete")
 
 
 def _author_named(name: str) -> tuple[str, int]:
-    """The client and the number in `c/1`."""
+    """Split an operation's name, such as `c/1`, into its client and number."""
     client, _, number = name.partition("/")
     return client, int(number)
 
 
 def _is_last_word(write: Write, result: Result) -> bool:
-    """Does this response resolve a write if an earlier attempt may still be in flight?
+    """Return whether a response decides a write's outcome, although an earlier attempt may still be in flight.
 
-    A node recognises a write that it has applied, so a late attempt changes nothing. It does not recognise a delete
-    that found nothing to delete: a late attempt may find something, unless it names a version, which never comes back.
+    A node recognizes a write that it has applied, so a late attempt changes nothing. A node does not recognize a delete
+    that found nothing to delete. A late attempt of such a delete may find something, unless it names a version, which
+    never comes back.
     """
     if write.kind == "delete":
         is_gone = write.version is not None and write.version.id != NULL_VERSION

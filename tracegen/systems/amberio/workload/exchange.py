@@ -26,7 +26,10 @@ NULL_VERSION: Final = 0
 """The id used here for S3's `null` version."""
 _NOTHING_DONE: Final = frozenset({400, 401, 403, 404, 405, 408, 409, 410, 412, 413, 416, 429, 431, 501, 507})
 _MAY_BE_DONE: Final = frozenset({424, 503})
-"""A header says whether it is. 424: it is written, but the origin refuses it."""
+"""The error statuses for which the header `x-amberio-outcome` says whether the write may have taken effect.
+
+424 means that the object is written in the cluster, but the origin refuses it.
+"""
 _EXPECTED: Final = frozenset({404, 409, 410, 412, 429, 503, 507})
 LIST_LIMIT: Final = 1000
 REQUEST_ID: Final = "x-amberio-client-request-id"
@@ -42,14 +45,19 @@ class Piece:
 
 @dataclass(frozen=True)
 class Result:
-    """The result of an operation. `is_replay`: the node recognised the write id, and returned its first outcome.
+    """The interpreted response to a read or write, in the same form for all APIs.
 
-    - `generation`: of the path's head that was read or written.
-    - `version`: the id of the version that was read or made.
-    - `note`: the user metadata that was read or written.
-    - `modified`: the Last-Modified header.
-    - `listed`: paths and ETags, for listings without generations.
-    - `unexpected`: a line for the summary, if the response is outside the API.
+    Attributes:
+        outcome: "ok", "failed" if the request had no effect, or "unknown".
+        status: The HTTP status, or 0 if the write was not sent.
+        generation: The generation (change counter) of the path that was read or written.
+        note: The user metadata that was read or written.
+        modified: The Last-Modified header.
+        paths: The (path, generation) pairs of a native listing.
+        listed: The (path, ETag) pairs of an S3 listing.
+        version: The id of the version that was read or created.
+        is_replay: Whether the node recognized the write id, and returned the write's first outcome.
+        unexpected: A message for the run's summary, if the API does not allow the response.
     """
 
     outcome: Outcome
@@ -72,10 +80,10 @@ class Result:
 
 @dataclass(frozen=True)
 class Condition:
-    """A precondition, with the history's names.
+    """The precondition of a read or write.
 
-    none, absent (If-None-Match: *), exists (If-Match: *), etag_is (If-Match), etag_is_not (If-None-Match), and
-    generation_is, which is only for writes.
+    `kind` is named as in the history: "none", "absent" (If-None-Match: *), "exists" (If-Match: *), "etag_is"
+    (If-Match), "etag_is_not" (If-None-Match), or "generation_is", which is only for writes.
     """
 
     kind: str = "none"
@@ -102,9 +110,10 @@ UNCONDITIONAL: Final = Condition()
 
 
 def read_headers(condition: Condition, span: tuple[int, int] | None) -> tuple[tuple[str, str], ...]:
-    """The headers of a get. `span` has the first and the last byte wanted, both inclusive.
+    """Return the conditional and Range headers of a GET.
 
-    Negative numbers count from the end: (-5, -1) are the last five bytes.
+    `span` has the first and last byte, both inclusive, or is None for the whole body. Negative offsets count from the
+    end: (-5, -1) means the last five bytes.
     """
     headers = condition.headers()
     if span is None:
@@ -114,7 +123,12 @@ def read_headers(condition: Condition, span: tuple[int, int] | None) -> tuple[tu
 
 
 def read_result(response: Response, condition: Condition, span: tuple[int, int] | None) -> Result | None:
-    """The result of a get if its response shows an existing object; None for any other response."""
+    """Interpret the response to a GET of an existing object, and check it against the condition and byte range.
+
+    Returns:
+        The result for the status 200, 206, 304, 412 or 416, marked as unexpected if the range is wrong. None is
+        returned for a response that the caller must interpret, such as a 404 or one that contradicts the condition.
+    """
     number, etag = generation(response), bare(header(response, b"etag"))
     modified = header(response, b"last-modified") or None
     match response.status:
@@ -141,7 +155,7 @@ def read_result(response: Response, condition: Condition, span: tuple[int, int] 
 
 
 def is_met(condition: Condition, etag: str | None) -> bool:
-    """May a read with this precondition return an object with this ETag?"""
+    """Return whether an object with this ETag satisfies the precondition of a read."""
     match condition.kind:
         case "etag_is":
             return etag == condition.etag
@@ -152,12 +166,12 @@ def is_met(condition: Condition, etag: str | None) -> bool:
 
 
 def _may_refuse(status: int, condition: Condition, etag: str | None) -> bool:
-    """RFC 9110 section 13.2.2: a failed If-None-Match is answered with 304, a failed If-Match with 412."""
+    """Return whether a failed If-None-Match explains a 304, or a failed If-Match a 412 (RFC 9110, section 13.2.2)."""
     return condition.kind == ("etag_is_not" if status == 304 else "etag_is") and not is_met(condition, etag)
 
 
 def _piece(response: Response, span: tuple[int, int], result: Result) -> Result:
-    """The result of a partial response, which must have exactly the requested range."""
+    """Add the bytes of a 206 response to `result`, or report them as unexpected if the range is not as requested."""
     content_range = header(response, b"content-range")
     found = CONTENT_RANGE.fullmatch(content_range)
     if found is None:
@@ -172,18 +186,18 @@ def _piece(response: Response, span: tuple[int, int], result: Result) -> Result:
 
 
 def _unsatisfiable(response: Response, span: tuple[int, int]) -> Result:
-    """The result of a refused range, of which the body must have no byte."""
+    """Interpret a 416 response, which is valid only if the body has no byte in the requested range."""
     found = NO_RANGE.fullmatch(header(response, b"content-range"))
     if found is None or (0 if span[0] < 0 else span[0]) < int(found[1]):
         return unexpected(response, f"{header(response, b'content-range')!r} for bytes {span[0]} to {span[1]}")
     return Result("ok", 416)
 
 
-# nothing was done. 404: a delete of a path that was never written; 410: the condition's target is deleted
-
-
 def refused(response: Response) -> Result:
-    """A response other than the requested result: either nothing was done, or the outcome is unknown."""
+    """Interpret an error response: the outcome is "failed" if the request had no effect, and else "unknown".
+
+    A status that the workload should not provoke is also reported in `Result.unexpected`.
+    """
     if response.status in _MAY_BE_DONE:
         outcome = response.headers.get(OUTCOME, b"failed")
         return Result(outcome="unknown" if outcome == b"unknown" else "failed", status=response.status)
@@ -194,7 +208,7 @@ def refused(response: Response) -> Result:
 
 
 def unexpected(response: Response, why: str) -> Result:
-    """A response outside the API."""
+    """Return the result for a response that the API does not allow: an unknown outcome, with `why` in its message."""
     return Result(outcome="unknown", status=response.status, unexpected=_describe(response, why))
 
 
@@ -203,33 +217,33 @@ def _describe(response: Response, why: str) -> str:
 
 
 def content_type(of: str) -> str:
-    """The media type that a client sends with a body. It depends on `of`, so that a mix-up is noticed.
+    """Derive an object's Content-Type from the string `of`, such as its write id, so that a mix-up is noticed.
 
-    There are only a few, so that the type alone does not tell all writes apart.
+    There are only four types, so that the type alone does not tell all writes apart.
     """
     return f"text/x.{zlib.crc32(of.encode()) % 4}"
 
 
 def other_type(response: Response, of: str) -> str:
-    """What is wrong with the media type of a response; "" if it is right."""
+    """Return an error message if a response's Content-Type differs from `content_type(of)`, and otherwise ""."""
     received = header(response, b"content-type")
     return "" if received == content_type(of) else f"Content-Type is {received!r}, and {content_type(of)!r} was written"
 
 
 def header(response: Response, name: bytes) -> str:
-    """The header with this lower-case name, or ""."""
+    """Return the value of the response header with this lower-case name, or "" if it is missing."""
     return response.headers.get(name, b"").decode("latin-1")
 
 
 def generation(response: Response) -> int | None:
-    """The generation in a response; None if there is none."""
+    """Return the number in a response's header `x-amberio-generation`, or None if there is none."""
     value: Sequence[int] = response.headers.get(b"x-amberio-generation", b"")
     text = bytes(value)
     return int(text) if text.isdigit() else None
 
 
 def bare(etag: str | None) -> str | None:
-    """An ETag without quotes; None if there is none."""
+    """Return an ETag without its quotes, or None if the ETag is missing or empty."""
     return etag.strip('"') if etag else None
 
 
@@ -246,17 +260,21 @@ NULL: Final = Version(NULL_VERSION)
 
 @dataclass(frozen=True)
 class Write:
-    """A write. `bound` comes from the window (see Window.begin).
+    """A put, copy, delete or change of tags that a client sends, in the same form for all APIs.
 
-    - `version`: the version to delete or tag; None for the current one.
-    - `source`, `source_version`: the path and version to copy.
-    - `source_etag`: the parts of the upload are copied from `source`, which must have this ETag; "" if they are sent.
-    - `parts`: the number of parts of the upload, 0 for a simple put. It is completed `hold_s` after the last of them.
-    - `upload`: the node's id of the upload; "" before it has begun.
-    - `part_etags`: the number and ETag of each part.
-    - `used_id`: the write id of an earlier write, sent again for this one, as a client would that reuses ids; "" to
-      send its own.
-    - `like`: client and number (`c/1`) of the operation whose bytes it sends; "" for its own.
+    Attributes:
+        op: The operation's number among those of its client.
+        bound: The result of `Window.begin`, which limits how long the write may be retried.
+        version: The version to delete or tag, or None for the current version.
+        source: The path to copy from.
+        source_version: The version to copy, or None for the current version.
+        source_etag: The ETag that `source` must have if the upload's parts are copied from it, or "" if they are sent.
+        parts: The number of parts of a multipart upload, or 0 for a simple put.
+        hold_s: The pause between the last part and the completion of the upload.
+        upload: The upload id, or "" before the upload has begun.
+        part_etags: The number and ETag of each part.
+        used_id: An earlier write's id to send instead of `write_id`, imitating a client that reuses ids, or "".
+        like: The client and number (`c/1`) of the operation whose body is repeated, or "" for a new body.
     """
 
     op: int
@@ -280,17 +298,26 @@ class Write:
 
     @property
     def sent_id(self) -> str:
+        """The write id that is sent to the node: a reused id if there is one, and otherwise the write's own."""
         return self.used_id or self.write_id
 
     @property
     def is_late_retry(self) -> bool:
-        """Does it repeat a finished write, whose id nodes may forget at any time?"""
+        """Whether this write repeats the id and body of a finished write, which nodes may forget at any time."""
         return bool(self.used_id and self.like)
 
 
 @dataclass(frozen=True)
 class Read:
-    """A get of `path`, or of a `version` or a `span` of it; or a listing of everything below it, in pages of `page`."""
+    """A get or a listing that a client sends, in the same form for all APIs.
+
+    Attributes:
+        path: The object's path, or the prefix of a listing.
+        deadline_s: The timeout of each request.
+        span: The first and last byte to get (see `read_headers`), or None for the whole body.
+        page: The maximum number of entries on each page of a listing.
+        version: The version to get, or None for the current version.
+    """
 
     client: str
     op: int
@@ -305,13 +332,13 @@ class Read:
 
 
 def request_id(client: str, op: int) -> str:
-    """What the history has as `request`."""
+    """Return the id `client/op` that is sent with an operation's requests, and is its `request` in the history."""
     return f"{client}/{op}"
 
 
 @dataclass(frozen=True)
 class TaggedConnection:
-    """See `Connection`."""
+    """A wrapper of a `Connection` that sends `id` in the header `x-amberio-client-request-id` of each request."""
 
     connection: Connection
     id: str
@@ -326,7 +353,7 @@ class TaggedConnection:
 
 
 class Sizes:
-    """The size of the bytes behind each ETag that clients of a run were told for a write."""
+    """The size of each body that clients have written, by ETag, for checking the sizes in listings."""
 
     def __init__(self) -> None:
         self._known: dict[str, int] = {}
@@ -336,6 +363,6 @@ class Sizes:
             self._known[etag] = size_bytes
 
     def fault(self, path: str, etag: str | None, size_bytes: int) -> str:
-        """What is wrong with an entry of a list; "" if nothing is, or nobody knows its size."""
+        """Return an error message if a listed size differs from the known size for its ETag, and otherwise ""."""
         known = self._known.get(etag or "", size_bytes)
         return "" if size_bytes == known else f"{path} is listed with {size_bytes} bytes, and has {known}"

@@ -1,12 +1,10 @@
-"""The final reads: when all faults are healed, every node is asked for every key, and for a listing of all keys.
+"""The reads and writes that follow the load, once all faults are healed.
 
-Each version in a listing is read from one of the nodes.
+Every node is asked for every key and for a listing of all keys, and each listed version is read from one node. These
+final reads show whether the cluster holds what clients were told, and what became of writes with an unknown outcome.
 
-They show whether the cluster holds what clients were told, also for writes with an unknown outcome.
-
-Liveness: once all faults are healed, pending requests are answered in time, and every node accepts a new write.
-
-The bounds are in seconds on the run's own clock, so they are applied only to simulated runs.
+The liveness checks require that pending requests are answered in time, and that every node accepts a new write. Their
+bounds are in seconds on the run's own clock, so they are applied only to simulated runs.
 """
 
 import asyncio
@@ -36,31 +34,47 @@ from tracegen.systems.amberio.workload.mix import body
 from tracegen.systems.amberio.workload.recording import execute_read
 
 TIMEOUT_S: Final = 25.0
-"""A node gives up on a silent link for parts only after 20 s, and all of those may have become half-open."""
+"""The time for which a final read is retried.
+
+A node gives up on a silent link for parts only after 20 s, and all such links may have become half-open.
+"""
 ATTEMPT_S_MIN: Final = 2.0
-"""The shortest time-out of one final read or write. A load may have shorter time-outs, to provoke unknown outcomes.
-A healthy node need not meet those, for example if it fetches an evicted object from the origin page by page."""
+"""The shortest timeout of one final read or write.
+
+A load may have shorter timeouts, to provoke unknown outcomes. A healthy node need not meet those, for example if it
+fetches an evicted object from the origin page by page.
+"""
 PAUSE_S: Final = 0.1
 LIST_TRIES: Final = 3
 RESPONSE_TIMEOUT_S: Final = 30.0
-"""A node may wait for a part from a silent peer, for at most `part_s` in impl/node/limits.py."""
+"""The time within which nodes must answer their pending requests once all faults are healed.
+
+A node may wait for a part from a silent peer, for at most `part_s` in impl/node/limits.py.
+"""
 SUCCEEDS_S: Final = 10.0
 BACKLOG_S: Final = 25.0
-"""A full write-back backlog refuses writes. Without healing, the node that should ship may lack the head, and another
-one takes over only after this long (impl/origin/exclusive/write_back.py)."""
+"""The extra time allowed for a final write if a full write-back backlog may refuse it.
+
+Without healing, the node that should ship an object may lack its head, and another node takes over only after this long
+(impl/origin/exclusive/write_back.py).
+"""
 POLL_S: Final = 0.1
 SIZE_BYTES: Final = 24
 FINAL_WRITERS: Final = "final-alive-"
-"""The clients' name prefix, which puts them among those of the final reads."""
+"""The name prefix of the clients that make the final writes. It begins like the names of the final readers."""
 
 
 def final_reader(node: str) -> str:
-    """The client that reads from this node, as the history names it."""
+    """Return the history's name for the client that reads everything from this node after the load."""
     return f"final-{node}"
 
 
 async def read_everything(shared: Shared) -> list[str]:
-    """Read all keys from all nodes concurrently. Returns one line for each node that does not answer."""
+    """Read and list all keys at all nodes concurrently, and record the reads in the history.
+
+    Returns:
+        A message for each node that does not answer in time, or whose listings are wrong.
+    """
     problems = await asyncio.gather(*(_read_from(node, shared) for node in shared.cluster.nodes))
     return [problem for problem in problems if problem is not None]
 
@@ -96,13 +110,16 @@ async def _read_from(node: str, shared: Shared) -> str | None:
 
 
 def _share_of(node: str, shared: Shared, versions: Sequence[ListedVersion]) -> Sequence[ListedVersion]:
-    """The versions that this node is asked for, so that each is read once."""
+    """Return the versions that this node is asked for, so that each version is read at only one node."""
     nodes = shared.cluster.nodes
     return versions[nodes.index(node) :: len(nodes)]
 
 
 async def _check_lists(node: str, connection: Connection, shared: Shared) -> str | None:
-    """A write whose client has given up may still take effect, so an error counts only if it occurs repeatedly."""
+    """Run the API's check of listings at a node, and return an error message only if every try fails.
+
+    A single failure is not enough, because a write whose client has given up may still take effect.
+    """
     wrong = ""
     for _ in range(LIST_TRIES):
         try:
@@ -117,7 +134,11 @@ async def _check_lists(node: str, connection: Connection, shared: Shared) -> str
 
 
 async def await_responses(under_way: Callable[[], list[str]]) -> list[str]:
-    """One line for each request that a node still works on although all faults are healed. `under_way` lists them."""
+    """Wait up to `RESPONSE_TIMEOUT_S` for nodes to finish their requests, and return a message for each one left.
+
+    Args:
+        under_way: A function that describes the requests on which nodes are still working.
+    """
     loop = asyncio.get_running_loop()
     end_s = loop.time() + RESPONSE_TIMEOUT_S
     while under_way() and loop.time() < end_s:  # noqa: ASYNC110 # the simulated nodes know nothing of us
@@ -128,7 +149,7 @@ async def await_responses(under_way: Callable[[], list[str]]) -> list[str]:
 
 
 async def write_everywhere(shared: Shared, scenario: AmberioScenario) -> list[str]:
-    """One line for each node at which no new write succeeds although all faults are healed."""
+    """Write through every node after faults are healed, and return a message for each where retries keep failing."""
     nodes = shared.cluster.nodes
     may_lag = scenario.origin.lag_bytes_max and not scenario.cluster.heal_every_s
     # Healing does not end a sync that already hangs, so the time counts from the end of that sync.
@@ -139,7 +160,7 @@ async def write_everywhere(shared: Shared, scenario: AmberioScenario) -> list[st
 
 
 async def _write_at(node: str, at: int, shared: Shared, within_s: float) -> str | None:
-    """Write a new value at this node until that succeeds, or the time is up."""
+    """Write new values at a node until one succeeds. Return None, or an error message after `within_s`."""
     numbers = itertools.count(1)
     connection = shared.cluster.connection(node)
     path = shared.keys[at % len(shared.keys)]
@@ -161,7 +182,7 @@ async def _write_at(node: str, at: int, shared: Shared, within_s: float) -> str 
 
 
 async def _put(shared: Shared, node: str, connection: Connection, path: str, number: int) -> Result | None:
-    """One write by this node's own client, recorded in the history. Returns None if there was no response."""
+    """Send one final write to a node, and record it. Return its result, or None if there was no response."""
     client = f"{FINAL_WRITERS}{node}"
     content = body(shared.seed, client, number, SIZE_BYTES)
     now_us = shared.recorder.clock.now_us

@@ -1,4 +1,4 @@
-"""Chooses a client's next operation and its body, and when it starts: after thinking, on arrival, or as listed."""
+"""The choice of a client's next operation, of its body, and of the time at which it starts."""
 
 import asyncio
 import hashlib
@@ -17,9 +17,14 @@ BACKLOG_MAX: Final = 1000
 
 @dataclass(frozen=True)
 class Intention:
-    """The operation that a client will perform next; `kind` is one of those in a scenario's mix.
+    """The operation that a client will perform next.
 
-    `listed` is its entry if operations are listed; it then determines everything.
+    Attributes:
+        kind: A kind of operation from a scenario's mix, such as "get_range".
+        is_hot: Whether the path is one of the contended keys, whose writes are not retried.
+        roams: Whether the request goes to a random node instead of the client's own.
+        think_s: The pause before the operation, in a closed loop.
+        listed: The scenario's entry if the scenario lists its operations. The entry then replaces all random choices.
     """
 
     kind: str
@@ -38,7 +43,10 @@ class OperationSource(Protocol):
 
 
 class Mix:
-    """Draws operations for one client. All clients of a run share the keys."""
+    """An endless source of random operations for one client, weighted as the workload says.
+
+    All clients of a run share the keys.
+    """
 
     def __init__(self, workload: LoadShape, keys: Sequence[str], draw: random.Random) -> None:
         self._workload = workload
@@ -65,7 +73,7 @@ class Mix:
 
 
 class Script:
-    """Returns the listed operations in order."""
+    """A source that supplies a fixed list of operations in order, with `prefix` put before each key."""
 
     def __init__(self, operations: Sequence[Listed], prefix: str) -> None:
         self._left = iter(operations)
@@ -87,16 +95,16 @@ class Script:
 
 
 Pace = Callable[[Intention], Awaitable[None]]
-"""Waits until a client may start this operation."""
+"""A function that waits until a client may start the given operation."""
 
 
 async def think(intention: Intention) -> None:
-    """A closed loop: the client thinks between a response and its next request."""
+    """Sleep for an operation's think time. This paces a closed loop, in which a client pauses after each response."""
     await asyncio.sleep(intention.think_s)
 
 
 def as_listed(phase: LoadPhase) -> Pace:
-    """Listed operations: each has its time. A client that is late continues at once."""
+    """Return a function that waits until a listed operation's scheduled time. A late client continues at once."""
 
     async def pace(intention: Intention) -> None:
         assert intention.listed is not None, f"a {intention.kind} that is not listed"
@@ -106,7 +114,7 @@ def as_listed(phase: LoadPhase) -> Pace:
 
 
 class Arrivals:
-    """An open loop: operations arrive as a Poisson process, and the next free client takes each.
+    """The pacing of an open loop: operations arrive as a Poisson process, and the next free client takes each.
 
     The backlog is bounded; operations that arrive when it is full are dropped.
     """
@@ -117,7 +125,10 @@ class Arrivals:
         self._backlog: asyncio.Queue[None] = asyncio.Queue(BACKLOG_MAX)
 
     async def run(self, duration_s: float, clients: int, is_extended: Callable[[], bool]) -> None:
-        """Let operations arrive for this long, and while `is_extended`. Then wake all clients, so that they stop."""
+        """Generate arrivals for `duration_s`, and longer while `is_extended()` is true.
+
+        Afterwards, each of the `clients` is woken once more, so that it notices the end of the load.
+        """
         clock = asyncio.get_running_loop().time
         next_s = clock()
         end_s = next_s + duration_s
@@ -134,5 +145,5 @@ class Arrivals:
 
 
 def body(seed: int, client: str, operation: int, size_bytes: int) -> bytes:
-    """`size_bytes` bytes that no other operation of the run writes, unless the body is very short."""
+    """Return the reproducible pseudo-random body of a client's operation. It is unique unless it is very short."""
     return hashlib.shake_128(f"{seed}/{client}/{operation}".encode()).digest(size_bytes)

@@ -46,7 +46,12 @@ class _Listing(msgspec.Struct):
 
 
 class Native:
-    """See `api.Api`. `is_beside_s3`: S3 clients use the same keys, and media types follow their rule."""
+    """The `Api` adapter that sends the workload's operations through Amberio's native API.
+
+    Args:
+        is_beside_s3: Whether S3 clients use the same keys. If so, writes send the Content-Type that those clients
+            expect, and reads do not check the type.
+    """
 
     delete_kind: OperationKind = "delete"
     is_versioned = False
@@ -104,7 +109,7 @@ class Native:
         return ""
 
     async def _list(self, connection: Connection, read: Read) -> Result:
-        """All paths with this prefix and their generations, tombstones included."""
+        """List all paths under the read's prefix with their generations, including deleted paths."""
         paths: list[tuple[str, int]] = []
         first = target = f"{BLOBS}?prefix={quote(read.path)}&limit={read.page}&include_deleted=true"
         while True:

@@ -1,7 +1,7 @@
-"""What exists before the load: objects to import from the origin, and writes from before versioning was changed.
+"""The data that exists before the load: objects at the origin, and writes from before versioning was changed.
 
-For clients, shipped objects exist from the start: each is found by every read, condition and list, whether it is
-imported yet or not.
+For clients, the origin's objects exist from the start. Every read, condition and list must find them, whether or not
+the cluster has imported them yet.
 """
 
 import asyncio
@@ -19,23 +19,26 @@ from tracegen.systems.amberio.workload.exchange import content_type
 from tracegen.systems.amberio.workload.mix import Script, body, think
 
 BEFORE: Final = "before"
-"""The client that is recorded as their author."""
+"""The client that the history names as the author of the origin's initial objects."""
 SIZES_BYTES: Final = (40, 2_000, 70_000, 0, 132_000)
-"""The last is a whole number of small parts."""
+"""The sizes of the origin's initial objects. The last is a whole number of small parts."""
 STATE: Final = "/_/api/v1/archive"
 FIRST: Final = "first"
-"""The client that makes them."""
+"""The name of the client that writes before the load."""
 KEYS_MAX: Final = 6
 SIZE_BYTES: Final = 24
 OF_PARTS_BYTES: Final = 66_000
 """The size of a body that is stored in parts although it has no version of its own: only such a body can be evicted."""
 EVICTED_S: Final = 3.0
-"""How long nodes take to evict what is in the origin, in addition to two request lifetimes."""
+"""The time that nodes take to evict a body which the origin has, in addition to two request lifetimes."""
 FOREVER_US: Final = 1 << 62
 
 
 def existing(shared: Shared, count: int) -> list[ExistingObject]:
-    """An object for each of the first `count` keys. They are recorded as written at the start."""
+    """Return the objects to place at the origin before the run, one for each of the first `count` keys.
+
+    The objects are also recorded in `shared`, and in the history as writes at time 0.
+    """
     objects, rng = [], random.Random(f"{shared.seed}/foreign")
     for number, path in enumerate(shared.keys[:count], 1):
         size_bytes = SIZES_BYTES[number % len(SIZES_BYTES)]
@@ -70,7 +73,7 @@ def existing(shared: Shared, count: int) -> list[ExistingObject]:
 
 
 async def write_first(shared: Shared, origin: OriginShape) -> None:
-    """Write every second key once, or only the first ones if there are many. With an origin, wait for evictions."""
+    """Write every second key before the load, up to `KEYS_MAX` keys, and wait for their eviction if that is on."""
     node = shared.cluster.nodes[0]
     size_bytes = SIZE_BYTES if shared.api.is_versioned or not origin.is_there else OF_PARTS_BYTES
     keys = [key.removeprefix(shared.prefix) for key in shared.keys[::2][:KEYS_MAX]]

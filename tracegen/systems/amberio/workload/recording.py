@@ -1,4 +1,4 @@
-"""Turns reads and writes into lines of the history, and limits retries so that those lines stay exact."""
+"""The recording of reads and writes in the history, and the limit on retries that keeps the history exact."""
 
 from collections import Counter
 from dataclasses import dataclass
@@ -21,7 +21,10 @@ RECENT_WRITES: Final = 16  # the length of a head's list of recent writes
 
 
 class ObjectRecorder:
-    """Records operations on objects, each with the number of its client's previous one, and keeps them for audits."""
+    """A recorder that adds operations on objects to the run's history, and keeps them in `operations` for audits.
+
+    Each operation is recorded with the number of its client's previous operation.
+    """
 
     def __init__(self, recorder: Recorder) -> None:
         self._recorder = recorder
@@ -38,7 +41,10 @@ class ObjectRecorder:
 
 
 async def execute_read(read: Read, api: Api, connection: Connection, recorder: ObjectRecorder) -> Result | None:
-    """Execute a read and record it. Returns None if there was no response; it is then recorded as failed."""
+    """Execute a read once, record it in the history, and return its result.
+
+    If there was no response, the read is recorded as failed, and None is returned.
+    """
     named = TaggedConnection(connection, request_id(read.client, read.op))
     invoke_us = recorder.clock.now_us()
     result: Result | None
@@ -83,9 +89,12 @@ async def execute_read(read: Read, api: Api, connection: Connection, recorder: O
 
 @dataclass(frozen=True)
 class SentWrite:
-    """A write that was sent to the nodes `tried`, in order, with the last of their responses (None: there was none).
+    """A write after its last attempt.
 
-    `is_known`: that answer is the outcome of the write, and no earlier attempt can still change it.
+    Attributes:
+        tried: The node of each attempt, in order.
+        result: The result of the last attempt, or None if it got no response.
+        is_known: Whether `result` is the write's outcome, which no earlier attempt can still change.
     """
 
     write: Write
@@ -104,7 +113,12 @@ class SentWrite:
     def operation(
         self, client: str, op: int, write_id: str, invoke_us: int, return_us: int | None, api: Api
     ) -> ObjectOperation:
-        """The line in the history; `write_id` is the id of the write that had this effect."""
+        """Return this write's entry for the history.
+
+        Args:
+            write_id: The id of the write that had the effect: an earlier write's, if the node took this for its retry.
+            return_us: The time of the response, or None if the outcome is unknown.
+        """
         write, response, known = self.write, self.result, self.known
         named = write.version or write.source_version
         return ObjectOperation(
@@ -144,13 +158,15 @@ class SentWrite:
 
 
 class Window:
-    """Counts the writes of each path. All clients of a run share it.
+    """A count of each path's writes, which ensures that nodes still recognize a retried write when it arrives.
 
-    A node recognises a write id while it is among the last `RECENT_WRITES` writes applied to its path. After that, a
-    second delivery is a second write, which the history could only report as a broken promise. A request whose client
-    has given up may be executed much later, for example if its node was paused. So if a write was sent twice and one
-    attempt was never answered, its path accepts only a limited number of further writes. Then it is full, and clients
-    only read it.
+    A node recognizes a write id while it is among the last `RECENT_WRITES` writes applied to its path. After that, a
+    second delivery is a second write, which the history could only report as an anomaly. A request whose client has
+    given up may be executed much later, for example if its node was paused. So if a write was sent twice and one
+    attempt was never answered, its path accepts only a limited number of further writes. The path is then *full*, and
+    clients only read it.
+
+    All clients of a run share one instance.
     """
 
     def __init__(self) -> None:
@@ -159,29 +175,34 @@ class Window:
         self._bounds: dict[str, list[int]] = {}
 
     def is_full(self, path: str) -> bool:
+        """Return whether one more write to the path could make nodes forget a write that may still arrive again."""
         bounds = self._bounds.get(path)
         if not bounds:
             return False
         return self._started[path] >= min(bounds)
 
     def begin(self, path: str) -> int:
-        """Count a write before it is first sent. Returns the bound up to which its write id is certainly recognised."""
+        """Count a new write to a path before it is first sent, and return the write's bound.
+
+        Nodes are certain to recognize the write's id until the number of writes begun on the path exceeds this bound.
+        """
         bound = self._started[path] + RECENT_WRITES - self._unfinalized[path]
         self._started[path] += 1
         self._unfinalized[path] += 1
         return bound
 
     def resolve(self, path: str) -> None:
-        """A write has a definite response, so it cannot take effect later."""
+        """Record that a write to the path has got a definite response, and so cannot take effect later."""
         self._unfinalized[path] -= 1
 
     def may_send_again(self, path: str, bound: int) -> bool:
+        """Return whether nodes are still certain to recognize a retry of the write for which `begin` gave `bound`."""
         return self._started[path] < bound
 
     def hold(self, path: str, bound: int) -> None:
-        """A write with this bound is sent again: keep the path within the bound."""
+        """Limit the path's number of writes to `bound` until `release`, because a write with that bound is retried."""
         self._bounds.setdefault(path, []).append(bound)
 
     def release(self, path: str, bound: int) -> None:
-        """All attempts were answered, so none can take effect later."""
+        """Remove a limit that `hold` put on the path's writes, once all attempts of the retried write are answered."""
         self._bounds[path].remove(bound)

@@ -18,9 +18,12 @@ KINDS: Final = ("put", "put", "delete")
 async def send_rivals(
     watch_holds: Callable[[Callable[[str, str], None]], None], shared: Shared, duration_s: float
 ) -> None:
-    """For this long, send a write for each held event of a client's path, through another node if there is one.
+    """Send a competing put or delete whenever a node's task is suspended at a trace event for a client's path.
 
-    `watch_holds` is that method of the run's `Deployment`.
+    Each write goes through another node if there is one. New writes begin for `duration_s`.
+
+    Args:
+        watch_holds: `Deployment.watch_holds`, which registers a callback for the node and path of each suspension.
     """
     held: asyncio.Queue[tuple[str, str]] = asyncio.Queue()
     rng = random.Random(f"{shared.seed}/rivals")

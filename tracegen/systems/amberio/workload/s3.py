@@ -36,10 +36,10 @@ from tracegen.systems.amberio.workload.exchange import (
 )
 
 BEGIN_S: Final = 20.0
-"""How long a healthy cluster may take to create a bucket."""
+"""The time that a healthy cluster may take to create a bucket."""
 TAG_CHARACTERS: Final = 24
 DELIMITER: Final = "1"
-"""Some of the keys contain it, at different positions."""
+"""The delimiter for checking listings. Some of the workload's keys contain it, at different positions."""
 _NAMESPACE: Final = "{http://s3.amazonaws.com/doc/2006-03-01/}"
 _ENTRIES: Final = (f"{_NAMESPACE}Version", f"{_NAMESPACE}DeleteMarker")
 GAP_MAX: Final = 3
@@ -47,7 +47,10 @@ GAP_MAX: Final = 3
 
 
 class S3:
-    """See `api.Api`. `versioning` of the bucket during the load: off, enabled, or suspended."""
+    """The `Api` adapter that sends the workload's operations as unsigned S3 requests to one bucket.
+
+    `versioning` is the bucket's state during the load: "off", "enabled" or "suspended".
+    """
 
     is_id_traced = False
 
@@ -60,14 +63,21 @@ class S3:
         self.lists: tuple[OperationKind, ...] = ("list",) if versioning == "off" else ("list", "list_versions")
 
     async def begin(self, cluster: Cluster) -> None:
-        """Create the bucket. Its versioning is still the opposite of what the scenario wants, if it wants any.
+        """Create the bucket, and enable versioning if the load is to run with versioning suspended.
 
-        Raises HarnessError if that fails although there are no faults.
+        Writes before `begin_load` thus happen under another versioning state than the load's, unless versioning is off.
+
+        Raises:
+            HarnessError: A request fails, although there are no faults yet.
         """
         await self._have(cluster, "Enabled" if self._versioning == "suspended" else None)
 
     async def begin_load(self, cluster: Cluster) -> None:
-        """Enable or suspend versioning, as the scenario wants. Raises as `begin` does."""
+        """Enable or suspend the bucket's versioning, if the scenario asks for either.
+
+        Raises:
+            HarnessError: A request fails, although there are no faults yet.
+        """
         if self._versioning != "off":
             await self._have(cluster, self._versioning.title())
             self.is_versioned = self._versioning == "enabled"
@@ -86,7 +96,12 @@ class S3:
     # -- writes
 
     async def prepare(self, connection: Connection, write: Write, deadline_s: float) -> Write | Result:
-        """Upload the parts of a multipart upload. They are not visible in the object before it is completed."""
+        """Create a write's multipart upload and send its parts, without completing the upload.
+
+        Returns:
+            The write with its upload id and part ETags, or a failed `Result` if a request was refused. A write without
+            parts is returned unchanged.
+        """
         if not write.parts:
             return write
         note = ((NOTE, write.sent_id), ("content-type", content_type(write.sent_id)))
@@ -172,7 +187,7 @@ class S3:
         return refused(response)
 
     async def _list(self, connection: Connection, read: Read) -> Result:
-        """All paths with this prefix that have an object, with their ETags."""
+        """List the paths and ETags of all objects under the read's prefix."""
         listed: list[tuple[str, str]] = []
         first = f"/{self._bucket}?list-type=2&max-keys={read.page}&prefix={quote(self._key(read.path))}"
         target = first
@@ -194,7 +209,11 @@ class S3:
             target = f"{first}&continuation-token={quote(_of(page, 'NextContinuationToken'), safe='')}"
 
     async def check_lists(self, connection: Connection, prefix: str, deadline_s: float) -> str:
-        """See `api.Api`: listings with a delimiter, two entries per page, must have the right groups and keys."""
+        """Compare a listing with a delimiter, at two entries per page, with the plain listing of `prefix`.
+
+        Returns:
+            An error message if the keys and common prefixes are wrong, and otherwise "".
+        """
         whole = await self._list(connection, Read("", 0, "list", prefix, "", deadline_s))
         keys = [self._key(path) for path, _ in whole.listed or ()]
         start = len(self._key(prefix))
@@ -214,7 +233,7 @@ class S3:
         return "" if sorted(found) == expected else f"by delimiter {DELIMITER}, {found} are listed, and not {expected}"
 
     async def _list_versions(self, connection: Connection, read: Read) -> Result:
-        """All versions and delete markers of all paths with this prefix."""
+        """List all versions and delete markers under the read's prefix."""
         versions: list[ListedVersion] = []
         first = target = f"/{self._bucket}?versions&max-keys={read.page}&prefix={quote(self._key(read.path))}"
         while True:
@@ -232,7 +251,7 @@ class S3:
             target = f"{first}&key-marker={quote(key, safe='')}&version-id-marker={quote(version, safe='')}"
 
     def _other_size(self, page: ElementTree.Element, found: Sequence[ListedVersion]) -> str:
-        """What is wrong with the sizes on a page of versions; delete markers have none."""
+        """Return an error message for the first wrong size on a page of versions, or "". Markers have no size."""
         sizes = [int(_of(entry, "Size") or 0) for entry in page if entry.tag in _ENTRIES]
         faults = (self._sizes.fault(each.path, each.etag, size) for each, size in zip(found, sizes, strict=True))
         return next(filter(None, faults), "")
@@ -252,7 +271,10 @@ def _listed(entry: ElementTree.Element, bucket: str) -> ListedVersion:
 
 
 def _out_of_order(before: Sequence[ListedVersion], page: Sequence[ListedVersion]) -> str:
-    """What is wrong with a page of versions. Each page shows a path at one moment, and the next page at a later one."""
+    """Return an error message if a page of versions is out of order or has duplicates, and otherwise "".
+
+    `before` has the previous page's last entry. Less is checked across pages, since each shows a different moment.
+    """
     for earlier, later in pairwise((*before, *page)):
         if later.path.encode() < earlier.path.encode():
             return f"{later.path} is listed after {earlier.path}"
@@ -276,7 +298,7 @@ def _out_of_order(before: Sequence[ListedVersion], page: Sequence[ListedVersion]
 
 
 def _copied(write: Write, piece: bytes) -> tuple[tuple[str, str], ...]:
-    """The headers that copy this part from the source; none if it has other bytes or none, or there is no source."""
+    """Return the headers that copy a part from the write's source, or () if the part must be sent instead."""
     if not piece or not write.source_etag or write.source is None or (first := write.body.find(piece)) < 0:
         return ()
     return (
@@ -287,7 +309,7 @@ def _copied(write: Write, piece: bytes) -> tuple[tuple[str, str], ...]:
 
 
 def _deleted(response: Response, version: Version | None) -> Result:
-    """The result of a DELETE. If it named a version, the response does not show what is current now."""
+    """Interpret the response to a DELETE. If a version was named, it is unknown whether the object still exists."""
     if response.status != 204:
         return refused(response)
     number = generation(response)
@@ -316,7 +338,7 @@ def _number(version: str) -> int:
 
 
 def _of_version(version: Version | None, begin: str = "&") -> str:
-    """The query parameter for this version; "" for the current one."""
+    """Return the query parameter `versionId`, preceded by `begin`, or "" for the current version."""
     if version is None:
         return ""
     return f"{begin}versionId={'null' if version.id == NULL_VERSION else version.id}"
@@ -341,9 +363,11 @@ def _of(element: ElementTree.Element, name: str) -> str:
 
 @dataclass(frozen=True)
 class UploadParts:
-    """`sent` has the number and bytes of each part, in sending order; a later part replaces one with the same number.
+    """The plan of a multipart upload.
 
-    `named` has the numbers of the parts that make up the object.
+    Attributes:
+        sent: The number and bytes of each part, in sending order. A later part replaces one with the same number.
+        named: The numbers of the parts that make up the object.
     """
 
     sent: tuple[tuple[int, bytes], ...]
@@ -351,10 +375,10 @@ class UploadParts:
 
 
 def cut(body: bytes, count: int, name: str) -> UploadParts:
-    """Split a body into this many parts, or fewer if it is shorter. The result depends only on the arguments.
+    """Split a body into at most `count` parts of an upload, in random order and with gaps in their numbers.
 
-    Half of the uploads have a part that is first sent with other bytes, and half have an additional part that is not
-    used.
+    `name` seeds the random choices, so the result depends only on the arguments. Half of the uploads have a part that
+    is first sent with other bytes, and half have an additional part that is not used.
     """
     rng = random.Random(f"{name}/parts")
     count = max(1, min(count, len(body)))

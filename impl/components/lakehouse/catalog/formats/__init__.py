@@ -1,1 +1,1 @@
-"""Reads and writes the files of tables and views. Whatever is not a coroutine here blocks: call it in a thread."""
+"""Reads and writes the files of Iceberg tables and views. Functions here may block, so run them in a worker."""

@@ -1,4 +1,4 @@
-"""Checks the Avro and Parquet files of clients before libraries decode them, as those trust what a file says."""
+"""Validates clients' Avro and Parquet files before they reach the libraries, which trust a file's content."""
 
 import bz2
 import io
@@ -17,7 +17,7 @@ AVRO_BYTES_MAX: Final = 128 * 1024 * 1024
 AVRO_RECORDS_MAX: Final = 250_000
 PARQUET_BYTES_MAX: Final = 2 * 1024 * 1024 * 1024
 VALUE_BYTES: Final = 8
-"""What a decoded value is taken to need. In a file, a run of equal values takes almost nothing."""
+"""The assumed size of one decoded Parquet value. In a file, a run of equal values takes almost no space."""
 _INFLATE: Final[dict[str, Callable[[bytes, int], bytes]]] = {
     "null": lambda block, bytes_max: block,
     "deflate": lambda block, bytes_max: zlib.decompressobj(-zlib.MAX_WBITS).decompress(block, bytes_max),
@@ -27,14 +27,17 @@ _INFLATE: Final[dict[str, Callable[[bytes, int], bytes]]] = {
 
 
 class StrictDecoder(StreamingBinaryDecoder):
-    """Moves only forward, and only within its bytes. pyiceberg's compiled decoder reads beyond its buffer."""
+    """An Avro decoder that moves only forward and never reads beyond its input.
+
+    This class replaces pyiceberg's compiled decoder, which can read beyond its buffer.
+    """
 
     def skip(self, n: int) -> None:
-        """Raises ValueError for a negative length, and EOFError."""
+        """Skip `n` bytes. Raises ValueError if `n` is negative, and EOFError if fewer bytes remain."""
         self.read(n)
 
     def read_int(self) -> int:
-        """A number in zigzag coding. Raises ValueError if it has more than ten bytes, and EOFError."""
+        """Read a zigzag-encoded integer. Raises ValueError if it exceeds ten bytes, and EOFError if it is cut short."""
         number = 0
         for shift in range(0, 64, 7):
             byte = self.read(1)[0]
@@ -45,9 +48,13 @@ class StrictDecoder(StreamingBinaryDecoder):
 
 
 def plain_avro(content: bytes) -> bytes:
-    """The same records in one block, uncompressed. Raises ValueError, KeyError or EOFError.
+    """Validate an Avro file, and return an equivalent file that has all records in one uncompressed block.
 
-    pyiceberg takes an empty block, or one that is cut short, for the end. Files named after it would pass for orphans.
+    pyiceberg mistakes an empty or truncated block for the end of the file. The data files that later blocks name would
+    then be taken for orphans.
+
+    Raises:
+        ValueError, KeyError, EOFError: The file is malformed, unsupported or too large.
     """
     decoder, output = StrictDecoder(content), io.BytesIO()
     magic, header, sync = construct_reader(META_SCHEMA).read(decoder)
@@ -67,7 +74,10 @@ def plain_avro(content: bytes) -> bytes:
 
 
 def modest_rows(content: bytes) -> bytes:
-    """The same bytes. Raises ValueError if they are Parquet that is too large decoded, as far as its footer tells."""
+    """Return a file's content unchanged, after checking that it is not a Parquet file that is too large to decode.
+
+    Raises ValueError if the Parquet footer indicates more than PARQUET_BYTES_MAX decoded bytes.
+    """
     from pyarrow import parquet  # lazy import: it takes a while, and few requests need it
 
     if content.endswith(b"PAR1"):
@@ -103,7 +113,10 @@ def _require_bytes(repeated: Any) -> None:
 
 
 def _is_empty(kind: Any) -> bool:
-    """Do values of this Avro type take no bytes? Checks all types within it, and refuses references by name."""
+    """Return whether values of an Avro type are encoded in zero bytes.
+
+    Nested types are checked too. Raises ValueError for an array or map of such values, and for a reference by name.
+    """
     match kind:
         case "null" | "boolean" | "int" | "long" | "float" | "double" | "bytes" | "string":
             return bool(kind == "null")

@@ -20,7 +20,12 @@ vars(avro_file)["new_decoder"] = StrictDecoder
 
 
 async def read_file(files: JobFiles, location: str, bytes_max: int = FILE_BYTES_MAX) -> bytes:
-    """A whole file, of which the node holds only a piece at a time. Raises CatalogError if it is too large."""
+    """Read a whole file into the worker process, in pieces, so that the node holds only one piece at a time.
+
+    Raises:
+        CatalogError: The file is larger than `bytes_max`.
+        ReplacedMeanwhile: The file was overwritten while it was being read.
+    """
     first, whole = await files.read(location, 0), io.BytesIO()
     check_size(location, first.size_bytes, bytes_max)
     whole.write(first.content)
@@ -33,7 +38,10 @@ async def read_file(files: JobFiles, location: str, bytes_max: int = FILE_BYTES_
 
 
 class BucketIO(FileIO):
-    """Files are read whole, and must be Avro."""
+    """A pyiceberg `FileIO` that accesses the files of a job.
+
+    Each file is read whole, and must be valid Avro. Use `for_rows` to read other formats.
+    """
 
     def __init__(self, files: JobFiles) -> None:
         super().__init__()
@@ -41,21 +49,21 @@ class BucketIO(FileIO):
         self.checked = plain_avro
 
     def for_rows(self) -> "BucketIO":
-        """The same directory, to read data files and Delta logs instead of Avro."""
+        """Return a copy of this `FileIO` that reads data files and Delta logs instead of Avro files."""
         other = copy.copy(self)
         other.checked = modest_rows
         return other
 
     def new_input(self, location: str) -> InputFile:
-        """A file to read."""
+        """Return a handle for reading the file at an s3:// location."""
         return _File(location, self)
 
     def new_output(self, location: str) -> OutputFile:
-        """A file to write."""
+        """Return a handle for writing the file at an s3:// location. The file is stored when its stream is closed."""
         return _File(location, self)
 
     def delete(self, location: str | InputFile | OutputFile) -> None:
-        """Only the node deletes files."""
+        """Raise NotImplementedError, because only the node deletes files, and a job never does."""
         raise NotImplementedError("a job deletes no file")
 
 
@@ -97,4 +105,4 @@ class _Output(io.BytesIO):
             blocking(self._bucket.files.write(self._location, content))
 
     def __del__(self) -> None:
-        """An abandoned file is not written."""
+        """Do nothing, so that a stream that is dropped without `close` does not write its file."""

@@ -1,7 +1,8 @@
-"""All work on the content of a table's files. It runs in a worker process: the node itself decodes none of them.
+"""The jobs that work on the content of a table's files. They run in worker processes, never in the node itself.
 
-Each function is a job (impl/job_processes/pool.py) whose last argument is its host. A `file` is the location of a
-metadata file. All raise CatalogError for malformed input, and the errors of the host.
+Each function is a job (impl/job_processes/pool.py) whose last argument is its host, which provides file access. An
+argument named `file` is the location of a metadata file. Every job raises CatalogError for malformed input, and passes
+on the errors of its host.
 """
 
 import re
@@ -25,9 +26,10 @@ T = TypeVar("T")
 
 
 class Metadata(NamedTuple):
-    """The `content` of a new metadata file for the table in `directory`.
+    """The content of a new metadata file, yet to be written, for the table or view in `directory`.
 
-    `totals` are None for a view. The `obsolete` metadata files are to be deleted once this one is committed.
+    `totals` holds the table's size (see `tables.totals`), and is None for a view. `obsolete` lists the locations of the
+    metadata files to delete once this one is committed.
     """
 
     content: bytes
@@ -37,7 +39,10 @@ class Metadata(NamedTuple):
 
 
 class TableSummary(NamedTuple):
-    """What maintenance needs to know of a metadata file. If it is not `collectable`, other tables may use its files."""
+    """The facts that maintenance needs from a metadata file: the table's directory, size and `gc.enabled`.
+
+    If `collectable` is false, other tables may use the table's files, so none may be deleted.
+    """
 
     directory: str
     totals: dict[str, int]
@@ -46,9 +51,11 @@ class TableSummary(NamedTuple):
 
 @dataclass(frozen=True)
 class Commit:
-    """A change to the table or view with this `entry`.
+    """The input of the `commit` job: a change, and the catalog entry of the table or view to which it applies.
 
-    `rebases` is the default of `rebase.PROPERTY`, and `rebased_list` the location for the manifest list of a rebase.
+    Attributes:
+        rebases: Whether to rebase a conflicting append if the table itself does not set `rebase.PROPERTY`.
+        rebased_list: The location at which a rebase writes its new manifest list.
     """
 
     entry: CatalogEntry
@@ -59,23 +66,29 @@ class Commit:
 
 
 async def refusing_malformed(job: Callable[[Any], Awaitable[T]], host: JobFiles) -> T:
-    """Run another job. Writers control every field of a table's files, so any of them may have the wrong type."""
+    """Run a job and return its result, converting the errors that malformed files cause into CatalogError.
+
+    Clients control every field of a table's files, so any field may have the wrong type.
+    """
     with tables.refusing("Cannot read the table"):
         return await job(host)
 
 
 async def create(kind: EntryKind, body: Json, directory: str, unique: uuid.UUID, now_ms: int, _: JobFiles) -> Metadata:
-    """The first metadata of a table or a view."""
+    """Return the first metadata of a new table or view, from the body of the request. `unique` becomes its UUID."""
     return _encoded(kind, (tables.created if kind == "table" else views.created)(body, directory, unique, now_ms), {})
 
 
 async def create_staged(change: TableChange, now_ms: int, _: JobFiles) -> Metadata:
-    """The metadata after the first commit of a staged table."""
+    """Return the metadata that results from the first commit of a staged table."""
     return _encoded("table", tables.committed(change, {}, "", now_ms), {})
 
 
 async def commit(asked: Commit, files: JobFiles) -> Metadata | None:
-    """The metadata after a commit; None if it stays as it is. Raises CommitFailed if a requirement does not hold."""
+    """Return the metadata that results from a commit, or None if the commit is empty or has already been applied.
+
+    Raises CommitFailed if a requirement of the commit does not hold.
+    """
     entry, change, file = asked.entry, asked.change, asked.entry.metadata_location
     base = await _decoded(file, files)
     if not change.all("set-location") and _directory(base) != entry.location:
@@ -91,32 +104,42 @@ async def commit(asked: Commit, files: JobFiles) -> Metadata | None:
 
 
 async def validate(kind: EntryKind, file: str, files: JobFiles) -> str:
-    """The directory that a metadata file names, if the file describes a table, or a view."""
+    """Check that a metadata file describes a table or a view, as `kind` says, and return the directory that it names.
+
+    Raises CatalogError if the file does not.
+    """
     metadata = await _decoded(file, files)
     (tables.parsed if kind == "table" else views.parsed)(metadata)
     return _directory(metadata)
 
 
 async def summarize(file: str, files: JobFiles) -> TableSummary:
-    """The summary of a table or a view."""
+    """Read the metadata file at `file`, and return the directory, size and `gc.enabled` of its table or view."""
     metadata = await _decoded(file, files)
     return TableSummary(_directory(metadata), tables.totals(metadata), properties.is_true(metadata, "gc.enabled", True))
 
 
 async def only_referenced_snapshots(file: str, files: JobFiles) -> bytes:
-    """The metadata with only the snapshots of branches and tags."""
+    """Return the JSON of a metadata file, keeping only the snapshots to which a branch or a tag points."""
     whole = await _decoded(file, files)
     return msgspec.json.encode(whole | {"snapshots": tables.with_snapshots(whole, set())["snapshots"]})
 
 
 async def plan_scan(file: str, asked: Json, plan_id: str, files: JobFiles) -> bytes:
-    """The response to a `PlanTableScanRequest`."""
+    """Plan a scan of the table whose metadata is at `file`, and return the JSON response.
+
+    `asked` is a `PlanTableScanRequest` of the Iceberg REST specification.
+    """
     tasks = scans.planned(await open_table(file, files), asked)
     return msgspec.json.encode({"status": "completed", "plan-id": plan_id, **tasks})
 
 
 async def check_filter(file: str, condition: str, files: JobFiles) -> tuple[tuple[str, ...], dict[str, int]]:
-    """The names of the table's columns, and the ids of all fields. Raises CatalogError unless the condition fits."""
+    """Check a row filter against a table's schema, and raise CatalogError if the filter is not valid for it.
+
+    Returns:
+        The names of the top-level columns, and the id of every field, including nested ones, by its full name.
+    """
     from impl.components.lakehouse.catalog.formats import rewriting  # lazy import: it imports most of pyarrow
 
     schema = (await open_table(file, files)).model.schema()
@@ -125,14 +148,18 @@ async def check_filter(file: str, condition: str, files: JobFiles) -> tuple[tupl
 
 
 async def write_filtered(file: str, filters: Sequence[DataFilter], directory: str, files: JobFiles) -> bytes:
-    """Copy what the filters let through to `directory`, and return the metadata of the copy."""
+    """Copy the rows and columns that pass all filters to `directory`, and return the copy's metadata as JSON."""
     from impl.components.lakehouse.catalog.formats import rewriting  # lazy import, as above
 
     return msgspec.json.encode(rewriting.filtered(await open_table(file, files), filters, directory))
 
 
 async def merge_files(file: str, below_bytes: int, files: JobFiles) -> tuple[list[Any], set[str]]:
-    """See `rewriting.merged`."""
+    """Merge a table's data files that are smaller than `below_bytes`, without committing (see `rewriting.merged`).
+
+    Returns:
+        The new data files, and the locations of the files that they replace.
+    """
     from impl.components.lakehouse.catalog.formats import rewriting  # lazy import, as above
 
     return rewriting.merged(await open_table(file, files), below_bytes)
@@ -141,14 +168,21 @@ async def merge_files(file: str, below_bytes: int, files: JobFiles) -> tuple[lis
 async def replace_files(
     file: str, added: list[Any], removed: set[str], now_ms: int, files: JobFiles
 ) -> TableChange | None:
-    """See `rewriting.replacing`."""
+    """Return the commit that replaces the `removed` data files by the `added` ones (see `rewriting.replacing`).
+
+    Returns None if rows of the removed files have changed since they were merged.
+    """
     from impl.components.lakehouse.catalog.formats import rewriting  # lazy import, as above
 
     return rewriting.replacing(await open_table(file, files), added, removed, now_ms)
 
 
 async def expire(file: str, now_ms: int, age_ms: int, keep: int, files: JobFiles) -> tuple[list[str], list[int]]:
-    """The names of the references, and the ids of the snapshots, that are no longer retained."""
+    """Return the names of a table's expired branches and tags, and the ids of its expired snapshots.
+
+    Snapshots younger than `age_ms`, and the latest `keep` snapshots of each branch, are retained as described in
+    `properties.expired_snapshots`. Nothing is changed.
+    """
     metadata = await _decoded(file, files)
     names = properties.expired_refs(metadata, now_ms)
     refs = {name: ref for name, ref in metadata.get("refs", {}).items() if name not in names}
@@ -156,13 +190,13 @@ async def expire(file: str, now_ms: int, age_ms: int, keep: int, files: JobFiles
 
 
 async def find_orphans(file: str, candidates: list[str], files: JobFiles) -> list[str]:
-    """Those of these locations that the metadata does not lead to."""
+    """Return the locations in `candidates` to which the metadata file `file` does not refer, even indirectly."""
     kept = {_canonical(location) for location in (file, *scans.referenced(await open_table(file, files)))}
     return [location for location in candidates if _canonical(location) not in kept]
 
 
 async def open_table(file: str, files: JobFiles) -> scans.Table:
-    """For jobs: the table as of a metadata file."""
+    """Read the metadata file at `file`, and return the table that it describes. Call this only within a job."""
     return scans.Table(await _decoded(file, files), BucketIO(files))
 
 
@@ -182,5 +216,5 @@ def _directory(metadata: Json) -> str:
 
 
 def _canonical(location: str) -> str:
-    """Engines spell one object in several ways: with s3a://, doubled slashes, or percent signs."""
+    """Normalize a location for comparison, since engines may write s3a://, doubled slashes or percent-encoding."""
     return re.sub("/+", "/", unquote(_ANY_SCHEME.sub(SCHEME, location)))

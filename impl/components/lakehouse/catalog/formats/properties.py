@@ -1,6 +1,6 @@
-"""The table properties that concern the catalog ("Configuration", Iceberg's manual). Each is honoured or refused. Pure.
+"""Interprets the table properties that concern the catalog ("Configuration" in Iceberg's manual). No I/O.
 
-All other properties are for engines, and are only stored.
+Each such property is either honoured or refused. All other properties are meant for engines, and are only stored.
 """
 
 import re
@@ -15,18 +15,21 @@ SNAPSHOT_AGE: Final = "history.expire.max-snapshot-age-ms"
 SNAPSHOTS_KEPT: Final = "history.expire.min-snapshots-to-keep"
 REF_AGE: Final = "history.expire.max-ref-age-ms"
 DELETED_MAX: Final = 200
-"""Metadata files that one commit deletes. Any others are orphans, for maintenance."""
+"""The maximum number of metadata files that one commit deletes. Maintenance removes any others as orphans."""
 _COUNTS: Final = (SNAPSHOT_AGE, SNAPSHOTS_KEPT, REF_AGE, "write.metadata.previous-versions-max")
 _FORMS: Final = {
     **dict.fromkeys((DELETE_AFTER_COMMIT, "gc.enabled", rebase.PROPERTY), ("(?i)true|false", "true or false")),
     **dict.fromkeys(_COUNTS, ("[0-9]{1,19}", "a number that is not negative")),
     "write.metadata.compression-codec": ("(?i)none", "none: the catalog does not compress metadata files"),
 }
-"""For each property, the values that the catalog can honour: as a pattern, and in words."""
+"""The values that the catalog can honour for each property, as a regular expression and in words."""
 
 
 def check(metadata: Json, base: Json) -> None:
-    """Raises CatalogError if a property has a new value that the catalog would ignore."""
+    """Raise CatalogError if `metadata` gives a property a value that the catalog cannot honour.
+
+    Values that are unchanged from `base`, the previous metadata, are not checked.
+    """
     home = f"{metadata['location'].rstrip('/')}/metadata"
     forms = _FORMS | {"write.metadata.path": (f"{re.escape(home)}/?", f"{home}, where the catalog writes metadata")}
     for name, (pattern, wanted) in forms.items():
@@ -36,14 +39,15 @@ def check(metadata: Json, base: Json) -> None:
 
 
 def is_true(metadata: Json, name: str, default: bool) -> bool:
-    """The value of a boolean property."""
+    """Return the value of a boolean table property, or `default` if the property is not set."""
     return default if (value := _value(metadata, name)) is None else value.lower() == "true"
 
 
 def obsolete_files(base: Json, metadata: Json) -> list[str]:
-    """The metadata files that a commit drops from the log, if the table wants them deleted.
+    """Return the locations of the metadata files to delete after a commit has turned `base` into `metadata`.
 
-    A writer can forge the log, so only the table's own metadata files are named.
+    These are the files that have left the metadata log, up to DELETED_MAX, and only if the table enables
+    DELETE_AFTER_COMMIT. A client can forge the log, so files outside the table's metadata directory are ignored.
     """
     if not is_true(metadata, DELETE_AFTER_COMMIT, False):
         return []
@@ -53,7 +57,10 @@ def obsolete_files(base: Json, metadata: Json) -> list[str]:
 
 
 def expired_refs(metadata: Json, now_ms: int) -> list[str]:
-    """The branches and tags that are older than their `max-ref-age-ms`, or the table's. `main` never expires."""
+    """Return the names of the branches and tags whose snapshot is older than their `max-ref-age-ms`.
+
+    The table's property supplies the default age. The branch `main` never expires.
+    """
     known, default_ms = snapshots_of(metadata), int(_value(metadata, REF_AGE) or 2**63)
     return [
         name
@@ -63,9 +70,10 @@ def expired_refs(metadata: Json, now_ms: int) -> list[str]:
 
 
 def expired_snapshots(metadata: Json, now_ms: int, age_ms: int, keep: int) -> list[int]:
-    """The snapshots to remove (Iceberg Table Spec, "Snapshot Retention Policy").
+    """Return the ids of the snapshots to remove (Iceberg Table Spec, "Snapshot Retention Policy").
 
-    Where the table's properties retain more than `age_ms` and `keep`, they apply.
+    A snapshot is retained if it is younger than `age_ms`, is tagged, or is among the latest `keep` of a branch. The
+    table's properties apply instead where they retain more, and a branch may have limits of its own.
     """
     age_ms = max(age_ms, int(_value(metadata, SNAPSHOT_AGE) or 0))
     keep = max(keep, int(_value(metadata, SNAPSHOTS_KEPT) or 0))

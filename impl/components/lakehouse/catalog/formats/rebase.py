@@ -28,12 +28,21 @@ from impl.components.lakehouse.catalog.formats.tables import (
 PROPERTY: Final = "commit.rebase-appends"
 _KEEP_ROWS: Final = ("append", "replace")
 _CHECKPOINTS: Final = ("flink.", "kafka.connect.", "spark.sql.streaming.")
-"""Writers with these keys in their summaries rely on the conflict to notice a second instance of themselves."""
+"""The prefixes of snapshot summary keys that identify streaming writers, whose appends are never rebased.
+
+Such writers rely on the commit conflict to notice a second instance of themselves.
+"""
 _COUNTED: Final = ("data-files", "records", "files-size", "delete-files", "position-deletes", "equality-deletes")
 
 
 async def rebased(change: TableChange, base: Json, files: JobFiles, location: str) -> TableChange | None:
-    """The commit on top of `base`, with its new manifest list written to `location`; None if it stays as it is."""
+    """Rewrite an append that conflicts with newer commits, so that it applies to the current metadata `base`.
+
+    The new manifest list is written to `location`.
+
+    Returns:
+        The rewritten commit, or None if the commit needs no rebase or cannot be rebased safely.
+    """
     if [update.get("action") for update in change.updates] != ["add-snapshot", "set-snapshot-ref"]:
         return None
     with suppress(CatalogError, SchemaParseException), refusing("Cannot rebase"):
@@ -56,7 +65,7 @@ async def rebased(change: TableChange, base: Json, files: JobFiles, location: st
 
 
 def _may_move(snapshot: Json, ref: Json, base: Json) -> bool:
-    """Is it an append that is behind, on a branch that has since lost no row, and whose schema is the same?"""
+    """Return whether a snapshot is an outdated append, on a branch that has since kept all rows and its schema."""
     branch, summary = base["refs"][ref["ref-name"]], snapshot["summary"]
     return (
         base["format-version"] == 2
@@ -94,7 +103,11 @@ def _moved(snapshot: Json, tip: Json, number: int) -> Json:
 
 
 def _merged(moved: Json, own: bytes, of_tip: bytes, of_parent: bytes | None = None) -> tuple[bytes, list[Json]]:
-    """The new list, and the manifests that the append adds. Raises ValueError if it does anything else."""
+    """Return the manifest list of the rebased snapshot `moved`, and the manifests that its append adds.
+
+    The other arguments are the manifest lists of the append, of the branch's tip, and of the append's original parent.
+    Raises ValueError if the snapshot does anything other than append.
+    """
     (schema, manifests), (_, inherited) = _read(own), _read(of_tip)
     added = [each for each in manifests if each["added_snapshot_id"] == moved["snapshot-id"]]
     before = [] if of_parent is None else _read(of_parent)[1]
@@ -112,7 +125,7 @@ def _merged(moved: Json, own: bytes, of_tip: bytes, of_parent: bytes | None = No
 
 
 def _live(manifests: list[Json]) -> set[str]:
-    """Writers may leave out manifests that have only deleted entries."""
+    """Return the paths of the manifests that have live rows. Writers may omit manifests with only deleted entries."""
     return {each["manifest_path"] for each in manifests if each["added_rows_count"] or each["existing_rows_count"]}
 
 

@@ -24,11 +24,11 @@ from impl.components.lakehouse.catalog.formats.scans import ALL_ROWS, Table, fie
 from impl.components.lakehouse.catalog.formats.tables import Json, TableChange, as_json, committed, refusing
 
 GROUP_BYTES_MAX: Final = 32 * 1024 * 1024
-"""How much Parquet is merged into one file, by the sizes that manifests claim."""
+"""The maximum total size of the Parquet files that are merged together, according to their manifests."""
 ROWS_BYTES_MAX: Final = 48 * 1024 * 1024
-"""Rows are written out once this many bytes of them are in memory."""
+"""The amount of decoded rows in memory at which they are written out to a file."""
 REWRITTEN_BYTES_MAX: Final = 1024 * 1024 * 1024
-"""For one compaction, or one filtered copy."""
+"""The limit on the total size of the data files that one compaction or one filtered copy rewrites."""
 _OF_DATA_FILE: Final = (
     "content", "file_path", "file_format", "record_count", "file_size_in_bytes", "column_sizes", "value_counts",
     "null_value_counts", "nan_value_counts", "lower_bounds", "upper_bounds", "split_offsets",
@@ -36,7 +36,10 @@ _OF_DATA_FILE: Final = (
 
 
 def row_filter(text: str, schema: Schema) -> BooleanExpression:
-    """A condition such as `region = 'EU' AND age >= 18`; "" for all rows. Raises CatalogError."""
+    """Parse a row condition such as `region = 'EU' AND age >= 18`. The empty string selects all rows.
+
+    Raises CatalogError if the condition is malformed or does not fit the schema.
+    """
     with refusing("The row filter does not fit the table"):
         try:
             expression = parser.parse(text) if text else ALL_ROWS
@@ -47,9 +50,13 @@ def row_filter(text: str, schema: Schema) -> BooleanExpression:
 
 
 def filtered(table: Table, filters: Sequence[DataFilter], location: str) -> Json:
-    """Copy what passes all filters to `location`, and return the copy's metadata. Raises Forbidden, CatalogError.
+    """Copy the rows and columns that pass all filters to a new table at `location`, and return its metadata.
 
-    The copy has no history, statistics, partitions or properties of the table: they could show what is hidden.
+    The copy has none of the table's history, statistics, partitions or properties, which could reveal hidden data.
+
+    Raises:
+        Forbidden: A column has been replaced since a filter was created.
+        CatalogError: The table is malformed or too large to copy.
     """
     model, schema = table.model, table.model.schema()
     ids = field_ids(schema)
@@ -71,7 +78,13 @@ def filtered(table: Table, filters: Sequence[DataFilter], location: str) -> Json
 
 
 def merged(table: Table, below_bytes: int) -> tuple[list[DataFile], set[str]]:
-    """Merge the small files of each partition of the current spec: the new files, and the locations of the old."""
+    """Merge the data files smaller than `below_bytes` within each partition, without committing the result.
+
+    Files with row-level deletes, and files of an earlier partition spec, are skipped.
+
+    Returns:
+        The new data files, and the locations of the files that they replace.
+    """
     with refusing("Cannot compact the table"):
         model, small = table.model, defaultdict[Record, list[FileScanTask]](list)
         for task in _without_deletes(table):
@@ -88,7 +101,11 @@ def merged(table: Table, below_bytes: int) -> tuple[list[DataFile], set[str]]:
 
 
 def replacing(table: Table, added: list[DataFile], removed: set[str], now_ms: int) -> TableChange | None:
-    """The commit of what was `merged`, perhaps on a later state. None if rows of the old files were deleted since."""
+    """Write the manifests for the result of `merged`, and return the commit that swaps the old files for the new.
+
+    `table` may be a later state than the one that was merged. Returns None if the merge no longer applies, for example
+    because rows of the old files have been deleted since.
+    """
     with refusing("Cannot compact the table"):
         intact = [task.file for task in _without_deletes(table) if task.file.file_path in removed]
         if {file.file_path for file in intact if file.spec_id == table.model.default_spec_id} != removed:
@@ -111,7 +128,10 @@ def _packed(tasks: Sequence[FileScanTask]) -> Iterator[list[FileScanTask]]:
 
 
 def _decoded(scan: ArrowScan, tasks: list[FileScanTask]) -> Iterator[pyarrow.Table]:
-    """The rows, about ROWS_BYTES_MAX at a time. The public methods of a scan would decode a whole file at once."""
+    """Yield the rows of the scan tasks in Arrow tables of about ROWS_BYTES_MAX each.
+
+    Private methods of the scan are used, because its public ones would decode a whole file at once.
+    """
     held, held_bytes = [], 0
     for batch in filter(
         len, scan._record_batches_from_scan_tasks_and_deletes(tasks, _read_all_delete_files(scan._io, tasks))
@@ -133,7 +153,7 @@ def _rewrite(scan: ArrowScan, tasks: list[FileScanTask], into: Table, partition:
 
 
 class _Snapshot:
-    """Writes the manifests of a new snapshot of the main branch. pyiceberg cannot make one of the kind `replace`."""
+    """A writer of the manifests of a new snapshot on the main branch, as pyiceberg cannot make `replace` snapshots."""
 
     def __init__(self, table: Table) -> None:
         self._table = table

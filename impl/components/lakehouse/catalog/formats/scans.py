@@ -29,9 +29,10 @@ _CONTENTS: Final = ("data", "position-deletes", "equality-deletes")
 
 
 class Table:
-    """A table as of one metadata file.
+    """An Iceberg table as one metadata file describes it, with access to its manifests.
 
-    `model` has only the properties about file formats: others would have pyiceberg import the classes that they name.
+    `metadata` is the decoded JSON, and `model` is pyiceberg's form of it. The model keeps only the properties about
+    file formats, because other properties could make pyiceberg import the classes that they name.
     """
 
     def __init__(self, metadata: Json, io: BucketIO) -> None:
@@ -42,7 +43,11 @@ class Table:
         self.snapshots = snapshots_of(metadata)
 
     def manifests(self, snapshot_id: int | None) -> list[ManifestFile]:
-        """A snapshot's manifests. This bypasses pyiceberg's cache, which all accounts would share."""
+        """Return the manifests of a snapshot, or an empty list if `snapshot_id` is None.
+
+        pyiceberg's cache is bypassed, because all accounts would share it. Raises CatalogError if the snapshot does not
+        exist or has more than FILES_MAX files.
+        """
         if snapshot_id is None:
             return []
         if snapshot_id not in self.snapshots:
@@ -55,11 +60,11 @@ class Table:
         return found
 
     def tasks(self, snapshot_id: int | None, rows: BooleanExpression = ALL_ROWS) -> list[FileScanTask]:
-        """The data files of a snapshot that may have such rows, each with its delete files."""
+        """Return the data files of a snapshot that may contain rows matching `rows`, each with its delete files."""
         return list(ManifestGroupPlanner(self.model, self.io, rows).plan_files(self.manifests(snapshot_id)))
 
     def changes(self, snapshot_id: int) -> Iterator[ManifestEntry]:
-        """The entries of the files that a snapshot has added or deleted."""
+        """Yield the manifest entries of the files that a snapshot has added or deleted."""
         for manifest in self.manifests(snapshot_id):
             if manifest.added_snapshot_id == snapshot_id:
                 for entry in manifest.fetch_manifest_entry(self.io, discard_deleted=False):
@@ -68,7 +73,10 @@ class Table:
 
 
 def referenced(table: Table) -> set[str]:
-    """The locations of all files that the metadata leads to. Raises CatalogError if any list cannot be read."""
+    """Return the locations of all files to which a table's metadata refers, directly or through its manifests.
+
+    Raises CatalogError if any manifest or manifest list cannot be read.
+    """
     with refusing("Cannot read the table's manifests"):
         model = table.model
         found = {each.metadata_file for each in model.metadata_log}
@@ -81,7 +89,10 @@ def referenced(table: Table) -> set[str]:
 
 
 def planned(table: Table, body: Json) -> Json:
-    """The `ScanTasks` for a `PlanTableScanRequest` of the REST specification. Raises CatalogError."""
+    """Plan a scan: return the `ScanTasks` for a `PlanTableScanRequest` of the Iceberg REST specification.
+
+    Raises CatalogError if the request is not valid or the table's manifests cannot be read.
+    """
     with refusing("Cannot plan the scan"):
         asked, model = PlanTableScanRequest.model_validate(body), table.model
         last = asked.end_snapshot_id or asked.snapshot_id or model.current_snapshot_id
@@ -128,5 +139,5 @@ def _described(file: DataFile, model: TableMetadata) -> Json:
 
 
 def field_ids(schema: Schema) -> dict[str, int]:
-    """The id of each column, nested ones included, by its full name."""
+    """Return the field id of each column, including nested ones, keyed by the column's full name."""
     return {name: schema.find_field(name).field_id for name in schema.column_names}

@@ -24,7 +24,7 @@ from impl.components.lakehouse.catalog.errors import CatalogError, CommitFailed
 Json = dict[str, Any]
 
 REBASED_FROM: Final = "amberio.rebased-from"
-"""In the summary of a rebased snapshot: the manifest list that its client wrote."""
+"""The key under which a rebased snapshot's summary records the manifest list that its client wrote."""
 _MALFORMED: Final = (
     ValidationError, ResolveError, ValueError, LookupError, TypeError, AttributeError, NotImplementedError,
     StopIteration, EOFError, RecursionError, OverflowError,
@@ -35,7 +35,11 @@ _NUMBERED: Final = {
     "add-spec": ("spec", "partition-specs", "spec-id", "set-default-spec", "spec-id"),
     "add-sort-order": ("sort-order", "sort-orders", "order-id", "set-default-sort-order", "sort-order-id"),
 }
-"""For what has an id: its field in the update, its list, the id's field, and the action and field that select it."""
+"""The field names of each update action that adds an item with an id (a schema, partition spec or sort order).
+
+Each tuple holds the item's field in the update, its list in the metadata, its id field, the action that selects such an
+item, and that action's id field.
+"""
 _REWORDED: Final = {
     "current schema id has changed": "current schema changed",
     "default spec id has changed": "default partition spec changed",
@@ -46,24 +50,27 @@ _REWORDED: Final = {
 
 
 class TableChange(msgspec.Struct, frozen=True):
-    """A commit to one table or view."""
+    """An Iceberg commit to one table or view: the requirements that must hold, and the updates to apply."""
 
     requirements: list[Json] = []
     updates: list[Json] = []
 
     @property
     def creates(self) -> bool:
-        """Is it the first commit of a staged table?"""
+        """Whether this commit creates the table, that is, whether it has the requirement `assert-create`."""
         return any(each.get("type") == "assert-create" for each in self.requirements)
 
     def all(self, action: str) -> list[Json]:
-        """Its updates of one kind."""
+        """Return the commit's updates that have the given action, such as "add-snapshot"."""
         return [update for update in self.updates if update.get("action") == action]
 
 
 @contextmanager
 def refusing(what: str) -> Iterator[None]:
-    """Turns the many errors that malformed input causes into a CatalogError that begins with `what`."""
+    """Convert the errors that malformed input causes in the block to a CatalogError whose message begins with `what`.
+
+    pyiceberg's CommitFailedException becomes CommitFailed, in the wording of the reference implementation.
+    """
     try:
         yield
     except CommitFailedException as error:
@@ -76,7 +83,10 @@ def refusing(what: str) -> Iterator[None]:
 
 
 def decode(content: bytes) -> Json:
-    """The JSON in a metadata file. Raises CatalogError, which says nothing of the content."""
+    """Decode the content of a metadata file as a JSON object.
+
+    Raises CatalogError if the content is anything else. The message reveals nothing of the content.
+    """
     try:
         return msgspec.json.decode(content, type=Json)
     except (ValueError, RecursionError):
@@ -84,7 +94,10 @@ def decode(content: bytes) -> Json:
 
 
 def parsed(metadata: Json) -> TableMetadata:
-    """Metadata as pyiceberg's model. Raises CatalogError, which says nothing of the content."""
+    """Convert decoded table metadata to pyiceberg's model.
+
+    Raises CatalogError if the metadata does not describe a table. The message reveals nothing of the content.
+    """
     try:
         return TableMetadataUtil.parse_raw(msgspec.json.encode(metadata).decode())
     except _MALFORMED:
@@ -92,7 +105,10 @@ def parsed(metadata: Json) -> TableMetadata:
 
 
 def created(body: Json, location: str, unique: uuid.UUID, now_ms: int) -> Json:
-    """The first metadata of a table. Raises CatalogError."""
+    """Return the first metadata of a table with the UUID `unique`, from the body of a `CreateTableRequest`.
+
+    Raises CatalogError if the request is not valid.
+    """
     with refusing("Cannot create the table"):
         given = {name: value for name, value in body.items() if value is not None}
         asked = CreateTableRequest.model_validate(
@@ -104,7 +120,16 @@ def created(body: Json, location: str, unique: uuid.UUID, now_ms: int) -> Json:
 
 
 def committed(change: TableChange, base: Json, base_location: str, now_ms: int) -> Json:
-    """The metadata after a commit; `base` is empty for a new table. Raises CommitFailed, CatalogError."""
+    """Return the table metadata that results from applying a commit to `base`.
+
+    Args:
+        base: The current metadata, or an empty dict for a new table.
+        base_location: The location of the current metadata file, for the metadata log.
+
+    Raises:
+        CommitFailed: A requirement does not hold, or another snapshot has taken a new snapshot's id or number.
+        CatalogError: The commit is malformed.
+    """
     with refusing("Cannot apply the commit"):
         with_statistics = _removed(change) & {each["snapshot-id"] for each in base.get("statistics", ())}
         concerned = with_snapshots(base, {update.get("snapshot-id") for update in change.updates} | with_statistics)
@@ -123,7 +148,10 @@ def committed(change: TableChange, base: Json, base_location: str, now_ms: int) 
 
 
 def is_applied(change: TableChange, base: Json) -> bool:
-    """Does the table already have this commit's snapshots? Their random ids serve clients that send no key."""
+    """Return whether a commit adds snapshots and the metadata `base` already contains all of them.
+
+    Snapshot ids are random, so this check recognizes the retry of a client that sends no idempotency key.
+    """
     with refusing("Cannot apply the commit"):
         added, known = [update["snapshot"] for update in change.all("add-snapshot")], snapshots_of(base)
         return bool(added) and all(
@@ -132,17 +160,17 @@ def is_applied(change: TableChange, base: Json) -> bool:
 
 
 def as_json(metadata: TableMetadata) -> Json:
-    """The inverse of `parsed`."""
+    """Convert pyiceberg's model of table metadata to decoded JSON, which is the inverse of `parsed`."""
     return decode(metadata.model_dump_json().encode())
 
 
 def snapshots_of(metadata: Json) -> dict[int, Json]:
-    """The snapshots by their ids."""
+    """Return the snapshots in table metadata, keyed by snapshot id."""
     return {snapshot["snapshot-id"]: snapshot for snapshot in metadata.get("snapshots") or ()}
 
 
 def ancestry(metadata: Json, snapshot_id: int | None) -> Iterator[Json]:
-    """A snapshot and those of its ancestors that have not expired, newest first. A cycle ends it."""
+    """Yield a snapshot and then its ancestors, newest first, stopping at an expired snapshot or a cycle."""
     known = snapshots_of(metadata)
     while snapshot_id in known:
         yield (snapshot := known.pop(snapshot_id))
@@ -150,7 +178,10 @@ def ancestry(metadata: Json, snapshot_id: int | None) -> Iterator[Json]:
 
 
 def with_snapshots(metadata: Json, ids: set[Any]) -> Json:
-    """The metadata without its snapshot log, and with only these snapshots and those of branches and tags."""
+    """Return a copy of table metadata with only the snapshots in `ids` and those to which branches and tags point.
+
+    The copy's snapshot log is empty.
+    """
     kept = {
         metadata.get("current-snapshot-id"),
         *(ref["snapshot-id"] for ref in metadata.get("refs", {}).values()),
@@ -163,7 +194,10 @@ def with_snapshots(metadata: Json, ids: set[Any]) -> Json:
 
 
 def totals(metadata: Json) -> dict[str, int]:
-    """The number of snapshots; and files, rows and bytes, as far as the current snapshot reports them."""
+    """Return a table's size, with the keys "snapshots", "files", "rows" and "bytes".
+
+    Each of the last three is present only if the summary of the current snapshot reports it.
+    """
     known = snapshots_of(metadata)
     summary = known.get(metadata.get("current-snapshot-id", -1), {}).get("summary", {})
     texts = {unit: str(summary.get(field))[:19] for unit, field in _TOTALS.items()}
@@ -179,7 +213,7 @@ def _removed(change: TableChange) -> set[int]:
 
 
 def _check_snapshots(change: TableChange, base: Json) -> None:
-    """Raises CommitFailed, which clients retry, if another snapshot has taken the id or number of a new one."""
+    """Raise CommitFailed, which clients retry, if the id or sequence number of a new snapshot is already taken."""
     for snapshot in (update["snapshot"] for update in change.all("add-snapshot")):
         if snapshot["snapshot-id"] in snapshots_of(base):
             raise CommitFailed(f"Snapshot already exists for id: {snapshot['snapshot-id']}")
@@ -191,7 +225,10 @@ def _check_snapshots(change: TableChange, base: Json) -> None:
 
 
 def _normalised(change: TableChange, base: Json) -> list[Json]:
-    """The updates as pyiceberg needs them if others have committed meanwhile: it is stricter than the specification."""
+    """Return a commit's updates, adjusted so that pyiceberg accepts them after concurrent commits.
+
+    pyiceberg is stricter than the specification: for example, it refuses to remove a property that is already gone.
+    """
     properties, updates = set(base.get("properties", ())), []
     for update in change.updates:
         if update["action"] == "set-properties":
@@ -209,7 +246,11 @@ def _normalised(change: TableChange, base: Json) -> list[Json]:
 
 
 def _renumbered(updates: list[Json], base: Json, action: str) -> Iterator[Json]:
-    """An added schema, spec or order reuses the id of an equal one, or gets a free one; -1 then selects it."""
+    """Yield the updates, giving each item that `action` adds the id of an equal item, or else a free id.
+
+    The items are schemas, partition specs or sort orders. Updates that select an added item, by its requested id or by
+    -1, are changed to match.
+    """
     field, listed, id_field, selects, selected = _NUMBERED[action]
     known, ids = list(base.get(listed, ())), {}
     for update in updates:
@@ -225,7 +266,10 @@ def _renumbered(updates: list[Json], base: Json, action: str) -> Iterator[Json]:
 
 
 def numbered(known: list[Json], new: Json, id_field: str) -> int:
-    """The id of an item of `known` that equals `new`, which is appended if there is none."""
+    """Return the id of the item in `known` that equals `new`, first appending `new` with a free id if there is none.
+
+    `id_field` names the field that holds the id. The comparison ignores ids, timestamps and empty fields.
+    """
 
     def content(item: Json) -> Json:
         return {name: value for name, value in item.items() if value and name not in (id_field, "timestamp-ms")}
@@ -239,7 +283,10 @@ def numbered(known: list[Json], new: Json, id_field: str) -> int:
 
 
 def _history(change: TableChange, base: Json, after: Json, now_ms: int) -> Json:
-    """All snapshots and their log. Neither time nor the sequence number ever goes back."""
+    """Return the metadata fields that hold the snapshots, their log, and the last time and sequence number.
+
+    `after` is the result of the commit, which has only some snapshots. Times and sequence numbers never decrease.
+    """
     old, removed, current = snapshots_of(base), _removed(change), after.get("current-snapshot-id")
     added = {id_: each for id_, each in snapshots_of(after).items() if id_ not in old}
     log = list(base.get("snapshot-log", ()))

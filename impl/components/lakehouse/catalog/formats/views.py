@@ -11,17 +11,20 @@ from impl.components.lakehouse.catalog.formats.tables import Json, TableChange, 
 
 LAST_ADDED: Final = -1
 VERSIONS_KEPT: Final = 10
-"""Unless the property version.history.num-entries says otherwise."""
+"""The number of versions that a view retains, unless it sets the property `version.history.num-entries`."""
 
 
 def parsed(metadata: Json) -> ViewMetadata:
-    """Metadata as pyiceberg's model. Raises CatalogError."""
+    """Convert decoded view metadata to pyiceberg's model. Raises CatalogError if the metadata is not valid."""
     with refusing("Invalid view"):
         return ViewMetadata.model_validate(metadata)
 
 
 def created(body: Json, location: str, unique: uuid.UUID, now_ms: int) -> Json:
-    """The first metadata of a view. Raises CatalogError."""
+    """Return the first metadata of a view with the UUID `unique`, from the body of the request that creates it.
+
+    Raises CatalogError if the request is not valid.
+    """
     empty: Json = {"view-uuid": str(unique), "format-version": 1, "location": location}
     empty |= {"properties": body.get("properties") or {}, "schemas": [], "versions": [], "version-log": []}
     with refusing("Cannot create the view"):
@@ -34,7 +37,12 @@ def created(body: Json, location: str, unique: uuid.UUID, now_ms: int) -> Json:
 
 
 def committed(change: TableChange, base: Json, base_location: str, now_ms: int) -> Json:
-    """The metadata after a commit. Raises CommitFailed, CatalogError."""
+    """Return the view metadata that results from applying a commit to `base`. `base_location` is not used.
+
+    Raises:
+        CommitFailed: The view does not have the UUID that the commit requires.
+        CatalogError: The commit, or the resulting view, is not valid.
+    """
     with refusing("Cannot apply the commit"):
         for requirement in change.requirements:
             if requirement["type"] != "assert-view-uuid":

@@ -1,9 +1,10 @@
-"""How an operation is declared, and what its handler is given.
+"""The decorator that declares an operation of the REST catalog, and the call object that its handler receives.
 
     @operation("GET", TABLE)
-    async def load_table(call: Call) -> Response: ...
+    async def load_table(call: IcebergCall) -> Response: ...
 
-The function's name is the operation's in metrics and logs. It must check a right before it reveals anything.
+The function's name identifies the operation in metrics and logs. A handler must check the caller's rights before it
+reveals anything.
 """
 
 import base64
@@ -35,20 +36,23 @@ T = TypeVar("T")
 
 
 class Identifier(msgspec.Struct, frozen=True):
-    """A table or view in a body."""
+    """The identifier of a table or view in a JSON body: the levels of its namespace, and its own name."""
 
     namespace: Name
     name: str
 
     @property
     def whole(self) -> Name:
-        """Its name."""
+        """The full name as one tuple: the levels of the namespace, followed by the name of the table or view."""
         return (*self.namespace, self.name)
 
 
 @dataclass(frozen=True)
 class IcebergCall:
-    """An authenticated request. `segments` are the variable parts of its URL, still percent-encoded."""
+    """An authenticated request to the Iceberg REST catalog, as passed to the handler of its operation.
+
+    `content` is the body. `segments` maps each variable of the URL, such as "table", to its percent-encoded value.
+    """
 
     request: Request
     content: bytes
@@ -62,51 +66,67 @@ class IcebergCall:
 
     @cached_property
     def query(self) -> dict[str, str]:
-        """The arguments in the URL."""
+        """The query parameters of the request's URL."""
         return arguments.query_arguments(self.request.query)
 
     @property
     def namespace(self) -> Name:
-        """The namespace in the URL; () if there is none."""
+        """The levels of the namespace in the URL, or an empty tuple if the URL names none."""
         return split(self.segments.get("namespace", ""))
 
     @property
     def s3_settings(self) -> dict[str, str]:
-        """The properties with which the client finds the warehouse's files."""
+        """The Iceberg client properties for reaching the warehouse's files: S3 endpoint, path style and region."""
         regions = dict.fromkeys(("s3.region", "client.region"), self.catalog.region)
         return {"s3.endpoint": self.request.base_url, "s3.path-style-access": "true", **regions}
 
     @property
     def idempotency_key(self) -> IdempotencyKey | None:
-        """The key in the request's header, if any. Raises CatalogError."""
+        """The request's `Idempotency-Key`, scoped to its account and operation, or None if there is no such header.
+
+        Raises CatalogError if the header is not valid.
+        """
         request = self.request
         if text := request.header(b"idempotency-key"):
             return IdempotencyKey.of(text, f"{request.account} {request.operation}", self.catalog.clock.now_ms())
         return None
 
     def body(self, kind: type[T]) -> T:
-        """The body. Raises CatalogError."""
+        """Decode the request's JSON body as the type `kind`. Raises CatalogError if the body does not fit."""
         return arguments.json_body(self.content, kind, CatalogError)
 
     async def find(self, kind: EntryKind, name: Name) -> Resource:
-        """Something that the body names. Raises CatalogError."""
+        """Look up a namespace, table or view by name. The name need not exist, and no right is checked.
+
+        Raises CatalogError if the name is not valid.
+        """
         return await Resource.find(self.warehouse, kind, checked(name))
 
     async def resource(self) -> Resource:
-        """What the URL names: a table, a view, a namespace or the warehouse."""
+        """Look up the table, view, namespace or warehouse in the URL. It need not exist, and no right is checked."""
         kind: EntryKind = "view" if "view" in self.segments else "table"
         if kind in self.segments:
             return await self.find(kind, (*self.namespace, unquote_plus(self.segments[kind])))
         return await Resource.find(self.warehouse, "namespace", self.namespace)
 
     async def change(self, queue: str, decide: Callable[[Transaction[CatalogEntry]], Awaitable[T]]) -> T | None:
-        """As `Store.change`, with the request's Idempotency-Key."""
+        """Run `decide` in a catalog transaction with the request's idempotency key, and return its result.
+
+        Returns None if an earlier request with the same key has committed. See `TransactionalStore.change`.
+        """
         return await self.catalog.store.change(queue, decide, self.idempotency_key)
 
     async def edit(
         self, resource: Resource, action: str, edited: Callable[[CatalogEntry], CatalogEntry | None]
     ) -> CatalogEntry | None:
-        """Change one entry, if the caller may. Returns it as it was; None if an earlier attempt has done this."""
+        """Atomically replace a resource's entry by `edited(entry)`, or remove the entry if that result is None.
+
+        Returns:
+            The entry before the change, or None if an earlier request with the same idempotency key made the change.
+
+        Raises:
+            AccessDenied: The caller may not perform `action` on the resource.
+        """
 
         async def decide(transaction: Transaction[CatalogEntry]) -> CatalogEntry:
             entry = (await resource.within(transaction)).require(action).entry
@@ -117,14 +137,21 @@ class IcebergCall:
 
     @property
     def after(self) -> str:
-        """Where the requested page begins. Raises CatalogError."""
+        """The position after which the requested page begins, decoded from `pageToken`, or "" for the first page.
+
+        Raises CatalogError if the token is malformed.
+        """
         try:
             return base64.b16decode(self.query.get("pageToken", "")).decode("ascii")
         except ValueError:
             raise CatalogError("pageToken was not issued by this catalog; restart the listing") from None
 
     async def page(self, field: str, items: AsyncIterator[tuple[str, object]]) -> Response:
-        """A page of items, each of which comes with its position. A client without pagination gets all."""
+        """Respond with one page of a listing in the JSON field `field`, with a `next-page-token` if more follows.
+
+        `items` yields pairs of position and item, and must start after `self.after`. A client that does not use
+        pagination gets all items, up to UNPAGED_MAX. Raises CatalogError if `pageSize` is not a positive number.
+        """
         size = self.query.get("pageSize", str(PAGE_MAX if "pageToken" in self.query else UNPAGED_MAX))
         if not arguments.is_number(size, 1):
             raise CatalogError(f"pageSize is {size[:20]!r}; use a positive number")
@@ -143,7 +170,7 @@ IcebergHandler = Callable[[IcebergCall], Awaitable[Response]]
 
 
 class IcebergOperation(NamedTuple):
-    """An operation. `url` is below /v1/{prefix}."""
+    """A route of the REST catalog: an HTTP method, a URL template relative to /v1/{prefix}, and their handler."""
 
     method: str
     url: str
@@ -151,7 +178,7 @@ class IcebergOperation(NamedTuple):
 
 
 def operation(method: str, *urls: str) -> Callable[[IcebergHandler], IcebergHandler]:
-    """Declare a function as the handler of these URLs."""
+    """Return a decorator that declares a function as the handler of an HTTP method on the given URL templates."""
 
     def declare(handle: IcebergHandler) -> IcebergHandler:
         vars(handle)["rows"] = [IcebergOperation(method, url, handle) for url in urls]
@@ -161,5 +188,8 @@ def operation(method: str, *urls: str) -> Callable[[IcebergHandler], IcebergHand
 
 
 def split(segment: str) -> Name:
-    """The levels of a namespace in a URL. Java's clients encode a space as `+`. Raises CatalogError."""
+    """Decode a URL segment into the levels of a namespace. Raises CatalogError if the name is not valid.
+
+    Levels are separated by U+001F. A `+` stands for a space, because Java clients encode spaces that way.
+    """
     return checked(tuple(unquote_plus(segment).split(SEPARATOR))) if segment else ()

@@ -35,7 +35,7 @@ class _Changes(msgspec.Struct, frozen=True, rename="kebab"):
 
 @operation("POST", TABLE)
 async def update_table(call: IcebergCall) -> Response:
-    """Change a table, or create a staged one."""
+    """Commit a change to a table, and respond with its new metadata. A staged table's first commit creates it."""
     resource, change = await call.resource(), call.body(TableChange)
     version = await call.change(admitted(resource, change).path, partial(apply, resource, change))
     if version is None:
@@ -49,20 +49,20 @@ async def update_table(call: IcebergCall) -> Response:
 
 @operation("POST", VIEW)
 async def replace_view(call: IcebergCall) -> Response:
-    """Change a view."""
+    """Commit a change to a view, and respond with its new metadata."""
     return await update_table(call)
 
 
 @operation("POST", "/transactions/commit")
 async def commit_transaction(call: IcebergCall) -> Response:
-    """Change several tables, of any namespaces, atomically."""
+    """Commit changes to several tables atomically. The tables may be in different namespaces."""
     changes = call.body(_Changes).table_changes
     if not 0 < len({change.identifier for change in changes}) == len(changes) <= TABLE_CONCURRENCY:
         raise CatalogError(f"a transaction changes 1 to {TABLE_CONCURRENCY} tables, each of them once")
     named = [(admitted(await call.find("table", change.identifier.whole), change), change) for change in changes]
 
     async def apply_all(transaction: Transaction[CatalogEntry]) -> list[tuple[Resource, MetadataFile]]:
-        """Drops the contents: the metadata of all tables together may be gigabytes."""
+        """Apply all changes, discarding the content of the new metadata files, which may total gigabytes."""
         return [(table, (await apply(table, change, transaction))._replace(content=b"")) for table, change in named]
 
     for table, version in await call.change(min(table.path for table, _ in named), apply_all) or ():

@@ -46,7 +46,7 @@ _LITERAL: Final = str.maketrans({character: f"${{{character}}}" for character in
 
 
 class Unsigned(msgspec.Struct, frozen=True):
-    """A request to be signed, with a path-style URL."""
+    """An S3 request, with a path-style URL, that a client asks the catalog to sign."""
 
     method: Literal["GET", "HEAD", "PUT", "POST", "DELETE"]
     uri: str
@@ -54,13 +54,13 @@ class Unsigned(msgspec.Struct, frozen=True):
 
     @property
     def amz_headers(self) -> dict[str, str]:
-        """The headers that are signed, as a signature sees them."""
+        """The request's `x-amz-*` headers in the canonical form of SigV4, with lower-case names and joined values."""
         given = {name.lower(): " ".join(",".join(values).split()) for name, values in self.headers.items()}
         return {name: value for name, value in given.items() if _AMZ_HEADER.fullmatch(name)}
 
     @property
     def location(self) -> str:
-        """Its object, or the prefix that it lists. Raises CatalogError."""
+        """The s3:// URL of the request's object, or of the prefix that it lists. Raises CatalogError for a bad URI."""
         with refusing("Cannot sign the request"):
             url = urlsplit(self.uri)
         bucket, _, key = unquote_plus(url.path).removeprefix("/").partition("/")
@@ -68,7 +68,10 @@ class Unsigned(msgspec.Struct, frozen=True):
 
 
 async def vended(table: Resource, files: Files) -> dict[str, str]:
-    """Credentials as properties of a client; none if there is no key to derive them from."""
+    """Issue temporary S3 credentials for a table's directory, and return them as Iceberg client properties.
+
+    The result is empty if `files` has an anonymous identity, because there is no key to derive credentials from.
+    """
     if files.identity.anonymous:
         return {}
     session = await _session(table, files)
@@ -81,7 +84,12 @@ async def vended(table: Resource, files: Files) -> dict[str, str]:
 
 
 async def signed(table: Resource, files: Files, asked: Unsigned) -> Json:
-    """The URL, and the headers to add. Raises Forbidden, CatalogError."""
+    """Sign a client's S3 request for a file of a table, and return the "uri" and the "headers" to add to it.
+
+    Raises:
+        Forbidden: The request reaches outside the table's directory, or the caller may not make it.
+        CatalogError: The request is malformed.
+    """
     is_batch = asked.method == "POST" and asked.location == f"{table.warehouse.location}/"
     action = "s3:DeleteObject" if is_batch else _ACTIONS.get(asked.method, "s3:PutObject")
     files.require(action, f"{files.directory}/" if is_batch else asked.location)
@@ -97,7 +105,10 @@ async def signed(table: Resource, files: Files, asked: Unsigned) -> Json:
 
 
 def _check_reads(files: Files, asked: Unsigned) -> None:
-    """A Select and a copy also read a file, and a session of the storage key knows nothing of the caller's denials."""
+    """Raise Forbidden if a Select or a copy would read a file that the caller may not read.
+
+    S3 cannot make this check, because a session of the storage key does not carry the caller's denials.
+    """
     if asked.method == "POST":
         files.require("s3:GetObject", asked.location)
     if _SOURCE in map(str.lower, parse_qs(urlsplit(asked.uri).query)):
@@ -129,7 +140,7 @@ def _allowed(table: Resource, files: Files) -> list[str]:
 
 
 async def _session(table: Resource, files: Files) -> Temporary:
-    """It ends no later than the caller's own session."""
+    """Issue temporary credentials for the directory of `files`, which expire no later than the caller's own."""
     files.require("s3:GetObject", f"{files.directory}/")
     catalog, caller, bucket = table.warehouse.catalog, table.warehouse.identity, files.bucket.name
     keys = key_of(files.bucket, files.directory).translate(_LITERAL) + "/*"

@@ -86,7 +86,7 @@ def _everywhere(ending: str) -> list[str]:
 
 @operation("PUT", *_everywhere("policy"))
 async def put_policy(call: IcebergCall) -> Response:
-    """Replace the policy of one level; null removes it. Its roles stay."""
+    """Replace the policy of a warehouse, namespace, table or view. A null policy removes it. Roles are kept."""
     resource, policy = (await call.resource()).require("PutPolicy"), call.body(_Policy).policy
     text = "" if policy is None else policy if isinstance(policy, str) else msgspec.json.encode(policy).decode()
     bindings = {"": () if policy is None else await _bindings(call, text)}
@@ -98,7 +98,7 @@ async def put_policy(call: IcebergCall) -> Response:
 
 @operation("PUT", *_everywhere("role-binding"))
 async def put_role_binding(call: IcebergCall) -> Response:
-    """Replace the principals of one role at one level. Its policy and its other roles stay."""
+    """Replace the principals of one role on a warehouse, namespace, table or view. Policy and other roles are kept."""
     resource, asked = (await call.resource()).require("PutPolicy"), call.body(_Binding)
     if asked.role not in policies.ROLES:
         raise CatalogError(f"there is no role {asked.role[:50]!r}; use one of {', '.join(policies.ROLES)}")
@@ -114,7 +114,7 @@ async def put_role_binding(call: IcebergCall) -> Response:
 
 @operation("GET", *_everywhere("effective-policy"))
 async def get_effective_policy(call: IcebergCall) -> Response:
-    """All policies that apply, from the warehouse down; and the roles of this level."""
+    """Respond with all policies that apply to the resource in the URL, inherited ones first, and with its roles."""
     resource = (await call.resource()).require("GetPolicy")
     applying = policies.documents(resource.name, resource.levels)
     found = [{"level": level, "policy": msgspec.Raw(document.encode())} for level, document, _ in applying]
@@ -124,7 +124,10 @@ async def get_effective_policy(call: IcebergCall) -> Response:
 
 @operation("POST", "/simulate-policy")
 async def simulate_policy(call: IcebergCall) -> Response:
-    """The decision if another principal sent a request from where the caller is, and its reason."""
+    """Respond with whether a given principal would be allowed an action, and why.
+
+    The simulated request has the properties of the caller's request, such as its source address.
+    """
     (await call.resource()).require("GetPolicy")
     asked = call.body(_Question)
     if (action := asked.action.removeprefix("iceberg:")) not in policies.S3_ACTION:
@@ -139,7 +142,10 @@ async def simulate_policy(call: IcebergCall) -> Response:
 
 @operation("PUT", "/catalog/storage-key")
 async def put_storage_key(call: IcebergCall) -> Response:
-    """Let the catalog lend the rights of the key that signed this request, which must be the owner's."""
+    """Make the signing key the warehouse's storage key, whose file access the catalog lends to authorized callers.
+
+    Raises Forbidden unless the key belongs to the bucket's owner.
+    """
     if not call.warehouse.is_owner:
         raise Forbidden("only the account that owns the bucket can set the storage key")
     key = await call.catalog.reference_to(call.warehouse.identity)
@@ -149,41 +155,41 @@ async def put_storage_key(call: IcebergCall) -> Response:
 
 @operation("DELETE", "/catalog/storage-key")
 async def delete_storage_key(call: IcebergCall) -> Response:
-    """Stop lending."""
+    """Remove the warehouse's storage key, so that callers need their own S3 rights to the files of tables."""
     await call.edit(await call.resource(), "PutPolicy", lambda entry: replace(entry, storage_key=None))
     return NO_CONTENT
 
 
 @operation("GET", *_everywhere("tags"))
 async def get_tags(call: IcebergCall) -> Response:
-    """The tags of one level, and those that conditions see there."""
+    """Respond with a resource's own tags, and with the effective tags, which include inherited ones."""
     resource = (await call.resource()).require("GetTags")
     return json_response(200, {"tags": resource.entry.tags, "effective-tags": resource.tags})
 
 
 @operation("PUT", *_everywhere("tags"))
 async def put_tags(call: IcebergCall) -> Response:
-    """Replace the tags of one level."""
+    """Replace the tags of the warehouse, namespace, table or view in the URL."""
     await call.edit(await call.resource(), "PutTags", lambda entry: replace(entry, tags=call.body(_Tags).tags))
     return NO_CONTENT
 
 
 @operation("GET", NAMESPACE + "/quota")
 async def get_quota(call: IcebergCall) -> Response:
-    """How many tables and views a namespace may have, and has."""
+    """Respond with the maximum and the current number of tables and views in a namespace."""
     entry = (await call.resource()).require("LoadNamespace").entry
     return json_response(200, {"max-tables": entry.members_max, "tables": entry.members})
 
 
 @operation("PUT", NAMESPACE + "/quota")
 async def put_quota(call: IcebergCall) -> Response:
-    """Set the quota; null removes it."""
+    """Set the maximum number of tables and views in a namespace. A null value removes the limit."""
     return await _limit(call, lambda entry: replace(entry, members_max=call.body(_Quota).max_tables))
 
 
 @operation("GET", NAMESPACE + "/encryption-policy")
 async def get_encryption_policy(call: IcebergCall) -> Response:
-    """Where the tables of a namespace must be."""
+    """Respond with the s3:// prefix below which a namespace's new tables must be stored, or null if there is none."""
     return json_response(
         200, _Encryption((await call.resource()).require("LoadNamespace").entry.location_prefix or None)
     )
@@ -232,7 +238,7 @@ async def create_data_filter(call: IcebergCall) -> Response:
 
 @operation("GET", TABLE + "/data-filters")
 async def list_data_filters(call: IcebergCall) -> Response:
-    """The data filters of a table."""
+    """Respond with a table's data filters, which hide rows or columns from some principals."""
     return json_response(200, {"filters": (await call.resource()).require("GetPolicy").entry.filters})
 
 
@@ -250,7 +256,10 @@ async def delete_data_filter(call: IcebergCall) -> Response:
 
 
 async def _bindings(call: IcebergCall, document: str) -> Bindings:
-    """Check a new policy, and bind its principals. Raises MalformedPolicy, Forbidden."""
+    """Validate a new policy document, and return the bindings of its principals to their unique ids.
+
+    Raises MalformedPolicy if the policy is not valid, and Forbidden if it is public and the bucket blocks that.
+    """
     policy = policies.parse(document, "the policy", call.warehouse.bucket.name)
     if policy.is_public and call.warehouse.bucket.blocked.block_public_policy:
         raise Forbidden("this would be public, and the bucket blocks public policies")
@@ -258,14 +267,20 @@ async def _bindings(call: IcebergCall, document: str) -> Bindings:
 
 
 async def _limit(call: IcebergCall, edited: Callable[[CatalogEntry], CatalogEntry]) -> Response:
-    """This needs the right on the whole warehouse: the owner of a namespace could grant itself any other."""
+    """Apply `edited` to the entry of the namespace in the URL, if the caller has PutLimits on the whole warehouse.
+
+    A right on the namespace is not enough, because the namespace's owner could grant that right to itself.
+    """
     (await Resource.find(call.warehouse, "namespace", ())).require("PutLimits")
     await call.edit(await call.resource(), "PutLimits", edited)
     return NO_CONTENT
 
 
 async def _identity(call: IcebergCall, name: str) -> Identity:
-    """An account by its name; or a user or role of the caller's account, as the policies of others are private."""
+    """Return the identity to simulate for an account name, or for the ARN of a user or role of the caller's account.
+
+    Any other ARN raises CatalogError, because the policies of other accounts are private.
+    """
     if name and not name.startswith("arn:"):
         return Identity(name, name)
     account = await call.catalog.directory.account(account_id(call.request.account))
@@ -281,13 +296,13 @@ class _Scheduled(MaintenancePlan, frozen=True, kw_only=True):
 
 @operation("POST", TABLE + "/maintenance")
 async def run_maintenance(call: IcebergCall) -> Response:
-    """Maintain a table now."""
+    """Run the maintenance plan in the request's body on a table now, and respond with a count for each step."""
     return json_response(200, await maintain((await call.resource()).require(ACTION), call.body(MaintenancePlan)))
 
 
 @operation("GET", TABLE + "/maintenance")
 async def get_maintenance(call: IcebergCall) -> Response:
-    """The size of a table, and its schedule."""
+    """Respond with a table's size (snapshots, files, rows and bytes) and its maintenance schedule, if any."""
     table = await call.resource()
     totals, schedule = (await summary_of(table, await table.metadata_file())).totals, table.entry.schedule
     shown = schedule and {"plan": schedule.plan, "every-s": schedule.every_s, "due-ms": schedule.due_ms}
@@ -306,6 +321,6 @@ async def put_schedule(call: IcebergCall) -> Response:
 
 @operation("DELETE", TABLE + "/maintenance")
 async def delete_schedule(call: IcebergCall) -> Response:
-    """End the regular maintenance of a table."""
+    """Remove the maintenance schedule of a table."""
     await call.edit(await call.resource(), ACTION, lambda entry: replace(entry, schedule=None))
     return NO_CONTENT

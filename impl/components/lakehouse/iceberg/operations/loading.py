@@ -1,6 +1,6 @@
-"""What readers ask for: a table's metadata, credentials for its files, signatures, and plans of scans.
+"""The operations that readers use: loading metadata, getting credentials or signatures, and planning scans.
 
-All of it goes through `visible`. For a caller whom a data filter names, that is a filtered copy in another directory.
+All of them go through `visible`, so a caller to whom a data filter applies gets a filtered copy of the table.
 """
 
 import re
@@ -26,7 +26,7 @@ _GENERATED: Final = re.compile(r".*?/[0-9a-f]{32}(?=/)")
 
 @operation("GET", TABLE, VIEW)
 async def load(call: IcebergCall) -> Response:
-    """A table or a view with its metadata; 304 if the client has that already."""
+    """Respond with the metadata of a table or view, or with 304 if the client's `If-None-Match` is current."""
     resource = await call.resource()
     files, location = await visible(resource)
     files.at(location).require("s3:GetObject", location)
@@ -42,7 +42,7 @@ async def load(call: IcebergCall) -> Response:
 
 @operation("GET", TABLE + "/credentials")
 async def load_credentials(call: IcebergCall) -> Response:
-    """New credentials for a table's files."""
+    """Respond with new temporary S3 credentials for a table's files."""
     table = await call.resource()
     files, _ = await visible(table)
     return json_response(200, _stored(call, files, await delegation.vended(table, files)), (delegation.NO_STORE,))
@@ -50,7 +50,7 @@ async def load_credentials(call: IcebergCall) -> Response:
 
 @operation("POST", TABLE + "/sign")
 async def sign_request(call: IcebergCall) -> Response:
-    """Sign one S3 request for a file of a table, which may be staged."""
+    """Sign one S3 request for a file of a table. The table may be staged, that is, not yet committed."""
     table, asked = (await call.resource()).require("LoadTable"), call.body(delegation.Unsigned)
     generated = _GENERATED.match(asked.location) if table.found is None else None
     if generated and await call.catalog.store.get(call.warehouse.staged_path(table.name, generated[0])):
@@ -61,7 +61,7 @@ async def sign_request(call: IcebergCall) -> Response:
 
 @operation("POST", TABLE + "/plan")
 async def plan_table_scan(call: IcebergCall) -> Response:
-    """All files that a scan must read, in this one response."""
+    """Plan a scan of a table, and return all files that the scan must read in a single response."""
     files, location = await visible(await call.resource())
     job = partial(jobs.plan_scan, location, call.body(Json), call.request.request_id)
     return json_response(200, msgspec.Raw(await call.catalog.run(job, JobFiles(files.at(location), files))))
@@ -69,7 +69,7 @@ async def plan_table_scan(call: IcebergCall) -> Response:
 
 @operation("DELETE", TABLE + "/plan/{plan-id}")
 async def cancel_planning(call: IcebergCall) -> Response:
-    """Clients release each plan after use. The server has kept nothing."""
+    """Acknowledge a client's release of a scan plan. Nothing is freed, because the server keeps no plans."""
     (await call.resource()).require("LoadTable")
     return NO_CONTENT
 
@@ -84,7 +84,11 @@ async def report_metrics(call: IcebergCall) -> Response:
 
 
 async def loaded(call: IcebergCall, resource: Resource, files: Files, version: MetadataFile) -> Response:
-    """The response with a table or view, and the access to its files that the client asks for."""
+    """Build the response to a request that loads or creates a table or view, from the metadata file `version`.
+
+    For a table, the response also has temporary credentials or the settings for remote signing, if the header
+    `X-Iceberg-Access-Delegation` asks for them.
+    """
     wanted, access = _delegation(call) if resource.kind == "table" else "", dict[str, object](config={})
     if "vended-credentials" in wanted:
         config = await delegation.vended(resource, files)
@@ -105,6 +109,6 @@ def _delegation(call: IcebergCall) -> str:
 
 
 def _etag(call: IcebergCall, location: str) -> str:
-    """It changes before the credentials in a response expire."""
+    """Return the ETag of a response with the metadata at `location`. It changes before vended credentials expire."""
     period = call.catalog.clock.now_ms() // (delegation.LIFETIME_S * 1000 // 2) if _delegation(call) else 0
     return f'"{digest(location, call.query.get("snapshots", "all"), _delegation(call), period)}"'

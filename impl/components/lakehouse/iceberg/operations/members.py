@@ -58,7 +58,7 @@ class _Renaming(msgspec.Struct, frozen=True):
 
 @operation("HEAD", NAMESPACE, TABLE, VIEW)
 async def exists(call: IcebergCall) -> Response:
-    """Is there such a namespace, table or view?"""
+    """Respond with 204 if the namespace, table or view in the URL exists, and raise a 404 error otherwise."""
     resource = await call.resource()
     _ = resource.require(f"Load{resource.kind.title()}").entry
     return NO_CONTENT
@@ -66,7 +66,7 @@ async def exists(call: IcebergCall) -> Response:
 
 @operation("GET", NAMESPACE + "/tables", NAMESPACE + "/views")
 async def list_members(call: IcebergCall) -> Response:
-    """The names of a namespace's tables, or of its views."""
+    """Respond with a page of the identifiers of a namespace's tables or of its views, depending on the URL."""
     kind, start = _kind(call), call.warehouse.member_path((*call.namespace, ""))
     _ = (await call.resource()).require(f"List{kind.title()}s").entry
 
@@ -81,7 +81,10 @@ async def list_members(call: IcebergCall) -> Response:
 
 @operation("POST", NAMESPACE + "/tables", NAMESPACE + "/views")
 async def create(call: IcebergCall) -> Response:
-    """Create a table or a view. A staged table is only described; its first commit creates it."""
+    """Create a table or a view, and respond with its metadata.
+
+    If `stage-create` is true, the metadata is only returned, and the table's first commit creates the table.
+    """
     kind, asked, catalog = _kind(call), call.body(_New), call.catalog
     action = f"Create{kind.title()}"
     named = (await call.find(kind, (*call.namespace, asked.name))).require(action)
@@ -107,7 +110,10 @@ async def create(call: IcebergCall) -> Response:
 
 @operation("POST", NAMESPACE + "/register", NAMESPACE + "/register-view")
 async def register(call: IcebergCall) -> Response:
-    """Add a table or a view whose metadata the caller can read with its own rights in the bucket."""
+    """Add a table or view to the catalog from an existing metadata file.
+
+    The caller must be able to read that file with its own S3 permissions.
+    """
     kind, asked = _kind(call), call.body(_Existing)
     named = (await call.find(kind, (*call.namespace, asked.name))).require(f"Create{kind.title()}")
     named.check_choice(asked.metadata_location, call.namespace)
@@ -191,7 +197,10 @@ async def drop(call: IcebergCall) -> Response:
 
 
 def _check_home(file: str, location: str) -> None:
-    """The writer of a metadata file chose its `location`, which the server would then lend, share and purge."""
+    """Raise CatalogError unless a metadata file is in the `metadata` directory of the location that it claims.
+
+    Otherwise the file's writer could name any directory, which the server would then lend, share and purge.
+    """
     if file.rpartition("/")[0] != f"{location}/metadata":
         raise CatalogError(f"{file} claims the location {location}; if that is right, copy it to {location}/metadata/")
 

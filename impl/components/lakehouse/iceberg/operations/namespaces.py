@@ -25,7 +25,7 @@ class _NewProperties(msgspec.Struct, frozen=True):
 
 @operation("GET", "/namespaces")
 async def list_namespaces(call: IcebergCall) -> Response:
-    """The namespaces directly below the warehouse, or below a parent."""
+    """Respond with a page of the namespaces directly below the warehouse, or below the query's `parent`."""
     name = split(call.query.get("parent", "").replace("+", "%2B"))  # some clients encode it twice
     parent = (await Resource.find(call.warehouse, "namespace", name)).require("ListNamespaces")
     if name and parent.found is None and await anext(_children(parent), None) is None:
@@ -35,7 +35,7 @@ async def list_namespaces(call: IcebergCall) -> Response:
 
 @operation("POST", "/namespaces")
 async def create_namespace(call: IcebergCall) -> Response:
-    """Create a namespace, with properties."""
+    """Create a namespace with the given properties. Raises AlreadyExists if the namespace exists."""
     asked = call.body(_NewNamespace)
     namespace = (await call.find("namespace", asked.namespace)).require("CreateNamespace")
 
@@ -50,14 +50,14 @@ async def create_namespace(call: IcebergCall) -> Response:
 
 @operation("GET", NAMESPACE)
 async def load_namespace_metadata(call: IcebergCall) -> Response:
-    """The properties of a namespace."""
+    """Respond with the name and the properties of the namespace in the URL."""
     namespace = (await call.resource()).require("LoadNamespace")
     return json_response(200, {"namespace": namespace.name, "properties": namespace.entry.properties})
 
 
 @operation("DELETE", NAMESPACE)
 async def drop_namespace(call: IcebergCall) -> Response:
-    """Remove an empty namespace."""
+    """Delete a namespace. Raises NamespaceNotEmpty if it contains tables, views or other namespaces."""
     namespace = (await call.resource()).require("DropNamespace")
     has_children = await anext(_children(namespace), None) is not None
 
@@ -72,7 +72,10 @@ async def drop_namespace(call: IcebergCall) -> Response:
 
 @operation("POST", NAMESPACE + "/properties")
 async def update_properties(call: IcebergCall) -> Response:
-    """Set and remove properties."""
+    """Set and remove properties of a namespace, and respond with the names that were updated, removed or missing.
+
+    Raises Unprocessable if the request both sets and removes a property.
+    """
     asked = call.body(_NewProperties)
     updates, removals = asked.updates or {}, set(asked.removals or ())
     if both := sorted(removals.intersection(updates)):

@@ -39,11 +39,11 @@ FIXED: Final = {
     "IFMarker": "No",
     "OFMarker": "No",
 }
-"""Keys for which the target's value wins, whatever was offered."""
+"""The login keys to which the target always responds with its own value, whatever the initiator offered."""
 
 
 class Status(IntEnum):
-    """The class and detail of a login that does not succeed."""
+    """The status of an unsuccessful iSCSI login: its class in the high byte, and its detail in the low byte."""
 
     MOVED = 0x0101
     INITIATOR_ERROR = 0x0200
@@ -56,7 +56,7 @@ class Status(IntEnum):
 
 
 class LoginRefused(ProtocolViolation):
-    """A login ends with this status, and these keys."""
+    """An iSCSI login has failed or is redirected. `status` and the text `keys` are sent to the initiator."""
 
     def __init__(self, status: Status, reason: str, **keys: str) -> None:
         super().__init__(f"iSCSI login: {reason}")
@@ -65,7 +65,13 @@ class LoginRefused(ProtocolViolation):
 
 
 class Login:
-    """One login. Afterwards, `client` is who has authenticated, `port` its initiator port, and `declared` its keys."""
+    """The login phase of one iSCSI connection, which authenticates the initiator and negotiates parameters.
+
+    Attributes:
+        client: The authenticated identity, "chap:USER" or "anonymous".
+        port: The name of the initiator port.
+        declared: The initiator's values of the DECLARED keys, such as TargetName.
+    """
 
     def __init__(self, link: Link, settings: VolumeSettings, random: Random) -> None:
         self.client = ANONYMOUS
@@ -81,7 +87,13 @@ class Login:
         self._text = b""
 
     async def run(self, admit: Callable[[], Awaitable[None]]) -> None:
-        """Lead the connection into its full feature phase; `admit` makes the final check. Raises Violation."""
+        """Exchange login PDUs until the connection enters the full feature phase.
+
+        `admit` is awaited before the final response, and may raise LoginRefused.
+
+        Raises:
+            ProtocolViolation: The initiator broke the protocol, or the login was refused (LoginRefused).
+        """
         while True:
             request = await self._link.receive()
             if request.opcode != Opcode.LOGIN:
@@ -106,7 +118,7 @@ class Login:
         self._link.send(header, render_keys(keys.items()))
 
     def _step(self, request: Pdu) -> tuple[int, dict[str, object]]:
-        """The flags and keys of the response to a request."""
+        """Handle one login request, and return the flags and the text keys of the response."""
         stage = request.flags >> 2 & 3
         self._text += request.segment
         if len(self._text) > TEXT_BYTES_MAX:
@@ -171,7 +183,7 @@ class Login:
         raise LoginRefused(Status.AUTHENTICATION_FAILED, f"{self.port} offers no authentication that this node accepts")
 
     def _verify(self, offered: Mapping[str, str]) -> Mapping[str, object]:
-        """Check the initiator's response, and only then answer its own challenge."""
+        """Verify the initiator's CHAP response, and only then return the keys that answer its own challenge, if any."""
         account = next((each for each in self._settings.chap if each.user == offered["CHAP_N"]), None)
         expected = self._response(self._challenge[0], account.secret if account else "", self._challenge)
         if not hmac.compare_digest(expected, _binary(offered["CHAP_R"])) or account is None:
@@ -188,7 +200,7 @@ class Login:
         return {"CHAP_N": "amberio", "CHAP_R": f"0x{response.hex()}"}
 
     def _response(self, identifier: int, secret: str, challenge: bytes) -> bytes:
-        """RFC 1994, section 4.1."""
+        """Compute the CHAP response to a challenge (RFC 1994, section 4.1)."""
         return hashlib.new(self._hash, bytes((identifier,)) + secret.encode() + challenge).digest()
 
 

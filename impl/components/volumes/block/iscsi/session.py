@@ -32,7 +32,7 @@ TRANSFER_BYTES_MAX: Final = TRANSFER_BLOCKS_MAX * SECTOR_BYTES
 
 
 class Function(IntEnum):
-    """The functions of task management."""
+    """The function codes of iSCSI task management requests."""
 
     ABORT_TASK = 1
     ABORT_TASK_SET = 2
@@ -43,7 +43,12 @@ class Function(IntEnum):
 
 
 class IscsiSession:
-    """A session; one for discovery has no `nexus`. `targets` answers a value of SendTargets."""
+    """An iSCSI session after its login, which executes the initiator's requests.
+
+    Args:
+        nexus: The initiator's access to a volume, or None for a discovery session.
+        targets: Takes the value of a SendTargets key, and returns the encoded list of matching targets.
+    """
 
     def __init__(self, link: Link, nexus: Nexus | None, targets: Callable[[str], Awaitable[bytes]]) -> None:
         self._link = link
@@ -107,7 +112,7 @@ class IscsiSession:
         self._link.send(header, sense and len(sense).to_bytes(2) + sense)
 
     async def _collect(self, request: Pdu, size_bytes: int) -> bytes:
-        """The data of a write: what came with it, and the rest in bursts that the target asks for."""
+        """Return all data of a write command: its immediate data, and the rest in bursts requested by R2T."""
         pieces = [request.segment[:size_bytes]]
         for number, offset in enumerate(range(len(pieces[0]), size_bytes, self._link.burst_bytes)):
             length = min(self._link.burst_bytes, size_bytes - offset)
@@ -121,7 +126,7 @@ class IscsiSession:
         return b"".join(pieces)
 
     def _send_data(self, request: Pdu, content: bytes) -> int:
-        """Send the data of a read, each PDU as a sequence of its own. Returns their number."""
+        """Send the data of a read in Data-In PDUs, each as its own sequence, and return the number of PDUs."""
         step = min(self._link.segment_bytes, self._link.burst_bytes)
         offsets = range(0, len(content), step)
         for number, offset in enumerate(offsets):

@@ -18,12 +18,16 @@ from impl.components.volumes.settings import VolumeSettings
 from impl.config.schema import Address
 
 PREFIX: Final = "iqn.2026-12.io.amberio:"
-"""Followed by `VOLUME`, or by `VOLUME:SNAPSHOT`."""
+"""The prefix of every iSCSI target name, which is followed by `VOLUME` or `VOLUME:SNAPSHOT`."""
 _STATUSES: Final[dict[type, Status]] = {NeverWritten: Status.NOT_FOUND, VolumeDenied: Status.FORBIDDEN}
 
 
 class IscsiServer:
-    """Serves the volumes of a gateway. A login to one that another node holds is redirected to its `portals` entry."""
+    """The iSCSI server of a node, which offers each volume as a target.
+
+    `portals` maps node ids to their iSCSI addresses. A login to a writable volume that is attached to another node is
+    redirected to that node's address.
+    """
 
     def __init__(self, gateway: Gateway, settings: VolumeSettings, portals: Mapping[str, Address]) -> None:
         self._gateway = gateway
@@ -32,7 +36,7 @@ class IscsiServer:
         self._units: dict[bytes, Unit] = {}
 
     async def serve(self, connection: Connection) -> None:
-        """Handle a connection until it ends."""
+        """Serve one iSCSI connection, from its login until the initiator logs out or disconnects."""
         link = Link(connection)
         login = Login(link, self._settings, self._gateway.catalog.backing.random)
         nexus: Nexus | None = None
@@ -70,7 +74,10 @@ class IscsiServer:
 
     @contextmanager
     def _joined(self, port: str, disk: VolumeDevice, connection: Connection) -> Iterator[Nexus]:
-        """A nexus that lasts as long as the context. It replaces an older one of the port (session reinstatement)."""
+        """Register an initiator port with a disk for the duration of the context, and yield their nexus.
+
+        An older session of the same port is disconnected (session reinstatement).
+        """
         unit = self._units.setdefault(disk.uid, Unit())
         if port in unit.nexuses:
             unit.nexuses[port].disconnect()

@@ -10,14 +10,14 @@ from impl.components.volumes.block.serving import Connection, ProtocolViolation,
 HEADER_BYTES: Final = 48
 SEGMENT_BYTES_MAX: Final = 256 * 1024
 WINDOW: Final = 64
-"""The commands that an initiator may have in progress."""
+"""The maximum number of commands that an initiator may have in progress."""
 FINAL, CONTINUE, IMMEDIATE = 0x80, 0x40, 0x40
 NO_TAG: Final = 0xFFFFFFFF
 SERIAL: Final = 2**32
 
 
 class Opcode(IntEnum):
-    """The kinds of PDUs; the target's begin at 0x20."""
+    """The opcodes of iSCSI PDUs. The initiator sends those below 0x20, and the target sends the others."""
 
     NOP_OUT = 0x00
     COMMAND = 0x01
@@ -38,7 +38,7 @@ class Opcode(IntEnum):
 
 
 class Pdu(NamedTuple):
-    """What an initiator sent."""
+    """An iSCSI protocol data unit from an initiator: its 48-byte header, and its data segment without padding."""
 
     header: bytes
     segment: bytes
@@ -60,12 +60,12 @@ class Pdu(NamedTuple):
         return self.word(16)
 
     def word(self, offset: int) -> int:
-        """The 32-bit field at an offset of the header."""
+        """Return the big-endian 32-bit field at a byte offset of the header."""
         return int.from_bytes(self.header[offset : offset + 4])
 
 
 class Header(NamedTuple):
-    """The fields of a target's PDU, except lengths and sequence numbers. `tail` is its last three words."""
+    """The header of a PDU to send, without lengths and sequence numbers. `tail` holds its last three 32-bit words."""
 
     opcode: Opcode
     tag: int
@@ -78,7 +78,7 @@ class Header(NamedTuple):
 
 
 class Link:
-    """A connection, with what its login has negotiated."""
+    """An iSCSI connection that sends and receives PDUs, with its sequence numbers and negotiated parameters."""
 
     def __init__(self, connection: Connection) -> None:
         self.connection = connection
@@ -86,11 +86,11 @@ class Link:
         self.segment_bytes = 8192
         self.burst_bytes = 256 * 1024
         self.expected = 0
-        """ExpCmdSN."""
+        """The command sequence number that the target expects next (ExpCmdSN)."""
         self._status_number = 0
 
     async def receive(self) -> Pdu:
-        """The next PDU. Raises Violation if it is too large, or a digest is wrong."""
+        """Read the initiator's next PDU. Raises ProtocolViolation if the PDU is too large or has a wrong digest."""
         receive = self.connection.receive
         await self.connection.writer.drain()
         header = await receive(HEADER_BYTES)
@@ -106,7 +106,11 @@ class Link:
         return Pdu(header, padded[:length])
 
     def is_in_order(self, pdu: Pdu) -> bool:
-        """Count a request. False if its CmdSN is not the next: with one connection, it must then be ignored."""
+        """Return whether a request has the expected CmdSN, and if so, advance the expected number.
+
+        Immediate requests and Data-Out PDUs always pass, and advance nothing. The caller must ignore a request that
+        does not pass, because a session has only one connection.
+        """
         if pdu.header[0] & IMMEDIATE or pdu.opcode == Opcode.DATA_OUT:
             return True
         if pdu.word(24) != self.expected:
@@ -115,7 +119,7 @@ class Link:
         return True
 
     def send(self, fields: Header, segment: bytes = b"") -> None:
-        """Send a PDU."""
+        """Queue a PDU for sending, adding its lengths, sequence numbers, padding and any negotiated digests."""
         window_end = (self.expected + max(WINDOW - len(self.connection.requests), 0) - 1) % SERIAL
         header = struct.pack(
             ">4BI8s8I",
@@ -133,11 +137,11 @@ class Link:
 
 
 def parse_keys(segment: bytes) -> dict[str, str]:
-    """The keys and values of a login or text request."""
+    """Parse the NUL-terminated `key=value` pairs in the data segment of a login or text request."""
     pairs = (pair.partition("=") for pair in segment.decode(errors="replace").split("\0") if pair)
     return {key: value for key, _, value in pairs}
 
 
 def render_keys(pairs: Iterable[tuple[str, object]]) -> bytes:
-    """The segment with these keys and values."""
+    """Encode keys and values as the NUL-terminated `key=value` pairs of a login or text response."""
     return "".join(f"{key}={value}\0" for key, value in pairs).encode()

@@ -24,11 +24,14 @@ INFO_EXPORT, INFO_BLOCK_SIZE = 0, 3
 OPTION_BYTES_MAX: Final = 16 * 1024
 ALLOCATION: Final = "base:allocation"
 DIRTY_BITMAP: Final = "qemu:dirty-bitmap:"
-"""Followed by a snapshot's name: what differs between it and the exported one. Backup tools know QEMU's namespace."""
+"""The prefix of the metadata contexts that report where the exported snapshot differs from another snapshot.
+
+The other snapshot's name follows the prefix. QEMU's namespace is used because backup tools know it.
+"""
 
 
 class Option(IntEnum):
-    """What a client may ask for."""
+    """The codes of the options that an NBD client may send during the handshake."""
 
     EXPORT_NAME = 1
     ABORT = 2
@@ -43,7 +46,7 @@ class Option(IntEnum):
 
 
 class Reply(IntEnum):
-    """The responses to options; errors have the top bit."""
+    """The types of the server's replies to NBD options. Error types have the highest bit set."""
 
     ACK = 1
     SERVER = 2
@@ -68,14 +71,17 @@ _REFUSALS: Final[dict[type, Reply]] = {
 
 @dataclass(frozen=True)
 class NbdServer:
-    """Serves the volumes of a gateway. `tls` must require a certificate of the client."""
+    """The NBD server of a node, which offers each volume and snapshot as an export.
+
+    `tls` must require a client certificate. If `is_anonymous` is true, clients may also connect without TLS.
+    """
 
     gateway: Gateway
     tls: ssl.SSLContext | None = None
     is_anonymous: bool = False
 
     async def serve(self, connection: Connection) -> None:
-        """Handle a connection until it ends."""
+        """Serve one NBD connection, from its handshake until the client disconnects."""
         async with AsyncExitStack() as opened:
             async with asyncio.timeout(HANDSHAKE_S):
                 transmission = await _Handshake(self, connection, opened).run()
@@ -98,7 +104,10 @@ class _Handshake:
         self._result: Transmission | None = None
 
     async def run(self) -> Transmission | None:
-        """Answer options until the client has chosen an export; None if it gives up."""
+        """Answer options until the client chooses an export.
+
+        Return its `Transmission`, or None if the client aborts.
+        """
         connection = self._connection
         connection.send(b"NBDMAGIC", OPTION_MAGIC, struct.pack("!H", FIXED_NEWSTYLE | NO_ZEROES))
         flags = int.from_bytes(await connection.receive(4))
@@ -198,7 +207,7 @@ class _Handshake:
         self._reply(Reply.ACK)
 
     async def _export_name(self, payload: bytes, padding: bytes) -> None:
-        """The oldest way to choose an export. It has no reply for errors."""
+        """Open the export that the legacy NBD_OPT_EXPORT_NAME names. It has no error reply, so errors are raised."""
         if self._needs_tls or self._replies is Replies.EXTENDED:
             raise ProtocolViolation("NBD_OPT_EXPORT_NAME without TLS, or with extended headers")
         name = payload.decode(errors="replace")
@@ -215,7 +224,7 @@ class _Handshake:
 
 
 def _text(payload: bytes) -> tuple[str, bytes]:
-    """A text that follows its length, and the rest. Raises struct.error."""
+    """Split a payload into its leading length-prefixed string and the rest. Raises struct.error if it is too short."""
     (length,) = struct.unpack_from("!I", payload)
     (text,) = struct.unpack_from(f"{length}s", payload, 4)
     return text.decode(errors="replace"), payload[4 + length :]

@@ -17,7 +17,7 @@ from impl.components.volumes.operations import Operations
 
 PAYLOAD_BYTES_MAX: Final = 32 * 1024 * 1024
 REQUESTS_MAX: Final = 64
-"""A connection is not read while it has this many requests in progress, or PAYLOAD_BYTES_MAX in all."""
+"""The maximum number of requests in progress on one connection. At the limit, the connection is not read."""
 
 REQUEST_MAGIC, EXTENDED_REQUEST_MAGIC = 0x25609513, 0x21E41C71
 SIMPLE_MAGIC, STRUCTURED_MAGIC, EXTENDED_MAGIC = 0x67446698, 0x668E33EF, 0x6E8A278C
@@ -29,7 +29,7 @@ EPERM, EIO, EINVAL, ENOSPC = 1, 5, 22, 28
 HOLE_OF_ZEROS, DIRTY = 3, 1
 
 Chunk = tuple[int, bytes, bytes]
-"""The type of a structured reply, its fields, and the bytes that were read."""
+"""A chunk of a structured reply: its type, its encoded fields, and any bytes that were read from the volume."""
 
 
 class Replies(Enum):
@@ -41,7 +41,7 @@ class Replies(Enum):
 
 
 class Command(IntEnum):
-    """The types of requests."""
+    """The request types of NBD's transmission phase."""
 
     READ = 0
     WRITE = 1
@@ -72,7 +72,7 @@ class _Request(NamedTuple):
 
 
 def flags_of(export: Export, replies: Replies) -> int:
-    """The transmission flags of an export."""
+    """Return the NBD transmission flags that tell a client which commands and features an export supports."""
     flags = HAS_FLAGS | SEND_FLUSH | CAN_MULTI_CONN | SEND_CACHE | (0 if replies is Replies.SIMPLE else SEND_DF)
     if export.is_read_only:
         return flags | READ_ONLY
@@ -81,7 +81,11 @@ def flags_of(export: Export, replies: Replies) -> int:
 
 
 class Transmission:
-    """Serves a disk. `contexts` has, by id, the snapshot of each dirty bitmap, and None for the allocation."""
+    """The transmission phase of one NBD connection, which executes the client's requests on an open volume.
+
+    `contexts` lists the negotiated metadata contexts, indexed by their ids. Each is the snapshot with which a dirty
+    bitmap compares, or None for `base:allocation`.
+    """
 
     def __init__(
         self,

@@ -12,11 +12,11 @@ from impl.components.volumes.block.nvme.wire import QUEUE_ENTRIES, Command, Nvme
 
 IO_QUEUES_MAX: Final = 4
 POLL_S: Final = 0.25
-"""How soon a host is notified that a volume has moved or grown."""
+"""The interval at which a controller checks whether its volume has moved or grown, in order to notify the host."""
 PROPERTY_SET, CONNECT, PROPERTY_GET = 0, 1, 4
 CAP, VS, CC, CSTS = 0x00, 0x08, 0x14, 0x1C
 CAPABILITIES: Final = QUEUE_ENTRIES - 1 | 1 << 16 | 30 << 24 | 1 << 37
-"""The size of queues, which are contiguous; ready within 15 s; the NVM command set."""
+"""The value of the CAP property: the queue size, contiguous queues, readiness within 15 s, and the NVM command set."""
 ENABLED, SHUTDOWN_WANTED, SHUTDOWN_COMPLETE = 1, 3 << 14, 2 << 2
 QUEUE_COUNTS, EVENT_MASK, KEEP_ALIVE_MS = 0x07, 0x0B, 0x0F
 NOTICE, NAMESPACE_CHANGED, ANA_CHANGED = 2, 0, 3
@@ -37,7 +37,7 @@ class Admin(IntEnum):
 
 
 class Log(IntEnum):
-    """The log pages."""
+    """The identifiers of the log pages that the NVMe command Get Log Page can return."""
 
     ERRORS = 0x01
     HEALTH = 0x02
@@ -48,7 +48,7 @@ class Log(IntEnum):
 
 
 class Structure(IntEnum):
-    """What Identify returns."""
+    """The CNS values that select the data structure which the NVMe command Identify returns."""
 
     NAMESPACE = 0
     CONTROLLER = 1
@@ -57,7 +57,14 @@ class Structure(IntEnum):
 
 
 class Controller:
-    """`names` are the NQNs of subsystem and host. Without a `namespace` it is for discovery, and `discover` its log."""
+    """An NVMe controller, which represents one host's association with a subsystem and executes its admin commands.
+
+    Args:
+        number: The controller id.
+        names: The NQN of the subsystem and the NQN of the host.
+        namespace: The volume, or None for a discovery controller.
+        discover: Returns the discovery log page.
+    """
 
     def __init__(
         self, number: int, names: tuple[str, str], namespace: Namespace | None, discover: Callable[[], Awaitable[bytes]]
@@ -73,7 +80,10 @@ class Controller:
         self._reported_bytes = namespace.export.size_bytes if namespace else 0
 
     async def execute(self, command: Command) -> int | bytes:
-        """Run a command of the admin queue. Raises Failed."""
+        """Execute an admin command, and return either the result value for its completion or its data.
+
+        Raises NvmeError with the status of a command that fails.
+        """
         match command.opcode:
             case Admin.FABRICS:
                 return self._property(command)
@@ -139,7 +149,7 @@ class Controller:
         raise NvmeError(Status.INVALID_LOG_PAGE)
 
     async def _next_event(self, namespace: Namespace) -> int:
-        """Wait until the volume differs from what was last reported to the host."""
+        """Wait until the volume's ANA state or size changes, and return the asynchronous event that reports it."""
         while True:
             access, wanted = await namespace.access(), self.features[EVENT_MASK]
             if wanted & pages.ANA_NOTICES and access != self._reported_access:

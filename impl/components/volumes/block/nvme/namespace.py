@@ -1,4 +1,4 @@
-"""One path to a volume: whether it is accessible, and the NVM command set (NVM Express 1.3, section 6)."""
+"""A volume as an NVMe namespace: its accessibility at this node, and its I/O commands (NVM Express 1.3, section 6)."""
 
 import asyncio
 import struct
@@ -17,17 +17,17 @@ FLUSH, WRITE, READ, COMPARE, WRITE_ZEROES, DATASET_MANAGEMENT = 0, 1, 2, 5, 8, 9
 DEALLOCATE: Final = 4
 ALL_NAMESPACES: Final = 0xFFFFFFFF
 CUT_OFF_S: Final = 3.0
-"""A node that cannot read the catalog for this long reports its path as inaccessible."""
+"""The time after which a node that cannot read the volume catalog reports its path as inaccessible."""
 _STATUSES: Final[dict[type, Status]] = {
     RangeNotSatisfiable: Status.OUT_OF_RANGE,
     ChecksumMismatch: Status.UNRECOVERED_READ_ERROR,
     VolumeDenied: Status.ACCESS_DENIED,
 }
-"""Any other error makes the host look for another path."""
+"""The NVMe status for each error type. Other errors become ANA_INACCESSIBLE, so that the host tries another path."""
 
 
 class Namespace:
-    """The export of this name, for one controller. The volume is attached by the first command that needs it."""
+    """A volume or snapshot as the NVMe namespace of one controller. The first I/O command opens the volume."""
 
     def __init__(self, gateway: Gateway, name: str, export: Export) -> None:
         self.export = export
@@ -38,7 +38,10 @@ class Namespace:
         self._disk: VolumeDevice | None = None
 
     async def access(self) -> int:
-        """The ANA state of this path. Brings `export` up to date."""
+        """Refresh `export`, and return the ANA (multipath) state of this node's path: OPTIMIZED or INACCESSIBLE.
+
+        The path is inaccessible if the refresh fails, or if a writable volume is attached to another live node.
+        """
         try:
             async with asyncio.timeout(CUT_OFF_S):
                 await self._refresh()
@@ -48,7 +51,10 @@ class Namespace:
         return INACCESSIBLE if is_elsewhere else OPTIMIZED
 
     async def execute(self, command: Command) -> int | bytes:
-        """Run a command of an I/O queue. Raises Failed."""
+        """Execute an NVMe I/O command, and return the data of a read, or 0 for any other command.
+
+        Raises NvmeError with the status of a command that fails.
+        """
         if command.namespace != NAMESPACE and (command.opcode, command.namespace) != (FLUSH, ALL_NAMESPACES):
             raise NvmeError(Status.INVALID_NAMESPACE)
         disk = self._disk
@@ -61,7 +67,7 @@ class Namespace:
             raise NvmeError(_STATUSES.get(type(error), Status.ANA_INACCESSIBLE)) from None
 
     async def close(self) -> None:
-        """Stop using the volume."""
+        """Close the volume, so that this node can detach it. A later command opens it again."""
         self._disk = None
         await self._opened.aclose()
 

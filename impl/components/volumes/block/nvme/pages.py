@@ -17,11 +17,11 @@ NAMESPACE_NOTICES, ANA_NOTICES = 1 << 8, 1 << 11
 IDENTIFY_BYTES: Final = 4096
 
 Field = tuple[int, str, int | bytes]
-"""Offset, format and value."""
+"""A field of an NVMe data structure: its byte offset, its `struct` format, and its value."""
 
 
 def controller(nqn: str, number: int, export: Export | None) -> bytes:
-    """Identify Controller; of a discovery controller if there is no export."""
+    """Return the Identify Controller data of the controller `number`, which is for discovery if `export` is None."""
     of_volumes: dict[str, Field] = {
         "cmic": (76, "B", 0b1011),  # several ports and controllers, with ANA
         "oaes": (92, "I", NAMESPACE_NOTICES | ANA_NOTICES),
@@ -57,7 +57,7 @@ def controller(nqn: str, number: int, export: Export | None) -> bytes:
 
 
 def namespace(export: Export) -> bytes:
-    """Identify Namespace."""
+    """Return the 4096-byte NVMe Identify Namespace data structure for a volume or snapshot."""
     blocks = export.size_bytes // SECTOR_BYTES
     return _laid_out(
         IDENTIFY_BYTES,
@@ -74,23 +74,29 @@ def namespace(export: Export) -> bytes:
 
 
 def namespace_names(export: Export) -> bytes:
-    """The list of namespace identification descriptors: its NGUID."""
+    """Return the NVMe Namespace Identification Descriptor list of an export, which contains only its NGUID."""
     return struct.pack("<BB2x16s", 2, 16, export.uid)
 
 
 def access_log(state: int, changes: int, with_namespaces: bool) -> bytes:
-    """The ANA log page, which has one group."""
+    """Return the Asymmetric Namespace Access log page, with one group that has this state and change count.
+
+    The group lists its namespace id only if `with_namespaces` is true.
+    """
     group = struct.pack("<IIQB15x", GROUP, with_namespaces, changes, state)
     return struct.pack("<QH6x", changes, 1) + group + (struct.pack("<I", NAMESPACE) if with_namespaces else b"")
 
 
 def health_log() -> bytes:
-    """The SMART log page of a device that does not wear."""
+    """Return a constant SMART / Health log page, which describes a device without any wear."""
     return _laid_out(512, temperature=(1, "H", 293), available_spare=(3, "B", 100))
 
 
 def discovery_log(nqns: Sequence[str], portals: Sequence[Address]) -> bytes:
-    """The discovery log page: each subsystem at each portal. Its generation is a hash of its entries."""
+    """Return the NVMe discovery log page, with an entry for each subsystem NQN at each portal address.
+
+    The page's generation counter is a hash of the NQNs.
+    """
     entries = [
         _laid_out(
             1024,

@@ -18,10 +18,13 @@ from impl.components.volumes.gateway import Gateway
 from impl.config.schema import Address
 
 PREFIX: Final = "nqn.2026-12.io.amberio:"
-"""Followed by `VOLUME`, or by `VOLUME:SNAPSHOT`."""
+"""The prefix of every subsystem NQN, which is followed by `VOLUME` or `VOLUME:SNAPSHOT`."""
 DISCOVERY: Final = "nqn.2014-08.org.nvmexpress.discovery"
 NUMBERS_PER_NODE: Final = 1000
-"""Controller ids must differ between the nodes. There are more of them than a port has connections."""
+"""The size of each node's own range of controller ids, which must differ between nodes.
+
+The range is larger than the maximum number of connections to a port.
+"""
 KEEP_ALIVE_GRACE_S: Final = 5.0
 _STATUSES: Final[dict[type, Status]] = {
     NeverWritten: Status.CONNECT_INVALID_PARAMETERS,
@@ -30,7 +33,10 @@ _STATUSES: Final[dict[type, Status]] = {
 
 
 class NvmeServer:
-    """Serves the volumes of a gateway. `portals` are the addresses of all nodes that do, including this one."""
+    """The NVMe/TCP server of a node, which offers each volume as a subsystem.
+
+    `portals` maps the id of every node that serves NVMe, including this one, to its address.
+    """
 
     def __init__(self, gateway: Gateway, portals: Mapping[str, Address]) -> None:
         self._gateway = gateway
@@ -40,7 +46,10 @@ class NvmeServer:
         self._numbers = cycle(range(first, first + NUMBERS_PER_NODE))
 
     async def serve(self, connection: Connection) -> None:
-        """Handle a connection until it ends. A controller ends with its admin queue."""
+        """Serve one NVMe/TCP connection, which carries one queue, until it ends.
+
+        When an admin queue ends, its controller and that controller's I/O queues are closed too.
+        """
         queue = Queue(connection)
         async with asyncio.timeout(HANDSHAKE_S):
             await queue.initialise()

@@ -18,7 +18,7 @@ _COMMON: Final = struct.Struct("<BBBBI")
 
 
 class Status(IntEnum):
-    """Status code type and status code of a completion."""
+    """The status of an NVMe completion, which combines status code type, status code and the Do Not Retry bit."""
 
     SUCCESS = 0
     INVALID_OPCODE = DO_NOT_RETRY | 0x001
@@ -38,7 +38,7 @@ class Status(IntEnum):
 
 
 class NvmeError(Exception):
-    """A command ends with this status."""
+    """The failure of an NVMe command, with the status to send in its completion."""
 
     def __init__(self, status: Status) -> None:
         self.status = status
@@ -64,25 +64,28 @@ class Command(NamedTuple):
 
     @property
     def size_bytes(self) -> int:
-        """The length of its data, in either direction."""
+        """The length of the data that the command transfers, to or from the controller."""
         return self.dword(8)
 
     @property
     def lacks_data(self) -> bool:
-        """Does it have data for the controller that did not come in its capsule?"""
+        """Whether the command has data for the controller that was not in its capsule, and must be requested by R2T."""
         return self.opcode & 3 == 1 and self.size_bytes > 0 and not self.received
 
     def dword(self, index: int) -> int:
-        """Command dword 0 to 15."""
+        """Return the command's 32-bit word with this index, from 0 to 15."""
         return self.number(4 * index, 4)
 
     def number(self, offset: int, size_bytes: int) -> int:
-        """Any field of the entry."""
+        """Return the little-endian integer of `size_bytes` at a byte offset of the submission queue entry."""
         return int.from_bytes(self.entry[offset : offset + size_bytes], "little")
 
 
 class Queue:
-    """A submission and a completion queue, which are one connection. Connect sets `id` and `entries`."""
+    """An NVMe submission queue and its completion queue, which one TCP connection carries.
+
+    The handler of the Connect command sets `id` (0 for the admin queue) and `entries` (the queue's size).
+    """
 
     def __init__(self, connection: Connection) -> None:
         self.connection = connection
@@ -92,7 +95,7 @@ class Queue:
         self._transfers = Transfers()
 
     async def initialise(self) -> None:
-        """Answer the host's ICReq; it gets the digests that it asks for."""
+        """Receive and answer the host's connection request (ICReq), enabling the digests that the host asks for."""
         _, fields, _ = await self._receive(IC_REQUEST)
         version, alignment, digests = struct.unpack_from("<HBB", fields)
         if version or alignment > 31:
@@ -102,7 +105,10 @@ class Queue:
         self._digests, self._alignment = digests, 4 * (alignment + 1)
 
     async def next_command(self) -> Command:
-        """The next command, with its in-capsule data. Meanwhile, takes in the data of earlier ones."""
+        """Wait for the host's next command, and return it with its in-capsule data.
+
+        Data that arrives meanwhile for earlier commands is delivered to their `with_data` calls.
+        """
         while True:
             kind, fields, segment = await self._receive(COMMAND, H2C_DATA)
             if kind == COMMAND:
@@ -112,7 +118,10 @@ class Queue:
             self._transfers.arrived(tag, offset, segment)
 
     async def with_data(self, command: Command) -> Command:
-        """The command with all of the host's data. Raises Failed if it announces too much."""
+        """Return a command together with its write data, which is requested from the host by R2T if necessary.
+
+        Raises NvmeError if the command announces more than TRANSFER_BYTES_MAX.
+        """
         if command.size_bytes > TRANSFER_BYTES_MAX:
             raise NvmeError(Status.INVALID_FIELD)
         if not command.lacks_data:
@@ -122,7 +131,11 @@ class Queue:
             return Command(command.entry, await received)
 
     def complete(self, command: Command, result: int | bytes = 0, status: Status = Status.SUCCESS) -> None:
-        """End a command with a number, or with data, which is cut or padded to what the host expects."""
+        """Send the completion of a command.
+
+        An integer `result` goes into the completion entry. A `result` of bytes is sent first as the command's data,
+        truncated or padded to the length that the host expects.
+        """
         if isinstance(result, bytes):
             if content := result[: command.size_bytes].ljust(command.size_bytes, b"\0"):
                 self._send(C2H_DATA, struct.pack("<H2xII4x", command.id, 0, len(content)), content)

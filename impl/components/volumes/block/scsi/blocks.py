@@ -23,37 +23,41 @@ ANY_COUNT: Final = 2**32
 
 
 async def read(task: Task) -> bytes:
-    """READ."""
+    """Execute a SCSI READ command, and return the content of the requested blocks."""
     return await task.disk.read(*task.blocks())
 
 
 async def write(task: Task) -> None:
-    """WRITE, and WRITE AND VERIFY. If too few bytes came, their whole blocks are written, and the residual says so."""
+    """Execute a SCSI WRITE or WRITE AND VERIFY command, and return once the data is durable.
+
+    If the initiator sent too few bytes, only the complete blocks are written, and the residual count reports the
+    shortfall.
+    """
     start, end = task.blocks()
     content = task.take(end - start)
     await task.disk.write(start, content[: len(content) - len(content) % SECTOR_BYTES], is_durable=True)
 
 
 async def verify(task: Task) -> None:
-    """VERIFY: the blocks can be read, and with BYTCHK, they are those that were sent."""
+    """Execute SCSI VERIFY: check that the blocks can be read and, if BYTCHK is set, that they equal the sent data."""
     stored = await read(task)
     if task.cdb[1] & BYTCHK:
         _compare(stored, _exactly(task, len(stored)))
 
 
 async def synchronize_cache(task: Task) -> None:
-    """SYNCHRONIZE CACHE."""
+    """Execute SCSI SYNCHRONIZE CACHE, by flushing all writes to the volume, whatever range the command names."""
     task.blocks(ANY_COUNT)
     await task.disk.flush()
 
 
 async def prefetch(task: Task) -> None:
-    """PRE-FETCH."""
+    """Execute SCSI PRE-FETCH, by loading the beginning of the range into the node's read cache."""
     await task.disk.prefetch(*task.blocks(ANY_COUNT))
 
 
 async def compare_and_write(task: Task) -> None:
-    """COMPARE AND WRITE, atomically."""
+    """Execute SCSI COMPARE AND WRITE atomically. Raises ScsiError (MISCOMPARE) if the stored blocks differ."""
     start, end = task.blocks(COMPARE_BLOCKS_MAX)
     both = _exactly(task, 2 * (end - start))
 
@@ -66,14 +70,17 @@ async def compare_and_write(task: Task) -> None:
 
 
 async def or_write(task: Task) -> None:
-    """ORWRITE, atomically."""
+    """Execute SCSI ORWRITE, which atomically combines the sent data with the stored blocks by bitwise OR."""
     start, end = task.blocks()
     if bits := int.from_bytes(_exactly(task, end - start)):
         await task.disk.modify(start, end, lambda stored: (int.from_bytes(stored) | bits).to_bytes(len(stored)))
 
 
 async def write_same(task: Task) -> None:
-    """WRITE SAME. Zeros are unmapped and anything else is written, whatever the bit UNMAP says."""
+    """Execute SCSI WRITE SAME, which fills a range with copies of one block.
+
+    A block of zeros unmaps the range, and any other block is written, regardless of the UNMAP bit.
+    """
     start, end = task.blocks(WRITE_SAME_BLOCKS_MAX)
     require(start < end)
     block = _exactly(task, 0 if task.cdb[1] & NDOB else SECTOR_BYTES)
@@ -86,7 +93,7 @@ async def write_same(task: Task) -> None:
 
 
 async def unmap(task: Task) -> None:
-    """UNMAP."""
+    """Execute SCSI UNMAP, which durably frees the listed ranges. They then read as zeros."""
     parameters = task.take(task.number(7, 9))
     require(not parameters or len(parameters) >= 8, Sense.PARAMETER_LIST_LENGTH)
     listed = parameters[8 : 8 + int.from_bytes(parameters[2:4])]
@@ -100,7 +107,7 @@ async def unmap(task: Task) -> None:
 
 
 async def get_lba_status(task: Task) -> bytes:
-    """GET LBA STATUS."""
+    """Execute SCSI GET LBA STATUS, and return descriptors of the mapped and unmapped ranges from the given block."""
     start, _ = task.range_of(task.number(2, 10), 1)
     end, allocation_bytes = min(start + STATUS_BYTES_MAX, task.disk.size_bytes), task.number(10, 14)
     pieces = list(alternating(await task.disk.allocated(start, end), start, end))[

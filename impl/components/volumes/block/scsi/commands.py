@@ -17,7 +17,10 @@ NOT_SUPPORTED, SUPPORTED = 1, 3
 
 
 class ScsiCommand(NamedTuple):
-    """A command. `flags` are the bits of its second byte that may be set."""
+    """An entry of the SCSI command table: a handler, and the kind of access that reservations may forbid.
+
+    `flags` is the mask of the bits that may be set in the second byte of the CDB.
+    """
 
     run: Callable[[Task], Awaitable[bytes | None]]
     access: Access
@@ -25,7 +28,12 @@ class ScsiCommand(NamedTuple):
 
 
 async def execute(task: Task) -> bytes:
-    """Run a command, and return its bytes for the initiator. Raises Failed; and AmberioError if this node cannot."""
+    """Check and execute a SCSI command, and return its data for the initiator, or b"" if it has none.
+
+    Raises:
+        ScsiError: The command fails with a SCSI status, for example because of a reservation or a unit attention.
+        AmberioError: This node cannot serve the volume.
+    """
     nexus, opcode = task.nexus, task.cdb[0]
     await task.disk.refresh()
     row = COMMANDS.get((opcode, task.cdb[1] & ACTION_BITS if opcode in WITH_ACTIONS else None))
@@ -110,5 +118,5 @@ COMMANDS: Final[dict[tuple[int, int | None], ScsiCommand]] = {
     **_in_all_lengths(ScsiCommand(blocks.prefetch, Access.READS, IMMED), 0x34, 0x90),
     **_in_all_lengths(ScsiCommand(blocks.synchronize_cache, Access.READS), 0x35, 0x91),
 }
-"""By operation code, and service action if it has any."""
+"""The supported SCSI commands, keyed by operation code and service action (None if the command has none)."""
 WITH_ACTIONS: Final = frozenset(opcode for opcode, action in COMMANDS if action is not None)

@@ -21,11 +21,14 @@ MODE_PAGES: Final = {
 
 
 async def nothing(task: Task) -> None:
-    """TEST UNIT READY, START STOP UNIT: the disk is always ready."""
+    """Execute SCSI TEST UNIT READY or START STOP UNIT by doing nothing, because the disk is always ready."""
 
 
 async def request_sense(task: Task) -> bytes:
-    """REQUEST SENSE. Only a unit attention can be pending, as all other sense data comes with its status."""
+    """Execute SCSI REQUEST SENSE: return and clear the pending unit attention, if there is one.
+
+    No other sense data can be pending, because it is sent with the status of its command.
+    """
     if task.lun:
         return Sense.NO_SUCH_UNIT.encoded()[: task.cdb[4]]
     sense, task.nexus.attention = task.nexus.attention or Sense.NONE, None
@@ -33,13 +36,13 @@ async def request_sense(task: Task) -> bytes:
 
 
 async def report_luns(task: Task) -> bytes:
-    """REPORT LUNS: each target has only LUN 0, and no well-known one."""
+    """Execute SCSI REPORT LUNS. Each target has only LUN 0, and no well-known logical units."""
     luns = b"" if task.cdb[2] == 1 else bytes(8)
     return (struct.pack(">I4x", len(luns)) + luns)[: task.number(6, 10)]
 
 
 async def inquiry(task: Task) -> bytes:
-    """INQUIRY, with the pages of vital product data."""
+    """Execute SCSI INQUIRY, and return the standard data or the requested page of vital product data."""
     kind, code = NO_DEVICE if task.lun else 0, task.cdb[2]
     if task.cdb[1] & 1:
         pages = _vital_pages(task.disk.uid)
@@ -53,30 +56,33 @@ async def inquiry(task: Task) -> bytes:
 
 
 async def read_capacity_10(task: Task) -> bytes:
-    """READ CAPACITY(10)."""
+    """Execute SCSI READ CAPACITY(10), and return the last block address (capped at 32 bits) and the block size."""
     return struct.pack(">II", min(task.disk.size_bytes // SECTOR_BYTES - 1, 2**32 - 1), SECTOR_BYTES)
 
 
 async def read_capacity_16(task: Task) -> bytes:
-    """READ CAPACITY(16): thinly provisioned (LBPME), and unmapped blocks are zeros (LBPRZ)."""
+    """Execute SCSI READ CAPACITY(16), and return the last block address and the block size.
+
+    The response also reports thin provisioning (LBPME), and that unmapped blocks read as zeros (LBPRZ).
+    """
     last = task.disk.size_bytes // SECTOR_BYTES - 1
     return struct.pack(">QI2xB17x", last, SECTOR_BYTES, 0xC0)[: task.number(10, 14)]
 
 
 async def mode_sense_6(task: Task) -> bytes:
-    """MODE SENSE(6)."""
+    """Execute SCSI MODE SENSE(6), and return the requested mode pages with their header."""
     flags, pages = _modes(task)
     return (struct.pack(">BxBx", len(pages) + 3, flags) + pages)[: task.cdb[4]]
 
 
 async def mode_sense_10(task: Task) -> bytes:
-    """MODE SENSE(10)."""
+    """Execute SCSI MODE SENSE(10), and return the requested mode pages with their header."""
     flags, pages = _modes(task)
     return (struct.pack(">HxB4x", len(pages) + 6, flags) + pages)[: task.number(7, 9)]
 
 
 def _modes(task: Task) -> tuple[int, bytes]:
-    """The device-specific flags, and the pages that were asked for. No parameter can be changed."""
+    """Return the device-specific flags and the mode pages for a MODE SENSE. No parameter is changeable."""
     control, wanted = divmod(task.cdb[2], 64)
     require(control != SAVED, Sense.SAVING_NOT_SUPPORTED)
     require(wanted in (*MODE_PAGES, ALL_PAGES) and task.cdb[3] in (0, 0xFF))

@@ -12,7 +12,7 @@ from impl.components.volumes.catalog import Reservations, Volumes
 TYPES: Final = (1, 3, 5, 6, 7, 8)
 WRITE_EXCLUSIVE: Final = (1, 5, 7)
 FOR_REGISTRANTS: Final = (5, 6, 7, 8)
-"""The types that give access to every registered port."""
+"""The persistent reservation types that give access to every registered initiator port."""
 HELD_BY_ALL: Final = (7, 8)
 REGISTRATIONS_MAX: Final = 64
 PARAMETER_BYTES: Final = 24
@@ -20,7 +20,10 @@ SPEC_I_PT: Final = 0x08
 
 
 class Access(Enum):
-    """What a command does, with respect to reservations."""
+    """The kind of access that a SCSI command needs, which decides whether another initiator's reservation blocks it.
+
+    ALWAYS is never blocked, and DESCRIBES is blocked only by RESERVE(6).
+    """
 
     ALWAYS = auto()
     DESCRIBES = auto()
@@ -49,7 +52,7 @@ class _Request(NamedTuple):
 
 
 def check(nexus: Nexus, access: Access) -> None:
-    """Fail a command that another initiator's reservation forbids."""
+    """Raise ScsiError (RESERVATION CONFLICT) if another initiator's reservation forbids this kind of access."""
     if access is not Access.ALWAYS and nexus.unit.reserved_by not in ("", nexus.port):
         raise ScsiError
     state = nexus.disk.volume.reservations
@@ -61,36 +64,42 @@ def check(nexus: Nexus, access: Access) -> None:
 
 
 async def reserve(task: Task) -> None:
-    """RESERVE(6)."""
+    """Execute SCSI RESERVE(6), which reserves the disk for this initiator port, but not persistently.
+
+    Raises ScsiError (RESERVATION CONFLICT) if any key is registered for persistent reservations.
+    """
     if task.disk.volume.reservations.keys:
         raise ScsiError
     task.nexus.unit.reserved_by = task.nexus.port
 
 
 async def release(task: Task) -> None:
-    """RELEASE(6)."""
+    """Execute SCSI RELEASE(6), which ends this initiator port's RESERVE(6) reservation, if it has one."""
     if task.nexus.unit.reserved_by == task.nexus.port:
         task.nexus.unit.reserved_by = ""
 
 
 async def read_keys(task: Task) -> bytes:
-    """PERSISTENT RESERVE IN: READ KEYS."""
+    """Execute READ KEYS of PERSISTENT RESERVE IN, and return the reservation keys of all registered ports."""
     return _report(task, b"".join(key.to_bytes(8) for key in task.disk.volume.reservations.keys.values()))
 
 
 async def read_reservation(task: Task) -> bytes:
-    """PERSISTENT RESERVE IN: READ RESERVATION."""
+    """Execute READ RESERVATION of PERSISTENT RESERVE IN, and return the key and type of any current reservation."""
     state = task.disk.volume.reservations
     return _report(task, struct.pack(">Q5xB2x", state.keys.get(state.holder, 0), state.type) if state.type else b"")
 
 
 async def report_capabilities(task: Task) -> bytes:
-    """PERSISTENT RESERVE IN: REPORT CAPABILITIES. All types, on all target ports, also through a power loss."""
+    """Execute REPORT CAPABILITIES of PERSISTENT RESERVE IN.
+
+    The response reports support for all reservation types, on all target ports, persisting through a power loss.
+    """
     return struct.pack(">HBBH2x", 8, 0x05, 0x81, 0xEA01)[: task.number(7, 9)]
 
 
 async def read_full_status(task: Task) -> bytes:
-    """PERSISTENT RESERVE IN: READ FULL STATUS."""
+    """Execute READ FULL STATUS of PERSISTENT RESERVE IN, and return each registered port's key and reservation."""
     state, descriptors = task.disk.volume.reservations, []
     for port, key in state.keys.items():
         name, holds = port.encode(), _holds(state, port)
@@ -101,7 +110,10 @@ async def read_full_status(task: Task) -> bytes:
 
 
 async def reserve_out(task: Task) -> None:
-    """PERSISTENT RESERVE OUT."""
+    """Execute SCSI PERSISTENT RESERVE OUT, which changes the volume's registrations or its reservation.
+
+    The change is stored in the volume catalog, and the other affected initiators get a unit attention.
+    """
     require(not task.disk.is_read_only, Sense.WRITE_PROTECTED)
     parameters = task.take(task.number(5, 9))
     require(len(parameters) == PARAMETER_BYTES, Sense.PARAMETER_LIST_LENGTH)
@@ -127,7 +139,7 @@ async def reserve_out(task: Task) -> None:
 
 
 def _after(state: Reservations, request: _Request) -> Reservations:
-    """The state after a request. Pure; raises Failed."""
+    """Return the reservation state after a PERSISTENT RESERVE OUT request. Raises ScsiError if the request fails."""
     if request.action is not Action.REGISTER_AND_IGNORE and request.key != state.keys.get(request.port, 0):
         raise ScsiError
     if request.action in (Action.REGISTER, Action.REGISTER_AND_IGNORE):
@@ -161,7 +173,10 @@ def _preempted(state: Reservations, request: _Request) -> Reservations:
 
 
 def _with_keys(state: Reservations, keys: dict[str, int]) -> Reservations:
-    """The key 0 unregisters, and a reservation ends with the registration of its last holder."""
+    """Return the state with these registrations, where the key 0 unregisters a port.
+
+    A reservation ends when its last holder is unregistered.
+    """
     state = replace(state, generation=state.generation + 1, keys={port: key for port, key in keys.items() if key})
     require(len(state.keys) <= REGISTRATIONS_MAX, Sense.TOO_MANY_REGISTRATIONS)
     return state if any(_holds(state, port) for port in state.keys) else replace(state, holder="", type=0)

@@ -18,7 +18,7 @@ COMPARE_BLOCKS_MAX: Final = 255
 
 
 class Sense(Enum):
-    """Sense key, additional sense code and its qualifier (SPC-4, 4.5.6)."""
+    """The SCSI error conditions, each as sense key, additional sense code and qualifier (SPC-4, 4.5.6)."""
 
     NONE = (0x0, 0x00, 0x00)
     UNRECOVERED_READ_ERROR = (0x3, 0x11, 0x00)
@@ -41,7 +41,12 @@ class Sense(Enum):
     MISCOMPARE = (0xE, 0x1D, 0x00)
 
     def encoded(self, information: int | None = None, cdb_byte: int = 0) -> bytes:
-        """Sense data in the fixed format, which may point at the byte of the command that is wrong."""
+        """Return this condition as fixed-format sense data.
+
+        Args:
+            information: The value of the INFORMATION field, such as the offset of a miscompare, or None to omit it.
+            cdb_byte: The index of the invalid byte in the command, or 0 to point at none.
+        """
         key, code, qualifier = self.value
         first = 0x70 if information is None else 0xF0
         pointer = 0xC00000 | cdb_byte if cdb_byte else 0
@@ -49,7 +54,7 @@ class Sense(Enum):
 
 
 class ScsiError(Exception):
-    """A command ends with CHECK CONDITION and this sense; without one, with RESERVATION CONFLICT."""
+    """The failure of a SCSI command: CHECK CONDITION with `sense`, or RESERVATION CONFLICT if `sense` is None."""
 
     def __init__(self, sense: Sense | None = None, information: int | None = None, cdb_byte: int = 0) -> None:
         self.status = RESERVATION_CONFLICT if sense is None else CHECK_CONDITION
@@ -57,20 +62,23 @@ class ScsiError(Exception):
 
 
 def require(condition: object, sense: Sense = Sense.INVALID_FIELD) -> None:
-    """Fail the command unless a condition holds."""
+    """Raise ScsiError with the given sense unless `condition` is true."""
     if not condition:
         raise ScsiError(sense)
 
 
 @dataclass
 class Unit:
-    """What the initiators of a logical unit share at this node: each other, by port name, and a RESERVE(6)."""
+    """The state of a SCSI logical unit that all its initiators at this node share.
+
+    `nexuses` holds each initiator's session, by port name. `reserved_by` is the port that holds a RESERVE(6), or "".
+    """
 
     nexuses: dict[str, "Nexus"] = field(default_factory=dict)
     reserved_by: str = ""
 
     def reset(self) -> None:
-        """Abort all commands, and release a reservation that is not persistent."""
+        """Reset the logical unit: abort all commands, release any RESERVE(6), and notify every initiator."""
         self.reserved_by = ""
         for nexus in self.nexuses.values():
             nexus.abort()
@@ -79,7 +87,13 @@ class Unit:
 
 @dataclass
 class Nexus:
-    """One initiator port's use of a unit. `attention` is what its next command reports; `size_bytes` what it knows."""
+    """The session of one initiator port with a logical unit (an I_T nexus).
+
+    Attributes:
+        size_bytes: The disk size that the initiator last learned of, used to report a change of capacity.
+        abort: Cancels the session's commands in progress.
+        attention: A pending unit attention, which the initiator's next command reports.
+    """
 
     port: str
     unit: Unit
@@ -92,7 +106,10 @@ class Nexus:
 
 @dataclass
 class Task:
-    """A command, with the bytes that came with it. `wanted_bytes` is how many it should have had."""
+    """A SCSI command in progress: its command descriptor block (`cdb`), and the data `received` with it.
+
+    `take` sets `wanted_bytes` to the amount of data that the command needed, for the residual count.
+    """
 
     nexus: Nexus
     lun: int
@@ -105,21 +122,27 @@ class Task:
         return self.nexus.disk
 
     def number(self, start: int, end: int) -> int:
-        """The field in these bytes of the command."""
+        """Return the big-endian integer in the bytes [start, end) of the command descriptor block."""
         return int.from_bytes(self.cdb[start:end])
 
     def take(self, size_bytes: int) -> bytes:
-        """The received bytes, up to the expected count; there may be fewer."""
+        """Return up to `size_bytes` of the received data, and record that size as the amount that the command needs."""
         self.wanted_bytes = size_bytes
         return self.received[:size_bytes]
 
     def range_of(self, block: int, count: int) -> tuple[int, int]:
-        """These blocks in bytes, if the disk has them."""
+        """Return the byte range [start, end) of `count` blocks from `block`.
+
+        Raises ScsiError if it exceeds the disk.
+        """
         require((block + count) * SECTOR_BYTES <= self.disk.size_bytes, Sense.OUT_OF_RANGE)
         return block * SECTOR_BYTES, (block + count) * SECTOR_BYTES
 
     def blocks(self, count_max: int = TRANSFER_BLOCKS_MAX) -> tuple[int, int]:
-        """The range of a command that is laid out like READ, in bytes."""
+        """Return the byte range [start, end) that the command addresses, if its CDB is laid out like that of READ.
+
+        Raises ScsiError if the range exceeds the disk, or has more than `count_max` blocks.
+        """
         match cdb_bytes(self.cdb[0]):
             case 6:
                 block, count = self.number(1, 4) & 0x1FFFFF, self.cdb[4] or 256
@@ -135,5 +158,5 @@ class Task:
 
 
 def cdb_bytes(opcode: int) -> int:
-    """The length of a command, which follows from its group code."""
+    """Return the length of the command descriptor block for a SCSI opcode, which follows from its group code."""
     return {0: 6, 4: 16, 5: 12}.get(opcode >> 5, 10)

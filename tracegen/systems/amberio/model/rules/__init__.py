@@ -1,1 +1,1 @@
-"""One rule for each operation (`request.py`), and the background jobs. `table.py` lists them."""
+"""The model's rules, one for each operation (see `request.py`), and its background jobs. `table.py` lists them."""

@@ -1,4 +1,4 @@
-"""What browsers use: forms, CORS and websites (docs/use/website.md). And the access logs that record visits."""
+"""The model's rules for form uploads, CORS, websites (docs/use/website.md) and access logs."""
 
 from collections.abc import Sequence
 from typing import Final
@@ -17,7 +17,11 @@ WEBSITES: Final = "web.test"
 
 @rule("s3:PostObject")
 def post_object(request: Request) -> Document:
-    """`Form` has fields beyond those of PutObject, and `Sizes` the range that a signed policy allows."""
+    """Model an upload through an HTML form, and return the predicted response.
+
+    The step has the parameters of PutObject. In addition, `Form` has other form fields, and `Sizes` has the minimum and
+    maximum size in bytes that the signed policy allows.
+    """
     form, size_bytes = request["Form"] or {}, len(bytes(request["Body"] or b""))
     if request["Sizes"] and request.step.caller != ANONYMOUS:
         request.check(size_bytes >= request["Sizes"][0], "400 EntityTooSmall")
@@ -40,7 +44,7 @@ def preflight(request: Request) -> Document:
 
 @rule("http:GetCrossOrigin")
 def cross_origin(request: Request) -> Document:
-    """The headers of a GetObject, whatever its result."""
+    """Predict the CORS headers of the response to a GetObject, whether or not the read succeeds."""
     return _cors(request, "GET")
 
 
@@ -71,7 +75,10 @@ setting("website", "BucketWebsite", "WebsiteConfiguration", "404 NoSuchWebsiteCo
 
 @rule("http:GetPage")
 def get_page(request: Request) -> object:
-    """The server's own pages for errors have no `body` here."""
+    """Predict the response of a bucket's website: its status, its body or location, and its CORS headers.
+
+    The prediction has no `body` for an error page that the server generates itself.
+    """
     bucket = request.require(request.state.buckets.get(request["Bucket"]), "404 NoSuchBucket")
     site, key = request.require(bucket.settings.get("website"), "404 NoSuchWebsiteConfiguration"), request["Key"]
     cors = _cors(request, "GET")
@@ -96,7 +103,7 @@ def _instead(request: Request, site: Document, error: str) -> Document:
 
 
 def _public(request: Request, key: str) -> tuple[Document, list[str]]:
-    """The response to an anonymous GetObject, or its errors."""
+    """Predict an anonymous GetObject, and return its response (empty on failure) and its errors."""
     get = Request(request.state, Step(0, ANONYMOUS, "s3:GetObject", Bucket=request["Bucket"], Key=key))
     return get.try_apply() or {}, get.errors
 

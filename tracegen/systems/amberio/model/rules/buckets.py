@@ -1,4 +1,4 @@
-"""Buckets and their settings."""
+"""The model's rules for the S3 operations on buckets and their settings."""
 
 from collections.abc import Callable, Iterator
 from itertools import product
@@ -142,10 +142,18 @@ def setting(
     is_wrapped: bool = False,
     check: Callable[[Request, Bucket], None] = lambda request, bucket: None,
 ) -> None:
-    """Declare the rules of Put, Get and Delete + `name`. Their rights are s3:Put and s3:Get + `right`, or else `name`.
+    """Register the Put, Get and Delete rules of a bucket setting that is returned as it was put.
 
-    `absent` is the error or the response without the setting. `is_wrapped`: Get returns the document in a field named
-    like the `parameter` of Put. `check` sees the bucket with the new document.
+    The Delete rule is registered only if S3 has that operation.
+
+    Args:
+        subresource: The setting's key in `Bucket.settings`, such as "cors".
+        name: The operations' name without the verb, such as "BucketCors".
+        parameter: The parameter of Put that holds the document.
+        absent: The error (a string) or the response of Get if the bucket lacks the setting.
+        right: The IAM actions' name after `s3:Put` or `s3:Get`, if it differs from `name`.
+        is_wrapped: Whether Get returns the document inside a field named like `parameter`.
+        check: A validation of Put, which is called after the bucket has got the new document.
     """
     _SETTINGS[subresource], right = name, right or name
 
@@ -256,7 +264,10 @@ for _name in NEVER_SET:
 
 
 def read_back(state: State) -> Iterator[Step]:
-    """All buckets, the settings that they have, and whom a policy lets see that a key is missing."""
+    """Yield reads of the list of buckets and of each bucket's settings.
+
+    For a bucket with a policy, further reads show which accounts may learn that a key is missing.
+    """
     yield read("s3:ListBuckets")
     for bucket in state.buckets.values():
         own = [each for name, each in _SETTINGS.items() if name in bucket.settings or name == "policy"]

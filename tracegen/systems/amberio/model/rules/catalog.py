@@ -1,4 +1,4 @@
-"""Who may do what in the Iceberg catalog, and the settings that decide it (docs/use/iceberg-access.md)."""
+"""The model of authorization in the Iceberg catalog, and of its settings (docs/use/iceberg-access.md)."""
 
 from dataclasses import dataclass, replace
 from typing import Any, Final
@@ -28,14 +28,18 @@ ACTIONS: Final = {
     )
     for action in actions.split()
 }
-"""The least role that has each action, and the right in the bucket that stands for it."""
+"""The catalog's actions, each with the lowest role that grants it and the equivalent S3 action on the bucket."""
 ROLES: Final = ("TableReader", "TableWriter", "NamespaceOwner", "CatalogAdmin")
 _EFFECTS: Final = {"allowed": "Allow", "explicitDeny": "Deny", "implicitDeny": ""}
 
 
 @dataclass
 class Named:
-    """A name in the catalog, as a principal sees it. In an action, `{}` stands for its kind."""
+    """A catalog name, which need not exist, together with the principal and the request that access it.
+
+    In an action passed to `authorized`, `use_files` or `effect`, `{}` is replaced by the kind. For example, "Load{}"
+    means LoadTable for a table.
+    """
 
     request: Request
     principal: Principal
@@ -44,13 +48,13 @@ class Named:
 
     @property
     def entry(self) -> Entry:
-        """The request fails unless it exists."""
+        """The catalog entry with this name and kind. If there is none, the rule ends with a 404 error."""
         found = self.request.state.lake.entries.get(self.name)
         return found if found and found.kind == self.kind else self.request.fail(f"404 NoSuch{self.kind.title()}")
 
     @property
     def levels(self) -> list[Entry]:
-        """Those that exist, from the warehouse down."""
+        """The existing catalog entries on the path from the warehouse down to this name, including both ends."""
         entries = sorted(self.request.state.lake.entries.items())
         return [each for name, each in entries if not name or f"{self.name}.".startswith(f"{name}.")]
 
@@ -60,6 +64,7 @@ class Named:
 
     @property
     def members(self) -> dict[str, Entry]:
+        """The tables and views directly in this namespace, by full name."""
         entries = sorted(self.request.state.lake.entries.items())
         return {name: each for name, each in entries if parent_of(name) == self.name and each.kind != "namespace"}
 
@@ -70,6 +75,7 @@ class Named:
 
     @property
     def filters(self) -> list[Document]:
+        """The data filters that restrict which rows and columns the principal sees."""
         names = set() if self.is_owner else {self.principal.account}
         return [each for each in self.levels[-1].filters if names & set(each["principals"])]
 
@@ -82,6 +88,7 @@ class Named:
         return self.inherited("policy", "policy") + [_of_role(*it) for each in self.levels for it in each.roles.items()]
 
     def inherited(self, setting: str, field: str) -> list[Any]:
+        """Return the non-empty values of a setting's field at each level, from the warehouse down to this name."""
         return [value for each in self.levels if (value := each.settings.get(setting, {}).get(field))]
 
     def change(self, **fields: Any) -> None:
@@ -97,11 +104,19 @@ class Named:
         return self.effect(f"iceberg:{action}") == "Allow" if self.policies else "Allow" in found
 
     def authorized(self, *actions: str) -> "Named":
+        """Return this object if the principal may perform all the catalog actions, or else end the rule with 403."""
         self.request.require(all(self.may(each.format(self.kind.title())) for each in actions), FORBIDDEN)
         return self
 
     def use_files(self, action: str, *rights: str) -> bool:
-        """Require an action, and these rights on its files. Returns whether the catalog lends them."""
+        """Authorize a catalog action, and the S3 actions `rights` on the files of the table or view.
+
+        Returns:
+            Whether the catalog lends the principal access to the files through its own storage key.
+
+        Raises:
+            Refusal: The entry does not exist, or an action is denied.
+        """
         key, is_granted = self.request.state.lake.storage_key, self.effect(f"iceberg:{action}") == "Allow"
         is_lent = self.authorized(action).entry.may_be_lent and is_granted and not self.is_owner
         lender = holder_of(self.request, key, FORBIDDEN) if key and is_lent else None
@@ -109,7 +124,7 @@ class Named:
         return lender is not None
 
     def effect(self, action: str) -> str:
-        """Allow, Deny, or "" if no policy has either."""
+        """Return what policies say about the principal's action on this name: "Allow", "Deny", or "" for neither."""
         who, path, action = self.principal, f".{self.name}".replace(".", "/"), action.format(self.kind.title())
         if action.startswith("s3:"):
             resource, keys, policy = S3_ARN + WAREHOUSE + f"{path}/" * ("Object" in action), {EXISTING_TAG: ""}, None
@@ -121,14 +136,18 @@ class Named:
 
 
 def named(request: Request, name: str = "") -> Named:
-    """Authenticate a request, and find this name or its own."""
+    """Authenticate a catalog request, and return its caller's view of `name`, by default the name in the step.
+
+    Raises:
+        Refusal: The credentials are invalid, or there is no warehouse.
+    """
     principal = holder_of(request, request.step.caller, "401 NotAuthorized")
     request.require(request.state.lake.warehouse, "404 NoSuchWarehouse")
     return Named(request, principal, name or request["name"] or "", kind_of(request.step.name, request.step.parameters))
 
 
 def holder_of(request: Request, key: Caller, error: str) -> Principal:
-    """Who has a key. The request fails with this error if it is no longer valid."""
+    """Return the principal that an access key belongs to, or end the rule with `error` if the key is invalid."""
     try:
         return principal_of(Request(request.state, Step(request.step.number, key, request.step.operation)))
     except Refusal:
@@ -136,7 +155,7 @@ def holder_of(request: Request, key: Caller, error: str) -> Principal:
 
 
 def lasting_key(request: Request) -> Caller:
-    """The caller's key, for work that is done later. It must not be a session."""
+    """Return the caller's access key for work that the server does later. Record a 403 error for a session's key."""
     request.check(request.step.caller not in request.state.sessions, FORBIDDEN)
     return request.step.caller
 

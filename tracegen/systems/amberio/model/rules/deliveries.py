@@ -1,4 +1,7 @@
-"""Delivers what `events.py` has put in the outbox: to a webhook, and to other buckets of the same cluster."""
+"""The model of delivering the changes that `events.py` has put in the outbox.
+
+Notifications go to a webhook, and replicas go to other buckets of the same cluster.
+"""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -18,10 +21,13 @@ from tracegen.systems.amberio.model.state import Bucket, Delivery, State, Versio
 from tracegen.systems.amberio.model.steps import ROOT, Document, Step
 
 WEBHOOK, STORE = "webhook", "store"
-"""The names of the targets. The store is the cluster itself, with the root key."""
+"""The names of the targets of notification and replication. The store is the cluster itself, with the root key."""
 OTHER_APIS: Final = ("iceberg", "delta-sharing", "internal")
 _FINAL: Final = {INVALID, "400 InvalidRequest", "404 NoSuchVersion", DENIED}
-"""The errors by which the store refuses a change for good. Only object lock denies the root key anything."""
+"""The errors by which the replication target refuses a change permanently.
+
+AccessDenied is among them because only object lock denies the root key anything.
+"""
 
 
 def _check_replication(request: Request, bucket: Bucket) -> None:
@@ -66,7 +72,11 @@ def get_events(request: Request) -> Document:
 
 
 def batches(records: tuple[Document, ...]) -> Iterator[list[Document]]:
-    """Each event by itself; but lifecycle rules and DeleteObjects take the versions of a key in any order."""
+    """Split a key's notification records into consecutive batches, within which any order is allowed.
+
+    Most records are a batch by themselves. Adjacent lifecycle events and permanent deletions share a batch, because
+    lifecycle rules and DeleteObjects process the versions of a key in any order.
+    """
     for is_free, run in groupby(
         records, lambda each: each["eventName"].startswith("Lifecycle") or each["eventName"] == "ObjectRemoved:Delete"
     ):
@@ -75,7 +85,10 @@ def batches(records: tuple[Document, ...]) -> Iterator[list[Document]]:
 
 
 def run_job(request: Request) -> Iterator[Step]:
-    """Make the deliveries that are possible. One that must wait holds up the later ones of its key and target."""
+    """Make the possible deliveries from the model's outbox, and yield reads that show their effects.
+
+    A delivery that must wait holds up the later deliveries with the same key and target.
+    """
     state, blocked = request.state, set()
     pending, state.outbox, waiting = state.outbox, [], []
     for each in pending:
@@ -90,13 +103,16 @@ def run_job(request: Request) -> Iterator[Step]:
 
 
 def read_back(state: State) -> Iterator[Step]:
-    """All that the webhook has got."""
+    """Yield a read of all events that the webhook has received, if the run uses notifications."""
     if "notifications" in state.features:
         yield read("targets:GetEvents", Prefix="")
 
 
 def _notify(state: State, delivery: Delivery) -> list[Step] | None:
-    """Returns the reads that show a delivery; None if it must wait. Removing all subscriptions gives it up."""
+    """Deliver a notification in the model. Return the reads that show it, or None if it must wait.
+
+    The notification is dropped if all subscriptions of its bucket have been removed.
+    """
     if (bucket := state.buckets.get(delivery.bucket)) and not any(events.subscriptions(bucket)):
         return []
     if not state.are_targets_up:
@@ -107,7 +123,7 @@ def _notify(state: State, delivery: Delivery) -> list[Step] | None:
 
 
 def _replicate(request: Request, delivery: Delivery) -> list[Step] | None:
-    """Like `_notify`."""
+    """Replicate a change in the model. Return the reads that show the result, or None if the change must wait."""
     state, key, arn = request.state, delivery.key, delivery.destination["Bucket"]
     if not (source := state.buckets.get(delivery.bucket)) or not (version := source.find(key, delivery.version_id)):
         return []
@@ -141,7 +157,10 @@ def _record(state: State, bucket: Bucket, key: str, version: Version) -> list[St
 
 
 def _request_for(delivery: Delivery, version: Version, day: int) -> tuple[str, dict[str, Any]]:
-    """A change is sent with the properties that its version has by then."""
+    """Return the name and parameters of the S3 operation that replicates a change.
+
+    The request has the version's properties at the time of delivery, not at the time of the change.
+    """
     to, kind = delivery.destination, delivery.event.partition(":")[0]
     mode, until = version.retention if version.retention and versions.is_retained(version, day) else (None, None)
     documents = {

@@ -1,4 +1,7 @@
-"""Which targets and origins must get a change of an object (docs/use/notifications.md, replication.md)."""
+"""The model of which targets and origins must receive a change of an object.
+
+See docs/use/notifications.md and docs/use/replication.md.
+"""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -14,11 +17,20 @@ from tracegen.systems.amberio.model.steps import ANONYMOUS, Document
 ENABLED: Final = {"Status": "Enabled"}
 CREATIONS: Final = {"PostObject": "Post", "CopyObject": "Copy", "CompleteMultipartUpload": "CompleteMultipartUpload"}
 AMENDMENTS: Final = ("ObjectTagging", "ObjectRetention", "ObjectLegalHold")
-"""The changes of a version that are replicated."""
+"""The kinds of events that change an existing version and are replicated."""
 
 
 def report(request: Request, bucket: Bucket, key: str, event: str, version: Version) -> Version:
-    """Add the deliveries of a change to the outbox. Returns its version with the status of replication."""
+    """Add the notifications and the replication that a change of an object causes to the model's outbox.
+
+    If the bucket has an exclusive origin, also record whether that origin must already have the change.
+
+    Args:
+        event: The name of the S3 event, such as "ObjectCreated:Put".
+
+    Returns:
+        The version with its new replication status, for the caller to store.
+    """
     if origin := bucket.exclusive:
         is_acknowledged = not event.startswith("Lifecycle") and "attempt" not in request.attempt
         may_stay = (bucket.find(key) or version).is_imported and not event.startswith("ObjectCreated")
@@ -43,19 +55,19 @@ def report(request: Request, bucket: Bucket, key: str, event: str, version: Vers
 
 
 def subscriptions(bucket: Bucket) -> Iterator[Document]:
-    """Queues, topics and functions all mean the same."""
+    """Yield the bucket's notification configurations. Queues, topics and functions are treated alike."""
     for of_kind in bucket.settings.get("notification", {}).values():
         yield from of_kind
 
 
 def destination_of(bucket: Bucket) -> str:
-    """The name of the bucket that this one replicates to, or ""."""
+    """Return the name of the bucket to which `bucket` replicates, or "" if there is none."""
     rules = bucket.settings.get("replication", {}).get("Rules")
     return rules[0]["Destination"]["Bucket"].rpartition(":")[2] if rules else ""
 
 
 def selects(rule: Document, key: str, version: Version) -> bool:
-    """Is a rule of lifecycle or replication enabled, and does its filter select this version?"""
+    """Return whether a lifecycle or replication rule is enabled and its filter matches the version."""
     wanted = rule.get("Filter", rule)
     wanted = wanted.get("And", wanted)
     tags = wanted.get("Tags", [wanted["Tag"]] if "Tag" in wanted else [])

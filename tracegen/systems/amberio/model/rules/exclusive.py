@@ -1,10 +1,12 @@
-"""Buckets with an exclusive origin of their own (docs/operate/origins.md).
+"""The model's rules for buckets with an exclusive origin of their own (docs/operate/origins.md).
 
-Clients must not notice such an origin, so their requests have the ordinary rules. This module adds what the origin
-holds, and what follows when somebody else writes there.
+An exclusive origin is external storage to which only this cluster should write. Clients must not notice it, so their
+requests have the ordinary rules. This module adds what the origin holds, and what follows when another writer changes
+it.
 
-`origin:X` is S3's operation X from somebody else, at the origin of Bucket. `conflict:X` is a request to the cluster for
-a key that they have written. Both are steps of `operator:WriteAtOrigin`, which resolves its conflict before it ends.
+`origin:X` is S3's operation X by the other writer, directly at the origin of the step's `Bucket`. `conflict:X` is a
+request to the cluster for a key that the other writer has changed. Both are steps of `operator:WriteAtOrigin`, which
+resolves its conflict before it ends.
 """
 
 from collections.abc import Iterator
@@ -27,7 +29,11 @@ MISSING: Final = "404 NoSuchKey"
 
 @rule("operator:AttachExclusive")
 def attach(request: Request) -> None:
-    """The origin has the `existing` objects. The transfer goes on during the next steps, as does that of a move."""
+    """Model attaching a bucket to an exclusive origin.
+
+    The step's parameter `existing` lists the objects that the origin already has, which appear in the bucket. The
+    transfer of the bucket's own objects continues during the next steps, as it does after a move.
+    """
     bucket = administered_bucket(request)
     request.check(not bucket.exclusive, "it is attached")
     bucket.exclusive = ExclusiveOrigin(request["url"], request["mode"])
@@ -64,7 +70,11 @@ def detach(request: Request) -> None:
 
 @rule("origin:GetObject", "origin:GetObjectTagging")
 def read_at_origin(request: Request) -> object:
-    """It has the current version as an ordinary object; in a conflict, still the other writer's."""
+    """Predict a read of an object or its tags directly at the bucket's exclusive origin.
+
+    The origin has the current version as an ordinary object. During a conflict, it still has the other writer's object.
+    If the key may not have been shipped (sent to the origin) yet, any object or none is allowed.
+    """
     (bucket, origin), key = _attached(request), request["Key"]
     conflict = origin.conflict if origin.conflict and origin.conflict.key == key else None
     if not conflict and not origin.is_shipped.get(key):
@@ -87,7 +97,10 @@ def read_at_origin(request: Request) -> object:
 
 @rule("operator:WriteAtOrigin")
 def write_at_origin(request: Request) -> None:
-    """Its effects are those of `steps_of_conflict`."""
+    """Check the preconditions for staging a conflict with another writer at an exclusive origin.
+
+    The state is changed not by this rule, but by the steps that `steps_of_conflict` yields.
+    """
     bucket, _ = _attached(request)
     rules = {"quota", "lifecycle", "notification", "replication", "object-lock"}
     request.check(rules.isdisjoint(bucket.settings), "it has rules")
@@ -97,9 +110,15 @@ def write_at_origin(request: Request) -> None:
 
 
 def steps_of_conflict(state: State, step: Step) -> Iterator[Step]:
-    """Somebody puts `theirs`, or deletes the object. Clients go on with `ours`, until an operator chooses a side.
+    """Expand `operator:WriteAtOrigin` into the steps that create and resolve a conflict at an origin.
 
-    `blind` is a PUT before any client has read the key.
+    Another writer changes a key directly at the origin, clients continue to use the key, and an operator chooses which
+    side wins. The step's parameters include:
+
+    - `theirs`: the parameters of the other writer's PutObject. Without them, that writer deletes the object.
+    - `blind`: the parameters of a client's PutObject that is sent before any client has read the key.
+    - `ours`: the clients' further requests, as pairs of an operation's name and its parameters.
+    - `keeps_ours`: whether the operator first tries to keep the cluster's version.
     """
     given = step.parameters
     in_bucket = partial(Step, step.number, ROOT, Bucket=given["Bucket"])
@@ -132,7 +151,11 @@ def write_theirs(request: Request) -> object:
 
 @rule("conflict:ListObjectsV2")
 def list_either(request: Request) -> Any:
-    """Shows whether the key has a register. If not, there is no conflict: the cluster serves what the origin has."""
+    """Predict a listing after another writer has changed a key at the origin.
+
+    The response reveals whether the cluster has a register (its own record) for the key. Without a register there is no
+    conflict, and the cluster serves what the origin has.
+    """
     bucket, origin = _attached(request)
     if origin.conflict:
         own = bucket.objects.get(origin.conflict.key)
@@ -154,7 +177,10 @@ def read_ours(request: Request) -> Any:
 
 @rule("conflict:PutObject", "conflict:DeleteObject", is_idempotent=True)
 def write_ours(request: Request) -> Any:
-    """With `write_through`, it fails although it has taken effect."""
+    """Model a client's put or delete of a key that another writer has changed at the origin.
+
+    In the mode `write_through`, a conflicting write fails with OriginConflict although it takes effect in the cluster.
+    """
     bucket, origin = _attached(request)
     before = bucket.objects.get(request["Key"])
     if bucket.versioning == "Enabled":
@@ -172,7 +198,10 @@ def write_ours(request: Request) -> Any:
 
 @rule("conflict:PutObjectTagging", is_idempotent=True)
 def tag_ours(request: Request) -> Any:
-    """The new tags are shipped with the body, if the cluster still has that."""
+    """Model a client's PutObjectTagging of a key that another writer has changed at the origin.
+
+    The new tags are sent to the origin together with the body, if the cluster still has the body.
+    """
     bucket, origin = _attached(request)
     _may_miss_body(request)
     before, response, conflict = bucket.current(request["Key"]), _by_s3(request), origin.conflict
@@ -197,7 +226,7 @@ def resolve(request: Request) -> object:
 
 
 def _adopt(request: Request, bucket: Bucket) -> None:
-    """The other writer's object, or its absence, becomes the current version. A version with an id is kept."""
+    """Resolve a conflict by making the other writer's object or deletion current. Versions with an id are kept."""
     assert bucket.exclusive and bucket.exclusive.conflict
     (key, theirs, *_), bucket.exclusive.conflict = bucket.exclusive.conflict, None
     if (ours := bucket.find(key)) and ours.id != NULL:
@@ -212,7 +241,10 @@ def _adopt(request: Request, bucket: Bucket) -> None:
 
 
 def _may_miss_body(request: Request) -> None:
-    """A request that needs an evicted body fails. Then the cluster knows of the conflict."""
+    """Allow a request to fail because it needs an evicted body that another writer has replaced or deleted.
+
+    After such a failure, the cluster knows of the conflict.
+    """
     bucket, origin = _attached(request)
     if not origin.conflict or not _may_be_evicted(bucket):
         return
@@ -233,12 +265,12 @@ def _may_be_evicted(bucket: Bucket) -> bool:
 
 
 def _is_plain(own: tuple[Version, ...]) -> bool:
-    """Can the origin hold all of these versions?"""
+    """Return whether a key has only a null version with a body, which an origin holds as an ordinary object."""
     return [(each.id, each.is_marker) for each in own] == [(NULL, False)]
 
 
 def _foreign(put: Request) -> Version:
-    """The object of a PutObject at the origin, as the cluster serves it."""
+    """Return the version that the cluster serves for another writer's PutObject at the origin."""
     version = Version(
         body=bytes(put["Body"]),
         modified=versions.time_of(put, f"Time of {put['Key']}"),
@@ -262,7 +294,7 @@ def _by_s3(request: Request) -> Any:
 
 
 def read_back(state: State) -> Iterator[Step]:
-    """All that the origins must have, or must no longer have."""
+    """Yield direct reads at the exclusive origins for each key whose latest change must have arrived there."""
     for bucket in state.buckets.values():
         if origin := bucket.exclusive:
             for key in filter(origin.is_shipped.get, origin.is_shipped):

@@ -1,4 +1,4 @@
-"""Writes with the root key that are changed after they are signed, and their errors."""
+"""The model's errors for writes that are tampered with after the root key has signed them."""
 
 from typing import Final
 
@@ -42,7 +42,10 @@ FORGERIES: Final = {
     ("form", "(?s)the-body.*", "the"): "400 MalformedPOSTRequest",
     **{(via, "\neyJ", "\nfyJ"): "403 SignatureDoesNotMatch" for via in ("form", "form-v2")},
 }
-"""How a write of BODY to the key `forged` is signed; a regular expression in its text; and what replaces that."""
+"""The expected error for each way of tampering with a signed write of `BODY` to the key `forged`.
+
+A key of the mapping has the signing method, a regular expression to find in the request's text, and its replacement.
+"""
 
 
 @rule("http:PutForged")

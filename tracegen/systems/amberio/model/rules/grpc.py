@@ -1,4 +1,7 @@
-"""gRPC (docs/use/grpc.md). Each call is an S3 request, so steps have its parameters, and responses its names."""
+"""The model's rules for the gRPC API (docs/use/grpc.md).
+
+Each call corresponds to an S3 request, so steps and responses use S3's names for parameters and fields.
+"""
 
 from typing import Any
 

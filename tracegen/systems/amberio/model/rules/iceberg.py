@@ -1,4 +1,4 @@
-"""Namespaces, tables and views (docs/use/iceberg.md, and Iceberg's REST specification).
+"""The model's rules for namespaces, tables and views (docs/use/iceberg.md, and Iceberg's REST specification).
 
 The client reduces a table's metadata to the fields of `_shown`, and replaces each data file by its rows.
 """
@@ -68,7 +68,7 @@ def drop_namespace(request: Request) -> None:
 
 @rule("iceberg:ListNamespaces")
 def list_namespaces(request: Request) -> list[str]:
-    """A namespace that only has children is listed, too."""
+    """Predict the sorted children of a namespace, including any that exist only as the parent of another."""
     parent = named(request).authorized("ListNamespaces")
     start = parent.name and f"{parent.name}."
     names = [name for name, each in request.state.lake.entries.items() if name and each.kind == "namespace"]
@@ -163,7 +163,11 @@ def _directory(level: Named) -> str:
 
 @rule("iceberg:AppendRows", "iceberg:UpdateTable", "iceberg:UpdateView", is_idempotent=True)
 def update(request: Request) -> object:
-    """A retry gets the table as it is by then, perhaps with the snapshots of concurrent steps."""
+    """Model a commit to an Iceberg table or view, and return the predicted metadata.
+
+    In a concurrent step, the metadata file and snapshots are not predicted exactly. A retry returns the table as it is
+    by then, perhaps with the snapshots of the other steps.
+    """
     shown = dict(_commit(member := named(request), request.step.parameters))
     deletes = member.entry.properties.get("write.metadata.delete-after-commit.enabled") == "true" and member.is_owner
     shown["obsolete-files"] = [] if deletes and not request.step.is_concurrent else ANY
@@ -179,7 +183,11 @@ def commit_transaction(request: Request) -> None:
 
 
 def _commit(member: Named, change: Document) -> Document:
-    """A change requires a `uuid`. One with `rows` also requires that the newest snapshot has the number `after`."""
+    """Apply one change to a table or view, and return the predicted metadata.
+
+    The commit fails unless the change's `uuid` matches. A change with `rows` also requires that the newest snapshot has
+    the number `after`, unless the table rebases appends.
+    """
     member.authorized("Update{}").use_files("Load{}", GET)
     request, old = member.request, member.entry
     request.check(change["uuid"] == old.uuid, CONFLICT)
@@ -196,7 +204,11 @@ def _commit(member: Named, change: Document) -> Document:
 
 @rule("iceberg:MaintainTable")
 def maintain(request: Request) -> Document:
-    """Each request has one step. None changes the table's rows."""
+    """Model the maintenance of an Iceberg table, and return the predicted counts.
+
+    Each request does one task: it removes orphaned files, expires snapshots, or compacts files. No task changes the
+    table's rows.
+    """
     table, plan = named(request).authorized("MaintainTable", "LoadTable"), request["body"]
     table.use_files("MaintainTable")
     table.use_files("LoadTable", GET)
@@ -243,7 +255,11 @@ def _written(member: Named) -> Document:
 
 @rule("iceberg:LoadTable", "iceberg:LoadView")
 def load(request: Request) -> Document:
-    """With `access`, the client reads with what the catalog delegates, and tries that on a file of another table."""
+    """Predict the metadata and rows that the caller sees when it loads an Iceberg table or view.
+
+    If the step has the parameter `access`, the client reads with the access that the catalog delegates. It also tries
+    that access on a file of another table, which must fail.
+    """
     entry = _visible(member := named(request))
     shown = _shown(entry) | {"files": rows_of(entry.tip.files, entry.columns).items}  # in the order of commits
     if request["access"]:
@@ -272,12 +288,12 @@ def get_maintenance(request: Request) -> Including:
 
 
 def rows_of(files: tuple[tuple[int, ...], ...], columns: tuple[str, ...]) -> Unordered:
-    """Data files as the clients return them."""
+    """Return a pattern for data files in any order, each as its sorted rows. `files` has the row ids of each file."""
     return Unordered([[row(each, columns) for each in sorted(file)] for file in files])
 
 
 def _visible(member: Named) -> Entry:
-    """The table; for a caller whom filters name, a copy without history."""
+    """Authorize a read, and return the table, or a filtered copy without history if data filters apply."""
     is_lent, entry, filters = member.use_files("Load{}", GET), member.entry, member.filters
     if not filters:
         return entry
@@ -297,7 +313,7 @@ def _shown(entry: Entry) -> dict[str, Any]:
 
 
 def read_back(state: State) -> Iterator[Step]:
-    """Every namespace with its members, and every table with its rows."""
+    """Yield reads of every namespace, table and view in the catalog, including rows, filters and policies."""
     for name, entry in state.lake.entries.items() if state.lake.warehouse else ():
         yield read(f"iceberg:Load{entry.kind.title()}" if name else "iceberg:ListNamespaces", name=name)
         if name and entry.kind == "namespace":

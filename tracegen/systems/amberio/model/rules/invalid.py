@@ -1,6 +1,7 @@
-"""Invalid inputs of S3's operations ("Error responses", S3 API Reference; docs/reference/s3.md). They change nothing.
+"""Invalid S3 requests and their errors ("Error responses", S3 API Reference; docs/reference/s3.md).
 
-The step `invalid:S3` has the `name` of an operation, `valid` parameters, and `wrong` ones that replace some of them.
+The step `invalid:S3` has three parameters: `name` is the S3 operation, `valid` has the parameters of a valid request,
+and `wrong` has invalid parameters that override them. Such a step never changes the state.
 """
 
 from collections.abc import Mapping
@@ -13,12 +14,12 @@ from tracegen.systems.amberio.model.steps import ANONYMOUS, Document, Moment, St
 _REQUEST, _XML, _REFUSED = "400 InvalidRequest", "400 MalformedXML", "501 NotImplemented"
 _CRC: Final = "AAAAAA=="
 _OTHER_CRCS: Final[list[Document]] = [{"ChecksumCRC32": "AQAAAA=="}, {"ChecksumCRC64NVME": "AQAAAAAAAAA="}]
-"""Their error depends on the algorithm of the upload."""
+"""Wrong checksums for CompleteMultipartUpload, whose error depends on the upload's checksum algorithm."""
 _TAG: Final = {"Key": "a", "Value": "b"}
 
 
 def _each(path: str, *values: Any) -> list[Document]:
-    """Parameters with each of these values at a path such as `Tagging/TagSet`."""
+    """Return one set of parameters for each value, with the value nested at a path such as `Tagging/TagSet`."""
     for name in reversed(path.split("/")):
         values = tuple({name: value} for value in values)
     return list(values)
@@ -143,7 +144,11 @@ INVALID_INPUTS: Final = [
 
 @rule("invalid:S3")
 def refuse(request: Request) -> None:
-    """The errors of the valid request may come first, and a wrong parameter may need a right of its own."""
+    """Record the errors with which the server may refuse a deliberately invalid S3 request.
+
+    Besides the error for the invalid parameter, any error of the underlying valid request may come first. A caller
+    other than root may also be denied, because the invalid parameter may need a right of its own.
+    """
     name, step = request["name"], request.step
     request.errors += [error for *case, error in INVALID_INPUTS if case == [name, request["wrong"]]]
     parameters = {**request["valid"], "wrong": request["wrong"]}  # for `condition_keys`

@@ -1,4 +1,4 @@
-"""Lifecycle rules (docs/use/lifecycle.md). A period of N days ends at the midnight after it."""
+"""The model of S3 lifecycle rules (docs/use/lifecycle.md). A period of N days is rounded up to midnight."""
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
@@ -15,12 +15,12 @@ from tracegen.systems.amberio.model.state import Bucket, State, Upload, Version
 from tracegen.systems.amberio.model.steps import Document, Moment, Step
 
 COLD_CLASSES: Final = ("STANDARD_IA", "GLACIER", "DEEP_ARCHIVE")
-"""In the order in which an object may pass through them."""
+"""The storage classes of lifecycle transitions, in the order in which an object may pass through them."""
 TRANSITION_BYTES_MIN: Final = 128 * 1024
 
 
 def can_transition(state: State, bucket: Bucket) -> bool:
-    """May its bodies be at an origin alone?"""
+    """Return whether a bucket supports lifecycle transitions, which leave a body only at an origin."""
     return bool(bucket.exclusive) or ("eviction" in state.features and not state.is_logged(bucket.name))
 
 
@@ -40,7 +40,7 @@ setting(
 
 
 def run_job(request: Request) -> Iterator[Step]:
-    """Take the next step for each key and upload that has one."""
+    """Apply one pass of due lifecycle actions to the model, and yield listings of each bucket that changed."""
     for bucket in (each for each in request.state.buckets.values() if "lifecycle" in each.settings):
         before = dict(bucket.objects), len(bucket.uploads)
         for key in list(bucket.objects):
@@ -53,19 +53,22 @@ def run_job(request: Request) -> Iterator[Step]:
 
 
 def expiry(bucket: Bucket, key: str, version: Version) -> object:
-    """The date and rule in the header `x-amz-expiration`, which only the current version has."""
+    """Return a pattern for the date and rule id in a version's header `x-amz-expiration`.
+
+    The result is None unless the version is current and a lifecycle rule will expire it.
+    """
     due = _expirations(bucket, key, version) if version is bucket.current(key) else []
     return OneOf([(Moment(day), name) for day, name in due if day == min(due)[0]]) if due else None
 
 
 def abort_fields(bucket: Bucket, upload: Upload) -> Document:
-    """When, and by which rule, an upload will be aborted."""
+    """Return the fields `AbortDate` and `AbortRuleId` of an upload, or {} if no lifecycle rule will abort it."""
     due = _aborts(bucket, upload)
     return {"AbortDate": Moment(min(due)[0]), "AbortRuleId": min(due)[1]} if due else {}
 
 
 def awaits_replication(bucket: Bucket, version: Version) -> bool:
-    """The rules leave such a version alone."""
+    """Return whether lifecycle rules must skip a version because its replication is pending or has failed."""
     return "replication" in bucket.settings and version.replication in ("PENDING", "FAILED") and not version.is_marker
 
 
@@ -130,6 +133,6 @@ def _aborts(bucket: Bucket, upload: Upload) -> list[tuple[int, str]]:
 
 
 def _actions(bucket: Bucket, key: str, version: Version, element: str) -> list[tuple[str, Document]]:
-    """The id and this element of each enabled rule that selects a version."""
+    """Return the id and the action `element` of each enabled lifecycle rule that applies it to the version."""
     rules = bucket.settings.get("lifecycle", {}).get("Rules", ())
     return [(each["ID"], each[element]) for each in rules if element in each and selects(each, key, version)]

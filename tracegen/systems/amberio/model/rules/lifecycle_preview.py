@@ -14,7 +14,11 @@ from tracegen.systems.amberio.model.steps import Document
 
 @rule("admin:GetLifecycleSteps")
 def preview(request: Request) -> Document:
-    """The pass runs on a copy without locks, where every expiration leaves a marker."""
+    """Predict the actions that the admin API's preview of a bucket's lifecycle rules lists.
+
+    The model runs one pass on a copy of the bucket, and reports the differences. The copy has no object locks, and has
+    versioning enabled so that every expiration leaves a delete marker.
+    """
     rights = ("s3:GetLifecycleConfiguration", "s3:ListBucketVersions", "s3:ListBucketMultipartUploads")
     bucket = administered_bucket(request, *rights, if_absent="404 NoSuchBucket")
     rules = request.require(bucket.settings.get("lifecycle"), "404 NoSuchLifecycleConfiguration")["Rules"]

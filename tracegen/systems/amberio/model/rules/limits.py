@@ -1,4 +1,4 @@
-"""Usage, quotas, rate limits and the audit log (docs/operate/admin.md)."""
+"""The model's rules for usage, quotas, rate limits and the audit log (docs/operate/admin.md)."""
 
 import json
 from collections.abc import Iterator, Sequence
@@ -15,7 +15,10 @@ EXCEEDED: Final = "403 QuotaExceeded"
 
 
 def usage(bucket: Bucket) -> dict[str, int]:
-    """Old versions and the parts of uploads count; delete markers do not."""
+    """Return a bucket's usage as the admin API reports it: its numbers of objects, versions and bytes.
+
+    Noncurrent versions and the parts of unfinished uploads count. Delete markers do not.
+    """
     sizes = [len(each.body) for own in bucket.objects.values() for each in own if not each.is_marker]
     upload_bytes = sum(len(part.body) for upload in bucket.uploads.values() for part in upload.parts.values())
     return {
@@ -27,7 +30,11 @@ def usage(bucket: Bucket) -> dict[str, int]:
 
 
 def check_quota(request: Request, bucket: Bucket, size_bytes: int, versions: int = 0) -> None:
-    """For a write that adds this much. Several nodes may overshoot a quota together."""
+    """Record QuotaExceeded if adding the given numbers of bytes and versions would exceed the bucket's quota.
+
+    The error is optional on several nodes, which may overshoot a quota together. In a concurrent step on a bucket with
+    a quota, the error is always allowed and never required.
+    """
     quota = bucket.settings.get("quota", {})
     if quota and request.step.is_concurrent:  # writes in progress count in full, and an overwrite may race a delete
         request.may_fail(EXCEEDED)
@@ -39,14 +46,22 @@ def check_quota(request: Request, bucket: Bucket, size_bytes: int, versions: int
 
 
 def check_quota_for(request: Request, bucket: Bucket, key: str, version: Version) -> None:
-    """For a new version. The parts of an upload have been counted already."""
+    """Apply `check_quota` to the write of a new version, less any version that it replaces.
+
+    A completed multipart upload adds no bytes, because its parts have been counted already.
+    """
     replaced = None if bucket.versioning == "Enabled" else bucket.find(key, NULL)
     size_bytes = 0 if version.parts else len(version.body) - len(replaced.body if replaced else b"")
     check_quota(request, bucket, size_bytes, replaced is None or replaced.is_marker)
 
 
 def administered_bucket(request: Request, *actions: str, if_absent: str = NOT_FOUND) -> Bucket:
-    """The bucket of an admin request that needs these rights of S3."""
+    """Return the bucket of an admin request, after authorizing the given S3 actions on it.
+
+    Raises:
+        Refusal: An action is denied, or the bucket is missing. A missing bucket has the error `if_absent`, except that
+            callers other than root get AccessDenied if any actions are given.
+    """
     error = if_absent if principal_of(request).is_root or not actions else DENIED
     bucket = request.require(request.state.buckets.get(request["bucket"]), error)
     request.require(all(is_allowed(request, action, bucket) for action in actions), DENIED)
@@ -78,7 +93,10 @@ def list_buckets(request: Request) -> Document:
 
 @rule("admin:PutRateLimit")
 def put_rate_limit(request: Request) -> Document:
-    """A limit changes no response, since clients retry."""
+    """Model setting or removing an account's rate limit, and return all limits as the predicted response.
+
+    A limit changes no other prediction, since clients retry throttled requests.
+    """
     authorize_admin(request)
     if limit := request.given("requests_per_s", "bytes_per_s"):
         request.check(min(limit.values()) > 0, INVALID)
@@ -97,7 +115,10 @@ def list_rate_limits(request: Request) -> Document:
 
 @rule("admin:ListAuditEvents", "admin:ListNodeAuditEvents")
 def list_audit_events(request: Request) -> object:
-    """The state has no events: the action CheckAuditLog compares them with the steps."""
+    """Predict a page of the audit log: events that match the filters, newest first, and without secrets.
+
+    The model does not track the events themselves. `operator:CheckAuditLog` compares them with the steps.
+    """
     authorize_admin(request, "admin:ListAuditEvents")
     request.check(request["node"] in (None, *request.state.nodes), NOT_FOUND)
 
@@ -116,13 +137,16 @@ def list_audit_events(request: Request) -> object:
 
 @rule("operator:CheckAuditLog", "operator:CheckRateLimits")
 def check_one_node(request: Request) -> None:
-    """Larger clusters run under faults, and a crash may lose events and refills the token buckets."""
+    """Allow the checks of the audit log and of rate limits only on a single node. The latter also needs a limit.
+
+    Larger clusters run under faults, and a crash may lose events and refills the token buckets.
+    """
     request.check(len(request.state.nodes) == 1, "there are several nodes")
     request.check(request.state.rate_limits or request.step.name == "CheckAuditLog", "there is no limit")
 
 
 def read_back(state: State) -> Iterator[Step]:
-    """All quotas and rate limits."""
+    """Yield reads of each bucket's usage and quota, and of all rate limits, if the run uses these features."""
     if "quotas" in state.features:
         yield from (read("admin:GetBucketUsage", bucket=name, fresh=True) for name in state.own_buckets)
     if "rate_limits" in state.features:

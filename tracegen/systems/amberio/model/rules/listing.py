@@ -1,4 +1,7 @@
-"""Lists of objects, versions and uploads. The client follows all pages of a list, and its response is their sum."""
+"""The model's rules for listing objects, versions and uploads.
+
+The client follows all pages of a list and merges them, so a rule predicts the whole list.
+"""
 
 from collections.abc import Iterable, Iterator
 
@@ -62,7 +65,7 @@ def list_uploads(request: Request) -> Document:
 
 
 def upload_fields(bucket: Bucket, upload: Upload) -> Document:
-    """What the lists of uploads and of parts say about an upload."""
+    """Return the fields that describe an upload in both ListMultipartUploads and ListParts."""
     return {
         "Key": upload.key,
         "Initiator": owner_document(upload.initiator or bucket.owner),
@@ -73,7 +76,7 @@ def upload_fields(bucket: Bucket, upload: Upload) -> Document:
 
 
 def algorithm_fields(version: Version) -> Document:
-    """The kind of checksum that an upload has."""
+    """Return an upload's fields `ChecksumAlgorithm` and `ChecksumType`, or {} if the client chose no algorithm."""
     checksum = version.checksum
     return (
         {"ChecksumAlgorithm": checksum.algorithm, "ChecksumType": checksum.type}
@@ -98,7 +101,11 @@ def _entry(key: str, version: Version) -> Document:
 
 
 def _rolled_up(request: Request, keys: Iterable[str]) -> tuple[list[str], Document]:
-    """The keys that are listed by themselves, in order; and the fields that all lists have."""
+    """Apply a list request's prefix, marker and delimiter to keys.
+
+    Returns:
+        The sorted keys that are listed individually, and the fields that all lists have, including `CommonPrefixes`.
+    """
     prefix, delimiter = request["Prefix"] or "", request["Delimiter"]
     after = request["Marker"] or request["StartAfter"] or request["KeyMarker"] or ""
     resumed = request["VersionIdMarker"] and after
@@ -116,13 +123,13 @@ def _rolled_up(request: Request, keys: Iterable[str]) -> tuple[list[str], Docume
 
 
 def read_lists(bucket: Bucket) -> Iterator[Step]:
-    """The lists of a bucket's versions and uploads."""
+    """Yield the steps that list a bucket's versions and multipart uploads."""
     yield read("s3:ListObjectVersions", Bucket=bucket.name, EncodingType="url")
     yield read("s3:ListMultipartUploads", Bucket=bucket.name, EncodingType="url")
 
 
 def read_back(state: State) -> Iterator[Step]:
-    """The lists of all buckets."""
+    """Yield the steps that list the versions, uploads and objects of each bucket without a shared origin."""
     for bucket in state.own_buckets.values():
         yield from read_lists(bucket)
         yield read("s3:ListObjectsV2", Bucket=bucket.name, EncodingType="url")

@@ -1,4 +1,7 @@
-"""The native API (docs/reference/native-api.md). Steps have the parameters of S3, where it has the same."""
+"""The model's rules for the native API (docs/reference/native-api.md).
+
+Steps use S3's name for a parameter wherever S3 has an equivalent.
+"""
 
 import hashlib
 import re
@@ -143,7 +146,7 @@ def owner(request: Request) -> Document:
 
 
 def read_back(state: State) -> Iterator[Step]:
-    """The blobs outside buckets."""
+    """Yield the steps that list and read all blobs whose paths are outside any bucket."""
     for name, blobs in state.outside.items():
         yield read("native:ListBlobs", Prefix=f"{name}/")
         for key, own in blobs.objects.items():
@@ -151,7 +154,10 @@ def read_back(state: State) -> Iterator[Step]:
 
 
 def _addressed(request: Request, action: str, reveals: object = False) -> tuple[Bucket, str]:
-    """The ACLs and tags of objects do not count here. A condition that `reveals` the object counts as a read."""
+    """Authorize a native request, and return its bucket and normalized key. Object ACLs and tags are ignored.
+
+    If `reveals` is true, the request has a condition that reveals the object, and also needs the right to read it.
+    """
     name, key = request["Bucket"], normalised(request["Key"])
     request.check({".", ".."}.isdisjoint(key.split("/")), "400 InvalidPath")
     bucket = request.state.buckets.get(name)
@@ -165,7 +171,7 @@ def _addressed(request: Request, action: str, reveals: object = False) -> tuple[
 
 
 def _blob_id(version: Version) -> object:
-    """It covers the path, so a replica has its own."""
+    """Return a pattern for a version's blob id. The id depends on the path, so a replica has its own."""
     if isinstance(version.id, Chosen) and version.arrival_day is None:
         return Chosen(version.id.step, f"BlobId of {version.id.name}")
     return PRESENT
@@ -177,7 +183,7 @@ def _has_query(request: Request) -> bool:
 
 
 def normalised(path: str) -> str:
-    """The key that a path stands for in this API."""
+    """Normalize a path as the native API does: apply Unicode NFC, and drop repeated and leading slashes."""
     return re.sub("/+", "/", unicodedata.normalize("NFC", path)).lstrip("/")
 
 

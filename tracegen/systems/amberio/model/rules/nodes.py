@@ -1,6 +1,7 @@
-"""The APIs for the cluster itself (docs/operate/admin.md, monitoring.md, nodes.md).
+"""The model's rules for managing and monitoring the cluster (docs/operate/admin.md, monitoring.md, nodes.md).
 
-These rules predict what holds during any fault. `sequences/actions/claims.py` checks the rest in a cluster at rest.
+These rules predict only what holds during any fault. `sequences/actions/claims.py` checks the rest while no fault is in
+progress.
 """
 
 from collections.abc import Mapping
@@ -76,7 +77,10 @@ INTERNAL: Final[tuple[tuple[str, Document | None, str | Document], ...]] = (
     ("slots/0/parts/nonsense", None, INVALID),
     (f"slots/0/parts/{0:064}", None, NOT_FOUND),
 )
-"""A target, the body if it is a POST, and the error or some fields of the response."""
+"""The test calls of the nodes' internal API.
+
+Each has a relative URL, the body of a POST (None for a GET), and the expected error or some fields of the response.
+"""
 
 
 def _authorize(request: Request) -> None:
@@ -92,14 +96,17 @@ def respond(request: Request) -> object:
 
 @rule("admin:AbandonMasterKey")
 def abandon_master_key(request: Request) -> None:
-    """Between operator actions, no key is missing."""
+    """Predict that AbandonMasterKey fails, because no master key is missing between operator actions."""
     _authorize(request)
     request.fail(INVALID)
 
 
 @rule("admin:AddDisk", "admin:DrainDisk", "admin:ReplaceDisk")
 def change_disks(request: Request) -> None:
-    """Only operator actions make valid changes."""
+    """Predict the error of an invalid request to add, drain or replace a disk.
+
+    Generated requests are always invalid. Valid changes are made only within `operator:` steps.
+    """
     _authorize(request)
     request.may_fail("409 DiskConflict")  # the node keeps its data in memory
     request.may_fail(INVALID)  # the same, relayed by another node
@@ -108,7 +115,11 @@ def change_disks(request: Request) -> None:
 
 @rule("admin:GetVerificationReport")
 def get_verification_report(request: Request) -> object:
-    """Steps start a verification only on a single node, and only a real one has traces."""
+    """Predict the request for the report of the cluster's own trace verification.
+
+    On several nodes the result is NotFound, because steps start a verification only on a single node. There, the report
+    is optional, because only a real node has traces.
+    """
     _authorize(request)
     request.check(len(request.state.nodes) == 1, NOT_FOUND)
     request.may_fail(NOT_FOUND)
@@ -160,7 +171,10 @@ def get_membership(request: Request) -> object:
 
 @rule("admin:ChangeMembership")
 def change_membership(request: Request) -> Document:
-    """Only operator actions make valid changes."""
+    """Predict the error of an invalid membership change, or the empty plan of a request that changes nothing.
+
+    Valid changes are made only within `operator:` steps.
+    """
     _authorize(request)
     for change, error in BAD_CHANGES:
         request.check(request.step.parameters != change, error)
@@ -187,7 +201,10 @@ def get_metrics(request: Request) -> object:
 
 @rule("node:CallInternalApi")
 def call_internal_api(request: Request) -> object:
-    """Only the operator knows the cluster's secret."""
+    """Predict a call of the nodes' internal API from the table `INTERNAL`.
+
+    Callers other than root are denied, because only the operator knows the cluster's secret.
+    """
     request.require(request.step.caller == ROOT, DENIED)
     result = next(result for *asked, result in INTERNAL if asked == [request["target"], request["body"]])
     return request.fail(result) if isinstance(result, str) else Including(result)

@@ -1,4 +1,4 @@
-"""The S3 operations on objects."""
+"""The model's rules for the S3 operations on objects."""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -61,7 +61,7 @@ def copy_object(request: Request) -> Document:
 
 
 def written_fields(bucket: Bucket, key: str, version: Version) -> Document:
-    """What the responses to all writes and reads of a version have."""
+    """Return the response fields that writes and reads of a version share: its id, expiration and encryption."""
     return {"VersionId": shown_id(version), "Expiration": lifecycle.expiry(bucket, key, version), **version.encryption}
 
 
@@ -121,7 +121,7 @@ def _selected_bytes(request: Request, version: Version) -> Document:
 
 
 def part_checksum(version: Version, body: bytes) -> dict[str, str]:
-    """The checksum of a part, by the algorithm of its upload."""
+    """Return the checksum field for a part's body, by the algorithm of `version`, or {} if that has none."""
     checksum = version.checksum
     return {f"Checksum{checksum.algorithm}": digest(checksum.algorithm, body)} if checksum else {}
 
@@ -144,7 +144,7 @@ def get_attributes(request: Request) -> Document:
 
 
 def _parts_page(version: Version, after: int, most: int) -> Document:
-    """Single parts are listed only with a composite checksum."""
+    """Return the `ObjectParts` of GetObjectAttributes. Parts are listed only if the checksum is composite."""
     listed = version.parts if version.checksum and version.checksum.type == "COMPOSITE" else ()
     page = {
         "TotalPartsCount": len(version.parts),
@@ -212,7 +212,7 @@ def delete_objects(request: Request) -> Document:
 
 
 def _addressed(request: Request) -> tuple[Bucket, Version]:
-    """For operations that need the right of their own name."""
+    """Return the request's bucket and version, after authorizing the IAM action named like its operation."""
     bucket = bucket_of(request)
     if request.step.name.endswith(("Retention", "LegalHold")):
         versions.check_lock(request, bucket, _requested_retention(request))
@@ -285,13 +285,13 @@ def get_legal_hold(request: Request) -> Document:
 
 
 def customer_key(version: Version) -> str | None:
-    """The key that a client needs for a version under SSE-C."""
+    """Return the SSE-C key that is needed to read a version, or None if the version does not use SSE-C."""
     needed = version.encryption.get("SSECustomerKeyMD5")
     return needed and next(key for key in CUSTOMER_KEYS if digest("MD5", key.encode()) == needed)
 
 
 def read_version(state: State, bucket: Bucket, key: str, version: Version) -> Iterator[Step]:
-    """Reads that show all of one version."""
+    """Yield reads of a version's body and headers and, where the run uses them, of its tags and ACL."""
     named = {"Bucket": bucket.name, "Key": key, "VersionId": version.id}
     yield read("s3:GetObject", **named, ChecksumMode="ENABLED", SSECustomerKey=customer_key(version))
     if version.tags:
@@ -301,7 +301,7 @@ def read_version(state: State, bucket: Bucket, key: str, version: Version) -> It
 
 
 def read_back(state: State) -> Iterator[Step]:
-    """All versions."""
+    """Yield reads of every object version in all buckets, except delete markers."""
     for bucket in state.buckets.values():
         for key, own in bucket.objects.items():
             for version in (each for each in own if not each.is_marker):

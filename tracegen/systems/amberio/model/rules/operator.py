@@ -1,6 +1,7 @@
-"""What users see of an operator's actions: in most cases nothing. `sequences/actions/` executes them.
+"""The model's rules for operator actions, most of which change nothing that users see.
 
-The checks are the manual's preconditions. An action that fails one is left out.
+The checks in these rules are the manual's preconditions, and an action that fails one is skipped. `sequences/actions/`
+executes the actions.
 """
 
 from collections.abc import Iterator
@@ -24,7 +25,7 @@ FEATURE_OF: Final = {
     "Drain": "administration",
 }
 NOT_ON_DISKS: Final = ("day", "learned", "disk_backup", "codes", "are_targets_up", "cloud")
-"""The parts of the state that a restore does not take back."""
+"""The fields of `State` that keep their current values when the disks are restored from a backup."""
 
 
 @rule("operator:PassDays")
@@ -36,13 +37,14 @@ def pass_days(request: Request) -> None:
 @rule("operator:ReplaceDisk", "operator:Heal", "operator:Drain", "operator:AbandonKey", "operator:SkewClocks")
 @rule("operator:ExchangeDisk", "operator:ReplaceFailedDisk")
 def maintain(request: Request) -> None:
+    """Check that the run has the feature for a maintenance action, and that the action's node is a member."""
     request.require(FEATURE_OF[request.step.name] in request.state.features, "the cluster is not set up for it")
     request.require(request["node"] in (None, *request.state.nodes), "it is not a member")
 
 
 @rule("operator:RotateKey")
 def rotate_key(request: Request) -> None:
-    """Backups and sessions that need the old key are not used again."""
+    """Model a rotation of master keys: forget the backups and sessions that need an old key, so no step uses them."""
     maintain(request)
     request.state.backups.clear()
     if "default" in request["names"]:
@@ -85,14 +87,20 @@ def change_members(request: Request) -> None:
 
 @rule("operator:RecreateBucket")
 def recreate_bucket(request: Request) -> None:
-    """Its effects are those of `steps_of_recreation`."""
+    """Check that a bucket can be deleted and created again: it must exist, and object lock must allow emptying it.
+
+    The state is changed not by this rule, but by the steps that `steps_of_recreation` yields.
+    """
     bucket = request.require(request.state.buckets.get(request["bucket"]), "there is no such bucket")
     versions = (version for each in bucket.objects.values() for version in each)
     request.check(not any(is_locked(each, request.state.day, bypasses=True) for each in versions), "it is locked")
 
 
 def steps_of_recreation(state: State, step: Step) -> Iterator[Step]:
-    """Empty a bucket, delete it, and have its next owner create it. The first try leaves the delete markers."""
+    """Yield the steps that empty a bucket, delete it, and create it again as the step's `owner`.
+
+    DeleteBucket is tried twice: first while the delete markers remain, and again after their removal.
+    """
     bucket = state.buckets[step.parameters["bucket"]]
     by_root = partial(Step, step.number, ROOT, Bucket=bucket.name)
     bypasses = "object-lock" in bucket.settings or None
@@ -106,13 +114,21 @@ def steps_of_recreation(state: State, step: Step) -> Iterator[Step]:
 
 @rule("operator:CheckLateAttempt", "late:PutObject")
 def late_attempt(request: Request) -> None:
-    """The late attempt changes nothing, provided that its retry has succeeded and has started no background job."""
+    """Check the preconditions for testing a write's first attempt that arrives after its retry.
+
+    The late attempt changes nothing, provided that the retry has succeeded and has started no background job. The
+    bucket must therefore exist, and have no quota, lifecycle, notification or replication settings.
+    """
     bucket = request.require(request.state.buckets.get(request["Bucket"]), "there is no such bucket")
     request.check({"quota", "lifecycle", "notification", "replication"}.isdisjoint(bucket.settings), "it has rules")
 
 
 def steps_of_late_attempt(state: State, step: Step) -> Iterator[Step]:
-    """The first attempt of a write arrives after its retry, and after `writes` other changes of its key."""
+    """Yield the steps that imitate a write's first attempt arriving after its retry.
+
+    They are a put, as many changes of the object's tags as the step's parameter `writes` says, and the put again with
+    the same invocation id.
+    """
     by_root = partial(Step, step.number, ROOT, Bucket=step.parameters["Bucket"], Key="b")
     attempt = partial(by_root, Body=b"late", Extra={"amz-sdk-invocation-id": f"late-{step.number}"})
     yield attempt("s3:PutObject")

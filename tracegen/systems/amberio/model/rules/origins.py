@@ -1,4 +1,4 @@
-"""The admin API for origins in shared mode, and for their cache (docs/operate/cache.md)."""
+"""The model's rules for administering origins in shared mode, and their cache (docs/operate/cache.md)."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -79,7 +79,10 @@ def pin(request: Request) -> object:
 
 @rule("admin:WarmCache")
 def warm(request: Request) -> Document:
-    """Objects under SSE-C are skipped. The response is the sum of all steps."""
+    """Predict the totals of warming the cache with the origin's objects under a prefix.
+
+    Objects under SSE-C are skipped. The client adds up the responses of all calls that the warming takes.
+    """
     objects = request.state.cloud[_attached(request)[1].url].objects
     found = {key: own[0] for key, own in objects.items() if key.startswith(request["prefix"] or "")}
     skipped = {key: ANY for key, version in found.items() if "SSECustomerKeyMD5" in version.encryption}
@@ -96,14 +99,14 @@ def drop(request: Request) -> Document:
 
 @rule("admin:FlushOrigin")
 def flush(request: Request) -> Document:
-    """A shared bucket has nothing that its origin lacks."""
+    """Predict that flushing a shared bucket sends nothing, since such a bucket has nothing that its origin lacks."""
     _attached(request)
     return {"objects": 0, "size_bytes": 0}
 
 
 @rule("operator:AwaitTtl")
 def await_ttl(request: Request) -> None:
-    """SHORT_TTL_S pass."""
+    """Model a wait of `SHORT_TTL_S` seconds, after which buckets with at most that TTL serve no stale objects."""
     origins = {name: each.origin for name, each in request.state.buckets.items() if each.origin}
     for name, origin in request.require(origins, "no bucket has an origin").items():
         if origin.settings["ttl_s"] <= SHORT_TTL_S:
@@ -112,7 +115,10 @@ def await_ttl(request: Request) -> None:
 
 @rule("operator:CycleOrigin")
 def cycle_origin(request: Request) -> None:
-    """A bucket is attached to an exclusive origin, moved, and detached. The key `deleted` loses all versions."""
+    """Model attaching a bucket to an exclusive origin, moving it, and detaching it again.
+
+    The objects stay as they are, except that the key in the step's parameter `deleted` loses all its versions.
+    """
     state, name = request.state, request["bucket"]
     bucket = request.require(state.buckets.get(name), "there is no such bucket")
     request.require(not (bucket.origin or bucket.exclusive or state.is_logged(name)), "it cannot be attached")
@@ -125,7 +131,10 @@ def cycle_origin(request: Request) -> None:
 
 
 def check_may_be_shared(request: Request, bucket: Bucket, error: str = CONFLICT) -> None:
-    """A shared bucket has no feature that would miss what others write."""
+    """Record `error` if the bucket has a setting that a shared origin rules out, such as versioning or a quota.
+
+    Such features would miss the changes that other writers make at the origin.
+    """
     request.check(not bucket.versioning and not any(map(bucket.settings.get, _OF_ONE_WRITER)), error)
 
 
@@ -152,7 +161,7 @@ def _forget(state: State, bucket: str, prefix: str = "", *pins: str) -> None:
 
 
 def _shown(name: str, origin: Attachment) -> Document:
-    """Without the secret. Settings that have their defaults may be left out."""
+    """Return a pattern for an attachment in the admin API. It has no secret, and may omit default settings."""
     bucket, _, prefix = origin.url.removeprefix("s3://").partition("/")
     stored = {"access_key_id": ORIGIN_KEY["access_key_id"], "name": origin.key}
     fields = {
@@ -170,11 +179,11 @@ def _shown(name: str, origin: Attachment) -> Document:
 
 
 def read_back(state: State) -> Iterator[Step]:
-    """All attachments."""
+    """Yield a read of the list of attached origins, if the run has the feature `origins`."""
     if "origins" in state.features:
         yield read("admin:ListOrigins")
 
 
 def is_offered(key: str) -> bool:
-    """An origin might resolve the segments `.` and `..`."""
+    """Return whether a key is allowed at an origin: it has no segment `.` or `..`, which an origin might resolve."""
     return {".", ".."}.isdisjoint(key.split("/"))

@@ -1,4 +1,4 @@
-"""Backups of the configuration, and the recovery of a lost site (docs/operate/backup.md, recovery.md)."""
+"""The model's rules for configuration backups and site recovery (docs/operate/backup.md, recovery.md)."""
 
 from dataclasses import replace
 from itertools import accumulate
@@ -83,7 +83,10 @@ def _configuration(bucket: Bucket) -> object:
 
 @rule("operator:LoseSite")
 def lose_site(request: Request) -> None:
-    """All comes back, except unfinished uploads, and the objects of buckets that have no origin."""
+    """Model the loss of all the cluster's disks, and the recovery from its origin.
+
+    Everything is recovered except unfinished uploads, and the objects of buckets that have no origin.
+    """
     state, has_archive = request.state, request.state.origin_mode != "none"
     request.require("site_loss" in state.features, "the cluster is not set up for it")
     request.require(has_archive or any(each.exclusive for each in state.buckets.values()), "there is no checkpoint")
@@ -103,7 +106,10 @@ def lose_site(request: Request) -> None:
 
 
 def shows_only_at_origin(state: State, bucket: Bucket) -> bool:
-    """Return whether a write to a bucket reaches an origin, and neither the log nor a target, which outlive a site."""
+    """Return whether an origin is the only place where a write to the bucket can outlive the cluster's disks.
+
+    The bucket must have an origin, and use no log tier, notifications, replication, access logging or quota.
+    """
     return (
         is_at_origin(state, bucket) and not state.is_logged(bucket.name) and _WITH_EFFECTS.isdisjoint(bucket.settings)
     )
@@ -116,28 +122,31 @@ def is_interruptible(state: State, write: Step) -> bool:
 
 
 def survives_once_acknowledged(state: State, write: Step) -> bool:
-    """Return whether a recovered site must have an interruptible write that was acknowledged just before the loss."""
+    """Return whether an acknowledged write must survive the immediate loss of all the cluster's disks.
+
+    It must if its bucket's origin is in the mode `write_through`. The write must satisfy `is_interruptible`.
+    """
     origin = state.buckets[write.parameters["Bucket"]].exclusive
     return (origin.mode if origin else state.origin_mode) == "write_through"
 
 
 def members_after(state: State, count: int | None) -> tuple[str, ...]:
-    """The nodes of a recovered site; by default those that the lost one began with."""
+    """Return the ids of the `count` nodes of a recovered site. For 0 or None, return the lost site's first members."""
     return tuple(f"n{number + 1}" for number in range(count)) if count else state.founders
 
 
 def is_at_origin(state: State, bucket: Bucket) -> bool:
-    """Do its objects outlive the site?"""
+    """Return whether a bucket's objects are copied to an exclusive origin, and so outlive the cluster's disks."""
     return bool(bucket.exclusive) or state.origin_mode != "none"
 
 
 def metadata_at_origin(version: Version) -> dict[str, str]:
-    """As much of its user metadata as an origin has space for (docs/operate/origins.md)."""
+    """Return the part of a version's user metadata that fits at an origin (docs/operate/origins.md)."""
     pairs = sorted(version.headers.get("Metadata", {}).items())
     sizes = accumulate(len(name) + len(value) for name, value in pairs)
     return dict(pair for pair, size_bytes in zip(pairs, sizes, strict=True) if size_bytes <= 1700)
 
 
 def is_public(version: Version) -> bool:
-    """Does it belong to the bucket's owner, and have the ACL `public-read`?"""
+    """Return whether a version belongs to the bucket's owner and has exactly the ACL `public-read`."""
     return not version.owner and version.grants == PRIVATE.union(CANNED["public-read"])

@@ -1,4 +1,7 @@
-"""SelectObjectContent (docs/use/select.md). The model parses nothing: it knows some bodies, and some queries."""
+"""The model's rule for SelectObjectContent (docs/use/select.md).
+
+The model parses neither SQL nor records. It knows the results of a few fixed queries on a few fixed bodies.
+"""
 
 import bz2
 import gzip
@@ -22,7 +25,14 @@ _BY_POSITION, _BY_PATH = ("s._1", "_2", "s._3"), ("s.word", "s.a.n[0]", "s['day'
 
 
 class RecordFormat(NamedTuple):
-    """`body` has ROWS, and may be repeated unless it has a header. Queries reach them by `path` and `columns`."""
+    """An input format of S3 Select, with the sample `ROWS` encoded in it.
+
+    Attributes:
+        serialization: The request's `InputSerialization`.
+        body: The encoded rows. An object may repeat this body, unless it has a header.
+        columns: The SQL expressions for the three columns.
+        path: The path after `FROM S3Object` that leads to the records.
+    """
 
     serialization: Document
     body: bytes
@@ -30,12 +40,12 @@ class RecordFormat(NamedTuple):
     path: str = ""
 
     def sql(self, query: str) -> str:
-        """One of QUERIES, for this format."""
+        """Return the SELECT statement for a template from `QUERIES`, with this format's columns and path."""
         word, n, day = self.columns
         return "SELECT " + query.format(word=word, n=n, day=day, source=f"FROM S3Object{self.path} s")
 
     def repeats(self, body: bytes) -> int:
-        """How often a body has ROWS; 0 if it has anything else."""
+        """Return how many copies of this format's sample make up `body`, or 0 if `body` contains anything else."""
         count = 1 if self.body.startswith(b"#") else len(body) // len(self.body)
         return count if body == count * self.body else 0
 
@@ -73,7 +83,7 @@ INVALID_QUERIES: Final = (
 
 
 class Records(Content):
-    """Repetitions of the body of `FORMATS[seed]`."""
+    """An object body for S3 Select: as many copies of the sample `FORMATS[seed].body` as fit in `size_bytes`."""
 
     def __bytes__(self) -> bytes:
         body = FORMATS[self.seed].body

@@ -1,10 +1,11 @@
-"""The objects of shared buckets (docs/operate/cache.md).
+"""The model's rules for shared buckets, which cache an origin that others also write (docs/operate/cache.md).
 
-`shared:X` is S3's operation X through the cluster. Its rule is that of `s3:X`, on the origin's objects. `cloud:X` is
-the same from somebody else, directly at the origin; its Bucket is one of LOCATIONS.
+`shared:X` is S3's operation X through the cluster. It applies the rule of `s3:X` to the origin's objects. `cloud:X` is
+the same operation by another writer, directly at the origin; its `Bucket` is one of `LOCATIONS`.
 
-What others replace becomes `outdated`. A cached read is predicted by the oldest such state of its key. If the response
-does not fit, that state is gone for good, and the next one is tried. So no read is older than an earlier one.
+When another writer changes a key, the key's former state is added to `State.outdated`. A cached read is predicted from
+the oldest such state. If the response does not match, that state is discarded, and the next one is tried. Thus no read
+may return an older state than an earlier read did.
 """
 
 from collections.abc import Iterator
@@ -26,7 +27,10 @@ _BAD_STATE: Final = "409 InvalidBucketState"
 
 
 def with_origins(state: State) -> State:
-    """A view in which each shared bucket has the objects and uploads of its origin. Changes of these go through."""
+    """Return a view of the state in which each shared bucket contains the objects and uploads of its origin.
+
+    Changing these objects and uploads through the view also changes them in `state`.
+    """
     views = {name: (each, state.cloud[each.origin.url]) for name, each in state.buckets.items() if each.origin}
     shared = {name: replace(each, objects=at.objects, uploads=at.uploads) for name, (each, at) in views.items()}
     return replace(state, buckets=state.buckets | shared)
@@ -55,7 +59,10 @@ def get_object(request: Request) -> Document:
 
 @rule("shared:ListObjects", "shared:ListObjectsV2")
 def list_objects(request: Request) -> Any:
-    """No read contradicts the ETags that a list has shown."""
+    """Predict a listing of a shared bucket from its origin's current objects.
+
+    Stale states with other ETags are discarded, because no later read may contradict the ETags that a list has shown.
+    """
     page, outdated = passed_on(request), dict(request.state.outdated)
     for entry in page["Contents"]:
         if (path := (request["Bucket"], entry["Key"])) in outdated:
@@ -67,6 +74,7 @@ def list_objects(request: Request) -> Any:
 @rule("shared:GetObjectTagging", "shared:GetObjectAttributes", "shared:ListObjectVersions")
 @rule("shared:UploadPart", "shared:AbortMultipartUpload", "shared:ListParts", "shared:ListMultipartUploads")
 def passed_on(request: Request) -> Any:
+    """Model a request that the cluster forwards to a shared bucket's origin, and return the predicted response."""
     _origin(request)
     return _by_s3(request, with_origins(request.state))
 
@@ -88,7 +96,11 @@ def write(request: Request) -> Any:
 
 @rule("shared:CopyObject", "shared:UploadPartCopy")
 def copy(request: Request) -> Any:
-    """The source is in the same bucket, or in one without an origin. Then a node sends its bytes and headers."""
+    """Model CopyObject or UploadPartCopy into a shared bucket, and return the predicted response.
+
+    The source is in the same bucket, or in a bucket without an origin. In the second case, a node uploads the source's
+    bytes and headers to the origin.
+    """
     source, view = request["CopySource"], with_origins(request.state)
     if source["Bucket"] == request["Bucket"]:
         request.check(is_offered(source["Key"]), INVALID)
@@ -111,7 +123,7 @@ def configure(request: Request) -> None:
 
 
 def _origin(request: Request) -> Attachment:
-    """The origin of the request's bucket, if it offers what the request asks for."""
+    """Return the origin of the request's shared bucket, and record errors for options that it does not support."""
     bucket = request.require(request.state.buckets.get(request["Bucket"]), "404 NoSuchBucket")
     origin = request.require(bucket.origin, "the bucket is not shared")
     request.check(is_offered(request["Key"] or (request["Prefix"] or "").rpartition("/")[0]), INVALID)
@@ -130,7 +142,10 @@ def _by_s3(request: Request, view: State) -> Any:
 
 @contextmanager
 def _outdating(state: State, url: str, writer: str = "") -> Iterator[None]:
-    """What changes at an origin in this context is seen at once only through the bucket `writer`."""
+    """Record the former states of the objects that change at the origin `url` within this context.
+
+    The buckets that cache this origin may still serve those states. Only the bucket `writer` sees the changes at once.
+    """
     before = dict(after := state.cloud[url].objects)
     yield
     for key in (key for key in before | after if before.get(key) is not after.get(key)):
@@ -145,7 +160,10 @@ def _read_object(api: str, bucket: Bucket, key: str) -> Step:
 
 
 def read_back(state: State) -> Iterator[Step]:
-    """All objects at the origins, and through each shared bucket. Lists come last, as they invalidate entries."""
+    """Yield reads of all objects at the shared origins, both directly and through each shared bucket.
+
+    A bucket's lists come last, as they invalidate cache entries.
+    """
     for bucket in state.cloud.values():
         for key, (version,) in bucket.objects.items():
             yield _read_object("cloud", bucket, key)

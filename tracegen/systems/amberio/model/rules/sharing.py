@@ -1,4 +1,7 @@
-"""Delta Sharing (docs/use/delta-sharing.md). A recipient's requests have a `token`; their caller is ignored."""
+"""The model's rules for Delta Sharing (docs/use/delta-sharing.md).
+
+A recipient's step is authenticated by its parameter `token`, and the step's caller is ignored.
+"""
 
 import math
 from collections.abc import Iterator, Mapping
@@ -40,7 +43,10 @@ def create_share(request: Request) -> Document:
 
 @rule("admin:DeleteShare")
 def delete_share(request: Request) -> Document:
-    """Its recipients do not get a later share of the same name."""
+    """Model the deletion of a share, and return the share's description as the predicted response.
+
+    The share's recipients get no access to a later share with the same name.
+    """
     authorize_admin(request)
     lake, shown = request.state.lake, _share(request, share := request["name"].lower())
     del lake.shares[share]
@@ -113,7 +119,7 @@ def _recipient(name: str, recipient: Recipient) -> Document:
 
 
 def _source(request: Request, source: str, provider: Caller) -> Entry:
-    """A table is read with the current rights of the key that shared it."""
+    """Return the table behind a shared table, authorized with the current rights of the key that shared it."""
     table = Named(request, holder_of(request, provider, FORBIDDEN), source.partition(".")[2], "table")
     request.require(request.state.lake.warehouse, "404 NoSuchWarehouse")
     if source == DELTA_URL:
@@ -153,7 +159,10 @@ def get_metadata(request: Request) -> Document:
 
 @rule("sharing:Query", is_idempotent=True)
 def query(request: Request) -> Document:
-    """The client returns the URL of the file with the lowest rows."""
+    """Predict the version and data files that a Delta Sharing query returns.
+
+    The client reports only the URL of the file with the lowest row ids. The model records it for later reads.
+    """
     table = _table(request, request.step.parameters)
     snapshot = table.tip if request["version"] is None else _version(request, table, request["version"])
     files, url = tuple(each for each in snapshot.files if min(each) < (request["below"] or 100)), request.chosen("url")
@@ -207,13 +216,16 @@ def _table(request: Request, asked: Document) -> Entry:
 
 
 def _version(request: Request, table: Entry, number: int) -> Snapshot:
-    """Version 0 is the empty table. It expires with the first snapshot."""
+    """Return the table's snapshot with this version number, or end the rule with BadRequest.
+
+    Version 0 is the empty table, and expires together with the first snapshot.
+    """
     kept = (Snapshot(), *table.snapshots) if len(table.snapshots) == table.tip.number else table.snapshots
     return request.require(next((each for each in kept if each.number == number), None), BAD_REQUEST)
 
 
 def read_back(state: State) -> Iterator[Step]:
-    """All shares, recipients and tokens."""
+    """Yield reads of all shares and recipients, and a request with each recipient's tokens."""
     if "sharing" in state.features:
         yield from map(read, ("admin:ListShares", "admin:ListRecipients"))
     for recipient in state.lake.recipients.values():

@@ -1,4 +1,4 @@
-"""All jobs and all reads of the whole state. Importing this module declares all rules."""
+"""The lists of the model's background jobs and `read_back` functions. Importing this module registers all rules."""
 
 from typing import Final
 

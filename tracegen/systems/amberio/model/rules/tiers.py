@@ -1,4 +1,4 @@
-"""The origin and the log, as far as users see them (docs/operate/origins.md, log-tier.md)."""
+"""The model's rules for the default origin and the log tier (docs/operate/origins.md, log-tier.md)."""
 
 from dataclasses import replace
 from typing import Final
@@ -16,7 +16,7 @@ PAST_READS: Final = {
     **dict.fromkeys(("GetObject", "HeadObject"), "s3:GetObjectVersion"),
     **dict.fromkeys(("ListObjects", "ListObjectsV2", "ListObjectVersions"), "s3:ListBucketVersions"),
 }
-"""The operations of S3 that can read at a sequence number, and the right that this needs."""
+"""The S3 operations that can read at a past sequence number of the log, each with the IAM action it needs."""
 
 
 @rule("s3:RestoreObject", is_idempotent=True)
@@ -49,7 +49,11 @@ def get_shipping_status(request: Request) -> object:
 
 @rule("archive:ListIndex")
 def list_index(request: Request) -> object:
-    """The paths that are not deleted. One of several nodes may lack some, and so may a recovered site."""
+    """Predict the undeleted paths under a prefix in a node's index of what it ships to the origin.
+
+    On several nodes, after a recovery, or for a logged bucket, the index may lack paths, so only their prefix is
+    checked.
+    """
     state, name, prefix = request.state, request["Bucket"], request["Key"]
     bucket = _authorized(request, "s3:ListBucketVersions", None, {"s3:prefix": prefix, "s3:max-keys": request["limit"]})
     if state.is_logged(name) and not principal_of(request).is_root:  # which also sees a hidden bucket
@@ -93,7 +97,10 @@ def _change_origin(request: Request, name: str, path: str) -> Document:
 
 
 def _authorized(request: Request, action: str | None, key: str | None, keys: Document) -> Bucket | None:
-    """Without an action, or outside buckets, only root keys are allowed."""
+    """Authorize an S3 action, and return the request's bucket, or None for a path outside buckets.
+
+    Only root keys are allowed if there is no bucket or `action` is None.
+    """
     bucket, is_root = request.state.buckets.get(request["Bucket"]), principal_of(request).is_root
     request.require(is_root or (action and bucket and is_allowed(request, action, bucket, key, keys=keys)), DENIED)
     return bucket
@@ -125,7 +132,10 @@ def get_log_status(request: Request) -> object:
 
 @rule("admin:ReleaseLog", "admin:RunRestoreDrill", is_idempotent=True)
 def show_end_of_log(request: Request) -> object:
-    """Later steps can go back to the sequence number that these show."""
+    """Predict ReleaseLog or RunRestoreDrill, whose response shows the log's last sequence number.
+
+    The model saves its state under that number, so that later steps can read or restore this point in history.
+    """
     _authorize_for_log(request)
     request.check((request["seq"] or 0) >= 0, INVALID)
     request.state.history[request.chosen("Seq")] = Snapshot(request.state.copy())
@@ -140,7 +150,10 @@ def forget_log(request: Request) -> None:
 
 @rule(*(f"past:{name}" for name in PAST_READS))
 def read_the_past(request: Request) -> object:
-    """S3 with the header `x-amberio-at-seq`: the objects of then, under the settings of today."""
+    """Predict an S3 read at a past sequence number of the log (the header `x-amberio-at-seq`).
+
+    The read sees the objects of that time, under the bucket's current settings.
+    """
     name, state = request.step.name, request.state.copy()
     inner = request.inner(f"s3:{name}", **request.step.arguments)
     inner.state = state
@@ -182,7 +195,7 @@ def restore_bucket(request: Request) -> Document:
 
 
 def _restore_warehouse(request: Request) -> Document:
-    """It is refused unless it leaves all tables and views as they are."""
+    """Model RestoreBucket on the bucket of tables, which is refused if it would affect any table or view."""
     _authorize_for_log(request)
     lake = request.state.lake
     request.require(lake.warehouse, "404 NoSuchBucket")
@@ -210,7 +223,10 @@ def _logged_bucket(request: Request) -> Bucket:
 
 
 def _bucket_then(request: Request, name: str, if_expired: str) -> Bucket | None:
-    """The bucket of this name in the log, at the sequence number `at`."""
+    """Return a bucket as the log had it at the step's sequence number `at`, or None if it was not there.
+
+    The error `if_expired` is allowed if that point is older than the log's retention.
+    """
     if not (snapshot := request.state.history.get(request["at"])):
         request.check(False, INVALID)
         return None
@@ -221,7 +237,11 @@ def _bucket_then(request: Request, name: str, if_expired: str) -> Bucket | None:
 
 @rule("operator:SetLoggedBuckets")
 def set_logged_buckets(request: Request) -> None:
-    """Nothing is moved: each name that is added or removed now stands for its bucket in the other store."""
+    """Model a change of `log.buckets`, the setting that names the buckets which the log tier stores.
+
+    No data moves between the log and the ordinary store. Each name that is added or removed now refers to its bucket in
+    the other store, if there is one, and its former bucket is hidden.
+    """
     state = request.state
     request.require("log_tier" in state.features, "no log")
     request.require("logged_tables" not in state.features, "tables would be hidden")
@@ -235,13 +255,16 @@ def set_logged_buckets(request: Request) -> None:
 
 @rule("operator:ReplaceLog")
 def replace_log(request: Request) -> None:
-    """The log is lost when all of it is said to be shipped, so users lose nothing."""
+    """Check that a logged bucket exists, so that the log can be lost and rebuilt from the origin.
+
+    The state does not change, because the log is lost only once the cluster reports that the origin has all of it.
+    """
     request.require(any(map(request.state.is_logged, request.state.buckets)), "the log may be empty")
 
 
 @rule("operator:GiveUpLog")
 def give_up_log(request: Request) -> None:
-    """Its buckets are gone, and those that it hid are back."""
+    """Model the removal of the log tier: its buckets disappear, and ordinary buckets of those names reappear."""
     replace_log(request)
     set_logged_buckets(request)
     request.state.features -= {"log_tier"}

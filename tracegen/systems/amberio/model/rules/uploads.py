@@ -1,4 +1,4 @@
-"""Multipart uploads."""
+"""The model's rules for S3 multipart uploads."""
 
 import hashlib
 from collections.abc import Iterator
@@ -132,7 +132,7 @@ def list_parts(request: Request) -> Document:
 
 
 def part_entry(upload: Upload, part: Part) -> Document:
-    """A part as CompleteMultipartUpload names it."""
+    """Return the number, ETag and checksum by which a CompleteMultipartUpload request must name a part."""
     return {"PartNumber": part.number, "ETag": part.etag, **part_checksum(upload.version, part.body)}
 
 
@@ -154,14 +154,14 @@ def _add_part(request: Request, upload: Upload, body: bytes) -> Part:
 
 
 def etag_of_parts(request: Request, parts: tuple[Part, ...]) -> str | Chosen:
-    """The ETag of an object with these parts."""
+    """Return the ETag of a multipart object, or a placeholder if the server has chosen the ETag of any part."""
     if any(isinstance(part.etag, Chosen) for part in parts):
         return request.chosen("ETag")
     return f'"{hashlib.md5(b"".join(hashlib.md5(part.body).digest() for part in parts)).hexdigest()}-{len(parts)}"'
 
 
 def read_back(state: State) -> Iterator[Step]:
-    """The parts of all uploads, one on each page."""
+    """Yield ListParts steps that read the parts of all unfinished uploads, one part per page."""
     for bucket in state.buckets.values():
         for upload_id, upload in bucket.uploads.items():
             named = {"Bucket": bucket.name, "Key": upload.key, "SSECustomerKey": customer_key(upload.version)}

@@ -1,4 +1,4 @@
-"""What all ways of writing, reading and deleting a version share. It has no rules of its own."""
+"""The functions shared by all rules that write, read or delete an object version. No rule is declared here."""
 
 import base64
 import hashlib
@@ -42,7 +42,7 @@ DIGESTS: Final[dict[str, Callable[[bytes], bytes]]] = {
 
 
 def digest(algorithm: str, body: bytes) -> str:
-    """A checksum in base64."""
+    """Return a body's checksum in base64, by an algorithm in `DIGESTS` such as "CRC32"."""
     return base64.b64encode(DIGESTS[algorithm](body)).decode()
 
 
@@ -50,7 +50,13 @@ def digest(algorithm: str, body: bytes) -> str:
 
 
 def new_version(request: Request, bucket: Bucket) -> Version:
-    """A version without a body, with the properties that an authorized write asks for."""
+    """Authorize a write, and return a version with the headers, tags, ACL, lock and encryption that it asks for.
+
+    The version has no body yet, and is not stored.
+
+    Raises:
+        Refusal: The caller lacks a right that the write needs.
+    """
     rights = {
         "s3:PutObject": True,
         "s3:PutObjectTagging": request["Tagging"],
@@ -81,7 +87,7 @@ def new_version(request: Request, bucket: Bucket) -> Version:
 
 
 def body_of(request: Request) -> bytes:
-    """The body of a request, which must have the digests that it declares."""
+    """Return a request's body, and record BadDigest if it does not match a checksum that the request declares."""
     body = bytes(request["Body"] or b"")
     for algorithm in DIGESTS:
         if declared := request["ContentMD5" if algorithm == "MD5" else f"Checksum{algorithm}"]:
@@ -90,12 +96,16 @@ def body_of(request: Request) -> bytes:
 
 
 def etag_of(request: Request, version: Version, body: bytes) -> str | Chosen:
-    """The ETag of a body or part of this version."""
+    """Return the ETag of a version's body or part: its quoted MD5, or a placeholder under SSE-KMS and SSE-C."""
     return request.chosen("ETag") if version.is_opaque else f'"{hashlib.md5(body).hexdigest()}"'
 
 
 def write(request: Request, bucket: Bucket, key: str, version: Version) -> Version:
-    """Add a version, if the request's conditions hold. Returns it with its id."""
+    """Store a version as the newest of its key, and return it with its id and any default retention.
+
+    The version's notifications and replication are queued. If the quota or a condition such as `IfMatch` forbids the
+    write, an error is recorded in the request.
+    """
     check_quota_for(request, bucket, key, version)
     current = bucket.current(key)
     if request["IfMatch"]:
@@ -116,25 +126,31 @@ def write(request: Request, bucket: Bucket, key: str, version: Version) -> Versi
 
 
 def time_of(request: Request, name: str = "Time") -> Moment:
-    """The Last-Modified of an object that is written now."""
+    """Return the predicted Last-Modified time of an object that this request writes."""
     return Moment(request.state.day, ANY) if request.state.forgets_registers else request.now(name)
 
 
 def amend(request: Request, bucket: Bucket, event: str, version: Version) -> None:
-    """Change a version of the request's key in its place."""
+    """Replace the version with the same id at the request's key, and queue deliveries of the S3 event `event`."""
     if not event.startswith("ObjectTagging"):
         may_be_foreign(request, bucket, version)
     bucket.update(request["Key"], events.report(request, bucket, request["Key"], event, version))
 
 
 def may_be_foreign(request: Request, bucket: Bucket, version: Version) -> None:
-    """Allow the refusal to rewrite another writer's object. A transfer may have made it the cluster's own by now."""
+    """Allow the error ForeignObject if another writer created the version at the bucket's exclusive origin.
+
+    The error is optional, because a transfer may have made the object the cluster's own by now.
+    """
     if bucket.exclusive and version.is_foreign:
         request.may_fail("409 ForeignObject")
 
 
 def _with_id(request: Request, bucket: Bucket, version: Version) -> Version:
-    """A replica keeps the id and the time of its `Original`, unless that would hide another version."""
+    """Return a new version with its version id assigned.
+
+    A replica keeps the id and time of the request's `Original`. It is an error if the key already has that id.
+    """
     if original := request["Original"]:
         request.check(not bucket.find(request["Key"], original.id), INVALID)
         return replace(version, id=original.id, modified=original.modified, arrival_day=request.state.day)
@@ -167,7 +183,10 @@ def _encryption(request: Request, bucket: Bucket) -> Document:
 
 
 def delete_current(request: Request, bucket: Bucket, key: str, kind: str = "ObjectRemoved") -> Version | None:
-    """Delete an object. With versioning, that adds a delete marker, which is returned."""
+    """Delete an object without naming a version. Return the delete marker if versioning adds one, else None.
+
+    `kind` is the category of the S3 event that is reported.
+    """
     if not bucket.versioning and all(each.id == NULL for each in bucket.objects.get(key, ())):
         remove(request, bucket, key, NULL, kind)
         return None
@@ -177,31 +196,37 @@ def delete_current(request: Request, bucket: Bucket, key: str, kind: str = "Obje
 
 
 def remove(request: Request, bucket: Bucket, key: str, version_id: str | Chosen, kind: str = "ObjectRemoved") -> None:
-    """Remove a version permanently, if it exists. `kind` is that of the event."""
+    """Remove a version permanently if it exists, and report the S3 event `<kind>:Delete`."""
     if version := bucket.find(key, version_id):
         bucket.remove(key, version_id)
         events.report(request, bucket, key, f"{kind}:Delete", version)
 
 
 def check_lock(request: Request, bucket: Bucket, retention: Retention | None = None) -> None:
-    """Only a bucket with object lock has retentions and legal holds."""
+    """Record an error if the bucket lacks object lock, or if the given retention does not end on a future day."""
     request.check("object-lock" in bucket.settings, "400 InvalidRequest")
     request.check(not retention or retention.until.day > request.state.day, INVALID)
 
 
 def is_retained(version: Version, day: int, *, bypasses: bool = False) -> bool:
-    """Does its retention protect a version?"""
+    """Return whether a retention period protects a version on the given day of the run.
+
+    If `bypasses` is true, a retention in governance mode is ignored.
+    """
     retention = version.retention
     return retention is not None and day < retention.until.day and not (bypasses and retention.mode == "GOVERNANCE")
 
 
 def is_locked(version: Version, day: int, *, bypasses: bool = False) -> bool:
-    """Is a version protected from removal?"""
+    """Return whether a legal hold or a retention period protects a version on the given day of the run.
+
+    If `bypasses` is true, a retention in governance mode is ignored.
+    """
     return version.legal_hold == "ON" or is_retained(version, day, bypasses=bypasses)
 
 
 def may_bypass(request: Request, bucket: Bucket, key: str) -> bool:
-    """Does a request bypass retentions in governance mode?"""
+    """Return whether a request asks to bypass retention in governance mode, and has the right to do so."""
     return bool(request["BypassGovernanceRetention"]) and is_allowed(
         request, "s3:BypassGovernanceRetention", bucket, key
     )
@@ -211,7 +236,16 @@ def may_bypass(request: Request, bucket: Bucket, key: str) -> bool:
 
 
 def authorized_version(request: Request, action: str, bucket: Bucket, named: Document | None = None) -> Version:
-    """The version with the Key and VersionId in `named`, or else in the request, if the caller may do this to it."""
+    """Return the object version that a request addresses, after authorizing an IAM action on it.
+
+    Args:
+        action: An action such as "s3:GetObject". If a version id is given, the action's variant for versions is
+            checked, where there is one.
+        named: The `Key` and optional `VersionId` to use instead of the request's own.
+
+    Raises:
+        Refusal: The action is denied, or the version is missing or is a delete marker.
+    """
     named = named or request.step.parameters
     key, version_id = named["Key"], named.get("VersionId")
     version = bucket.find(key, version_id)
@@ -228,21 +262,27 @@ def authorized_version(request: Request, action: str, bucket: Bucket, named: Doc
 
 
 def absence(request: Request, bucket: Bucket, key: str, error: str = "404 NoSuchKey") -> str:
-    """The error for a missing key. Only a caller who may list it learns that it is missing."""
+    """Return the error for a missing key: `error` if the caller may list the key, and AccessDenied otherwise."""
     return error if is_allowed(request, "s3:ListBucket", bucket, keys={"s3:prefix": key}) else DENIED
 
 
 def check_customer_key(request: Request, version: Version, prefix: str = "", if_wrong: str = DENIED) -> None:
-    """A request has the key of a version under SSE-C, and no key for any other."""
+    """Record an error unless the request has the version's SSE-C key, or neither of them uses SSE-C.
+
+    Args:
+        prefix: "CopySource" to check the key for the source of a copy.
+        if_wrong: The error for a wrong key. A missing or needless key is an InvalidRequest.
+    """
     given, needed = request[f"{prefix}SSECustomerKey"], version.encryption.get("SSECustomerKeyMD5")
     request.check(bool(given) == bool(needed), "400 InvalidRequest")
     request.check(not (given and needed) or digest("MD5", given.encode()) == needed, if_wrong)
 
 
 def check_conditions(request: Request, version: Version, prefix: str = "") -> None:
-    """The conditions of a read (RFC 9110, section 13.2.2); with the prefix `CopySource`, those of a copy.
+    """End the rule with 412 or 304 unless the conditional headers of a read hold (RFC 9110, section 13.2.2).
 
-    A date is the version's own, or of an earlier day.
+    If `prefix` is "CopySource", the conditions on a copy's source are checked, and the error is always 412. Dates are
+    compared by day, because steps use only the version's own date or that of an earlier day.
     """
     unchanged = FAILED if prefix else "304 NotModified"
     if etag := request[f"{prefix}IfMatch"]:
@@ -256,7 +296,11 @@ def check_conditions(request: Request, version: Version, prefix: str = "") -> No
 
 
 def copy_source(request: Request) -> tuple[Bucket, Version]:
-    """The version that a request copies, and its bucket."""
+    """Return the bucket and version that a request copies from, after checking rights, SSE-C key and conditions.
+
+    Raises:
+        Refusal: The source is missing, the caller may not read it, or a condition fails.
+    """
     bucket = request.require(request.state.buckets.get(request["CopySource"]["Bucket"]), "404 NoSuchBucket")
     request.require(request["ExpectedSourceBucketOwner"] in (None, bucket.owner), DENIED)
     named = bucket.find(request["CopySource"]["Key"], request["CopySource"].get("VersionId", ""))
@@ -268,7 +312,10 @@ def copy_source(request: Request) -> tuple[Bucket, Version]:
 
 
 def byte_range(header: str, size_bytes: int) -> range:
-    """The bytes that a header such as `bytes=5-` selects (RFC 9110, section 14.1.2)."""
+    """Return the offsets that a Range header such as `bytes=5-` selects (RFC 9110, section 14.1.2).
+
+    The result is empty if the range cannot be satisfied.
+    """
     first, last = header.removeprefix("bytes=").split("-")
     if not first:
         return range(max(size_bytes - int(last), 0), size_bytes)
@@ -276,7 +323,7 @@ def byte_range(header: str, size_bytes: int) -> range:
 
 
 def checksum_fields(version: Version) -> dict[str, Any]:
-    """A version's checksum, as responses have it."""
+    """Return the response fields `Checksum<algorithm>` and `ChecksumType`, or {} for a version without a checksum."""
     if version.checksum is None:
         return {}
     algorithm, kind, _ = version.checksum
@@ -287,5 +334,5 @@ def checksum_fields(version: Version) -> dict[str, Any]:
 
 
 def shown_id(version: Version) -> object:
-    """A version's id in the headers of a response. Clients treat NULL like none."""
+    """Return a pattern for a version's id in response headers. The id "null" may also be absent."""
     return OneOf((None, NULL)) if version.id == NULL else version.id

@@ -1,4 +1,4 @@
-"""Block volumes and their snapshots, through the admin API (docs/use/volumes.md)."""
+"""The model's rules for the admin API of block volumes and their snapshots (docs/use/volumes.md)."""
 
 import base64
 import re
@@ -95,7 +95,10 @@ def collect(request: Request) -> Document:
 
 @rule("admin:GetVolumeStatistics", "admin:GetNodeVolumeStatistics")
 def get_statistics(request: Request) -> Document:
-    """A node counts since its start, and may not answer."""
+    """Predict the shape of a volume's I/O statistics, for one node or for all.
+
+    Exact counts are not predicted, because a node counts only since its start, and may not answer.
+    """
     nodes = request.state.nodes
     of_node = {"operations": ANY, "throttled_s": PRESENT} if _volume(request).was_written else {"throttled_s": 0}
     request.check(request["node"] in (None, *nodes), NOT_FOUND)
@@ -154,7 +157,10 @@ def roll_back(request: Request) -> Document:
 
 @rule("admin:ReadSnapshot")
 def read_snapshot(request: Request) -> object:
-    """The server chooses the pieces, and where a page ends."""
+    """Predict a page of a volume snapshot's content, or of its changes from the snapshot `since`.
+
+    The server chooses the pieces and the end of the page, so any pieces that reproduce the content match.
+    """
     fields, image = _snapshot(request)
     since = _snapshot(request, "since").image if request["since"] else {}
 
@@ -170,7 +176,10 @@ def read_snapshot(request: Request) -> object:
 
 
 def read_back(state: State) -> Iterator[Step]:
-    """All volumes and snapshots. The API shows a volume's content only through a snapshot."""
+    """Yield steps that read the content of all volumes and snapshots.
+
+    The steps create and delete a temporary snapshot, because the API shows a volume's content only through one.
+    """
     if "volumes" in state.features:
         yield read("admin:ListVolumes")
     for name, volume in state.volumes.items():
@@ -186,7 +195,7 @@ def _volume(request: Request) -> BlockVolume:
 
 
 def _taken(request: Request) -> BlockVolume:
-    """For operations that are refused while another node holds the volume."""
+    """Return the request's volume, and allow VolumeConflict if another node may hold the volume."""
     if (volume := _volume(request)).may_be_attached and request.state.nodes[1:]:
         request.may_fail(_CONFLICT)
     return volume

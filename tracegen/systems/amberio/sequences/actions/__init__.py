@@ -1,1 +1,4 @@
-"""The `operator:` steps: procedures of `Operator`, with checks against the model. Their rules are in `model/rules`."""
+"""The execution of `operator:` steps, which call the procedures of `Operator` and check the results.
+
+The preconditions and predicted effects of these steps are in `model/rules`.
+"""

@@ -1,4 +1,4 @@
-"""Actions on the targets of deliveries, and on access logs."""
+"""Operator actions on the targets of notification and replication, and on access logs."""
 
 import asyncio
 import re
@@ -15,12 +15,19 @@ POLLS_MAX: Final = 60
 
 
 async def switch_targets(operator: ModelOperator, is_up: bool) -> None:
-    """While they are down, changes wait in the outboxes."""
+    """Bring the notification and replication targets up or down. While they are down, changes wait in outboxes."""
     operator.deployment.targets.is_down = not is_up
 
 
 async def check_access_log(operator: ModelOperator, bucket: str, keys: list[str], is_partitioned: bool) -> None:
-    """Log reads of these keys in a temporary bucket. Each must have a record with its status, and no signature."""
+    """Check access logging by reading the given keys while `bucket` logs to a temporary bucket.
+
+    Args:
+        is_partitioned: Whether the keys of the log files are partitioned by date.
+
+    Raises:
+        BrokenPromise: A read has no log record with its status and with its signature masked.
+    """
     await operator.call("s3:CreateBucket", Bucket=LOGS)
     await operator.call("native:PutOwner", Bucket=LOGS, Owner=operator.state.buckets[bucket].owner)
     form: object = (

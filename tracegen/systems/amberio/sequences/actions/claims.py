@@ -1,4 +1,7 @@
-"""Compares what a cluster says about its health and its copies with the truth. No fault may be in progress."""
+"""Checks that a cluster's reports on its health and its copies are true.
+
+No fault may be in progress during a check. A failed check raises `BrokenPromise`.
+"""
 
 import asyncio
 
@@ -10,14 +13,20 @@ from tracegen.systems.amberio.sequences.actions.operator import ModelOperator
 
 
 async def check_all(operator: ModelOperator) -> None:
-    """A single node has few copies to miscount, so only some of its runs spend time on this."""
+    """Check the cluster's reports on its status, erasure codes and durability.
+
+    A single node has few copies to miscount, so it is checked only in runs with the feature `administration`.
+    """
     if operator.state.nodes[1:] or "administration" in operator.state.features:
         for check in (check_status, check_codes, check_durability):
             await check(operator)
 
 
 async def check_status(operator: ModelOperator, draining: str = "") -> None:
-    """`amberio cluster status` and the health checks, while at most one node is down or `draining`."""
+    """Check that `amberio cluster status` and the nodes' health checks agree with which nodes are running.
+
+    At most one node may be down or draining. `draining` is the id of the draining node, if there is one.
+    """
     state, shape = operator.state, operator.requests.setup.shape
     down = set(state.nodes).difference(operator.deployment.running())
     statuses = {node: "unreachable" if node in down else ANY if down else "healthy" for node in state.nodes}
@@ -36,7 +45,7 @@ async def check_status(operator: ModelOperator, draining: str = "") -> None:
 
 
 async def check_codes(operator: ModelOperator) -> None:
-    """Check that the bodies in a bucket whose code has changed are converted.
+    """Check that the bodies in a bucket whose erasure code has changed are converted to the new code.
 
     An evicted body has nothing on the nodes to convert. Its copy at the origin must be verified instead.
     """
@@ -54,7 +63,10 @@ async def check_codes(operator: ModelOperator) -> None:
 
 
 async def check_durability(operator: ModelOperator) -> None:
-    """`amberio durability`. Repairs go on meanwhile, so its count must be between the truth before and after it."""
+    """Check that `amberio durability` reports no lost objects, and names the objects that really lack copies.
+
+    Repairs continue meanwhile, so the report must lie between the true states of the disks before and after it.
+    """
     if (nodes := operator.state.nodes)[1:] and set(nodes) <= set(operator.deployment.running()):
         # copies count only once the counting node has connected to theirs, which may just have started
         await operator.poll("node:GetReadiness", {"status": "healthy"}, nodes[0])
@@ -74,7 +86,11 @@ async def check_durability(operator: ModelOperator) -> None:
 
 
 async def check_verification(operator: ModelOperator) -> None:
-    """A cluster's own replay accepts its traces. It lacks those of nodes that were removed."""
+    """Have the cluster verify its own traces with TLC, and check that it accepts them.
+
+    The check needs TLC and the feature `administration`. It is skipped if the run sets clocks. It is also skipped if
+    the run changes membership, because the cluster lacks the traces of removed nodes.
+    """
     features, node = operator.state.features, operator.state.nodes[0]
     if operator.requests.setup.sets_clocks:  # under libfaketime, time.sleep fails with EINVAL
         return

@@ -11,7 +11,7 @@ WITHOUT_DISK_S: Final = 1.0
 
 
 async def exchange_disk(operator: ModelOperator, node: str, position: int, weight: float) -> None:
-    """Drain a disk, and add an empty one at its path."""
+    """Drain the disk at index `position` of a running node, and add an empty disk with `weight` at its path."""
     old = (await operator.await_rebalancing(node))[position]
     await operator.drain_disk(node, old["disk"])
     left = await operator.await_rebalancing(node)
@@ -23,7 +23,7 @@ async def exchange_disk(operator: ModelOperator, node: str, position: int, weigh
 
 
 async def replace_failed_disk(operator: ModelOperator, node: str, position: int) -> None:
-    """A disk fails, the node serves without it for a while, and an empty one takes its place."""
+    """Unplug the node's disk at index `position`, let the node serve without it, then replace the disk and heal."""
     await operator.heal()
     old = (await operator.await_rebalancing(node))[position]
     operator.deployment.unplug_disk(node, old["path"])

@@ -1,4 +1,4 @@
-"""Sets up the bucket of tables."""
+"""The operator action that sets up the warehouse, the bucket in which tables are stored."""
 
 from tracegen.systems.amberio.model.lakehouse import OWNER, WAREHOUSE, WAREHOUSE_URL
 from tracegen.systems.amberio.model.steps import Step
@@ -7,7 +7,7 @@ from tracegen.systems.amberio.sequences.clients.table_files import delta_table
 
 
 async def create_warehouse(operator: ModelOperator) -> None:
-    """With a Delta table in it."""
+    """Create the bucket for Iceberg tables, and upload a sample Delta Lake table to it."""
     await operator.requests.execute(Step(0, OWNER, "s3:CreateBucket", Bucket=WAREHOUSE), operator.state)
     for location, content in delta_table():
         await operator.call(

@@ -16,7 +16,14 @@ _KEEP_THE_NODE: Final = ("PassDays", "CheckAuditLog", "CheckRateLimits")
 
 
 async def check_rate_limits(operator: ModelOperator) -> None:
-    """A burst is one second's worth, so the requests of a second and a half take half a second."""
+    """Check that the server throttles each account that has a limit on requests per second.
+
+    The check sends 1.5 seconds' worth of requests. The allowed burst is one second's worth, so they must take at least
+    half a second.
+
+    Raises:
+        BrokenPromise: The requests finished sooner.
+    """
     clock = asyncio.get_running_loop().time
     await operator.call("admin:ListRateLimits")  # a node that has just started may not have read them
     for account, limit in (operator.state.rate_limits or {}).items():
@@ -28,7 +35,13 @@ async def check_rate_limits(operator: ModelOperator) -> None:
 
 
 async def check_audit_log(operator: ModelOperator) -> None:
-    """Each change and denial since the node's start has an event. A simulated node keeps its log in memory."""
+    """Check that the audit log has an event for each change and denial since the node may last have restarted.
+
+    Earlier steps are ignored, because a simulated node keeps its audit log in memory.
+
+    Raises:
+        BrokenPromise: An event is missing.
+    """
     wanted = Counter[tuple[str, str]]()
     for step, reply, *_ in operator.requests.observed:
         name, rule = f"{step.api}{step.name}".lower(), RULES.get(step.operation)

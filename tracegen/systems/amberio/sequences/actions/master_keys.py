@@ -1,4 +1,4 @@
-"""Actions on master keys, and what the cluster claims about them (docs/operate/encryption.md)."""
+"""Operator actions on master keys, and checks of the cluster's reports on them (docs/operate/encryption.md)."""
 
 from collections.abc import Sequence
 
@@ -9,7 +9,10 @@ from tracegen.systems.amberio.sequences.actions.operator import ModelOperator
 
 
 async def rotate(operator: ModelOperator, names: Sequence[str], version: int) -> None:
-    """The manual's four steps, and an attempt to take the third too early."""
+    """Rotate the named master keys by the manual's procedure, to new secrets derived from `version`.
+
+    On several nodes, also check that the rotation is refused while only one node encrypts with the new keys.
+    """
     first, *others = operator.state.nodes
     old, new = _configured(operator), [_key(name, version) for name in names]
     await _reload(operator, old + new)
@@ -23,7 +26,7 @@ async def rotate(operator: ModelOperator, names: Sequence[str], version: int) ->
 
 
 async def abandon(operator: ModelOperator, name: str) -> None:
-    """Lose a key that the cluster has recorded, and no object needs."""
+    """Add a master key that no object needs, lose it, and abandon it once the cluster reports it as missing."""
     kept = _configured(operator)
     await _reload(operator, [*kept, _key(name, 2), _key(name, 1)])
     await _retire(operator)
@@ -35,7 +38,7 @@ async def abandon(operator: ModelOperator, name: str) -> None:
 
 
 async def check_keys(operator: ModelOperator) -> None:
-    """A node has the keys of its configuration, and the cluster's secret; it needs no others."""
+    """Check that the reported master keys are the configured keys and the cluster's secret, with none missing."""
     names = [*(key["name"] for key in _configured(operator)), "default"]
     uses = [(name, "decrypts" if name in names[:at] else "encrypts") for at, name in enumerate(names)]
     keys = (await operator.poll("admin:ListMasterKeys", {"missing": [], "obstacles": []}))["keys"]
@@ -43,7 +46,7 @@ async def check_keys(operator: ModelOperator) -> None:
 
 
 async def _retire(operator: ModelOperator) -> set[str]:
-    """Returns the states of all keys."""
+    """Start a rotation, wait until no master key is still retiring, and return the states of all keys."""
     await operator.call("admin:RotateMasterKeys")
     done = Satisfying("none retiring", lambda keys: all(key["state"] != "retiring" for key in keys))
     return {key["state"] for key in (await operator.poll("admin:ListMasterKeys", {"keys": done}))["keys"]}

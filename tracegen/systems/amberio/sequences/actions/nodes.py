@@ -19,17 +19,24 @@ from tracegen.systems.amberio.sequences.requests import NotLearned
 CLOCKS_EXCHANGED_S: Final = 1.5
 MISTAKES: Final = (-1, "${UNSET}")
 REFUSED_S: Final = 3.0
-"""A node that may serve does so sooner."""
+"""The time to wait before concluding that a starting node refuses to serve. A normal start is faster."""
 
 
 async def pass_days(operator: ModelOperator, days: int) -> None:
-    """Wait until the nodes know each other's time, and their jobs have had the chance to do too much."""
+    """Set all clocks ahead by `days`, and wait for the nodes to exchange their times and run background jobs.
+
+    The wait gives a faulty job the opportunity to do work that is not due.
+    """
     operator.deployment.pass_days(days)
     await asyncio.sleep(JOBS_EVERY_S + (CLOCKS_EXCHANGED_S if operator.state.nodes[1:] else 0))
 
 
 async def skew_clocks(operator: ModelOperator, node: str, days: int) -> None:
-    """For a while, this clock is ahead, with as many others as are no majority. No lock ends, and nothing expires."""
+    """Set some clocks ahead by `days` for a while, and check that locked versions still cannot be deleted.
+
+    Half of the nodes, rounded down and beginning with `node`, get the wrong time. They are not a majority, so no lock
+    may end and nothing may expire.
+    """
     state = operator.state
     wrong = sorted(state.nodes, key=node.__ne__)[: len(state.nodes) // 2]
     for each in wrong:
@@ -57,7 +64,10 @@ async def cut_power(operator: ModelOperator) -> None:
 
 
 async def change_setting(operator: ModelOperator, key: str, value: object) -> None:
-    """Restart one node after the other, as `amberio cluster restart` does. First, mistyped values must be refused."""
+    """Change the setting `key` ("section.name") by a rolling restart, as `amberio cluster restart` does.
+
+    Before that, check that a reload refuses mistyped values for the setting.
+    """
     for mistake in MISTAKES:
         operator.deployment.configure(first := operator.state.nodes[0], _sections(key, mistake))
         refused = (await operator.call("admin:ReloadNode", node=first))["refused"]
@@ -67,7 +77,10 @@ async def change_setting(operator: ModelOperator, key: str, value: object) -> No
 
 
 async def change_agreed_setting(operator: ModelOperator, key: str, value: object) -> None:
-    """A rolling restart must stop at its first node; a restart of all together must work."""
+    """Change a setting ("section.name") on which all nodes must agree, by restarting all nodes together.
+
+    On several nodes, first check that a node which restarts alone with the new value refuses to serve.
+    """
     cluster, nodes, first = operator.deployment.cluster, operator.state.nodes, operator.state.nodes[0]
     operator.configure(_sections(key, value))
     await operator.poll("admin:ReloadNode", {"restart_needed": [key]}, node=first)
@@ -84,6 +97,7 @@ async def change_agreed_setting(operator: ModelOperator, key: str, value: object
 
 
 async def drain(operator: ModelOperator, node: str) -> None:
+    """Drain a node, check that the cluster reports this, and return the node to service."""
     await operator.call("admin:DrainNode", node=node, draining=True)
     await claims.check_status(operator, draining=node)
     events = await operator.call("admin:WatchCluster", at=node)
@@ -92,6 +106,7 @@ async def drain(operator: ModelOperator, node: str) -> None:
 
 
 async def restore(operator: ModelOperator) -> None:
+    """Restore the nodes' disks from the earlier backup, and wait until the cluster is healthy."""
     assert operator.state.disk_backup
     await operator.restore(*(members := operator.state.disk_backup.state.nodes))
     await operator.await_health(*members)
@@ -106,7 +121,11 @@ async def replace_disk(operator: ModelOperator, node: str) -> None:
 
 
 async def heal(operator: ModelOperator, node: str, corrupts_rows: bool = False) -> None:
-    """Damage the copies of a node. The cluster must say so, while that is down and afterwards, and repair them."""
+    """Stop and restart a node, corrupt its bodies, and check that the cluster reports and repairs the damage.
+
+    The reports are checked both while the node is down and afterwards. If `corrupts_rows` is true, rows of the node's
+    database are corrupted as well.
+    """
     await operator.heal()
     await operator.stop(node)
     await claims.check_status(operator)
@@ -127,7 +146,14 @@ async def heal(operator: ModelOperator, node: str, corrupts_rows: bool = False) 
 async def change_members(
     operator: ModelOperator, node: str = "", new: str = "", is_dead: bool = False, factor: int | None = None
 ) -> None:
-    """Remove `node`, which is switched off first if it `is_dead`, and else afterwards; add `new`; set the `factor`."""
+    """Change the cluster's membership, and wait until all members report that it is stable.
+
+    Args:
+        node: The node to remove, or "".
+        new: The node to add, or "". It replaces `node` if both are given.
+        is_dead: Whether `node` is killed before the change, instead of being stopped after it.
+        factor: The new number of replicas, or None to keep the current number.
+    """
     deployment = operator.deployment
     changes: list[Document] = [{"node": node, "state": "dead" if is_dead else "leaving"}] if node else []
     if new:  # the address is never dialled, as all configurations have all nodes
@@ -152,7 +178,7 @@ async def change_members(
 
 
 async def recode(operator: ModelOperator, bucket: str, code: str) -> None:
-    """Give one bucket this code, and the others the default again."""
+    """Set the erasure code of one bucket by a rolling restart, and return all other buckets to the default."""
     await change_setting(operator, "bodies.rules", [{"prefix": f"{bucket}/", **codes.node_config(code)}])
 
 

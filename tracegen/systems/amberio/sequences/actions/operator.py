@@ -1,4 +1,4 @@
-"""The operator of a generated sequence."""
+"""The `Operator` that executes the operator actions of a generated sequence."""
 
 from tracegen.systems.amberio.deployment.interface import Deployment
 from tracegen.systems.amberio.model.state import State
@@ -8,7 +8,10 @@ from tracegen.systems.amberio.sequences.requests import Requests
 
 
 class ModelOperator(Operator):
-    """An operator who knows the model's `state` before an action. Its calls are recorded as steps, of any API."""
+    """An `Operator` that can check its results against `state`, the model's state before the action.
+
+    Its calls may use any API. They are sent with the root key, and recorded as steps.
+    """
 
     def __init__(self, deployment: Deployment, requests: Requests, state: State) -> None:
         super().__init__(deployment)

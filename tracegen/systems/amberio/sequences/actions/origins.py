@@ -13,19 +13,30 @@ from tracegen.systems.amberio.sequences.actions.recovery import EVICTED_S
 
 
 async def attach(operator: ModelOperator, bucket: str, url: str, mode: str, existing: Sequence[Document] = ()) -> None:
-    """Put objects at a new location, and begin the transfer of a bucket to it."""
+    """Attach a bucket to an exclusive origin at `url`, without waiting for the transfer of its objects.
+
+    `existing` has the PutObject parameters of objects to put at the origin beforehand.
+    """
     for put in existing:
         await operator.call("cloud:PutObject", Bucket=url, **put)
     await operator.attach(bucket, url, mode=mode, **ORIGIN_KEY)
 
 
 async def change(operator: ModelOperator, bucket: str, **settings: str) -> None:
-    """Change the mode, or begin a move."""
+    """Change the `mode` of a bucket's exclusive origin, or begin to move the bucket to a new `url`."""
     await operator.change_origin(bucket, **settings, **ORIGIN_KEY)
 
 
 async def flush(operator: ModelOperator, bucket: str, finalizes: bool = False, then: str = "") -> None:
-    """Only a key in conflict may fail and be listed; it must be once a request has met the conflict."""
+    """Flush a bucket to its exclusive origin, and check which keys are reported as failed or quarantined.
+
+    Only a key that another writer has changed at the origin may be reported. That key must be listed as quarantined
+    once a request has run into the conflict.
+
+    Args:
+        finalizes: Whether to wait afterwards until the shipments are finalized and the evictor has made a pass.
+        then: The name of an admin operation to call on the bucket at the end, or "".
+    """
 
     async def listed() -> list[str]:
         nodes = (await operator.call("admin:GetCacheStatus", bucket=bucket))["nodes"]
@@ -45,7 +56,10 @@ async def flush(operator: ModelOperator, bucket: str, finalizes: bool = False, t
 
 
 async def detach(operator: ModelOperator, bucket: str, objects: str = "fetch") -> None:
-    """In the end, the origin has all objects."""
+    """Detach a bucket from its exclusive origin, and check that the origin has all its current objects.
+
+    `objects` is "fetch" to bring the objects back into the cluster, or "leave" to leave them at the origin.
+    """
     await operator.await_transfer(bucket)
     await operator.detach(bucket, objects)
     if origin := operator.state.buckets[bucket].exclusive:
@@ -53,7 +67,11 @@ async def detach(operator: ModelOperator, bucket: str, objects: str = "fetch") -
 
 
 async def cycle_origin(operator: ModelOperator, bucket: str, prefix: str, modes: list[str], deleted: str = "") -> None:
-    """Give a bucket a new location for each mode, which must get all its objects; delete a key, and detach it."""
+    """Attach a bucket to a series of new exclusive origins, one for each of `modes`, and then detach it.
+
+    Each origin is a location under `prefix`, and must receive all the bucket's objects. All versions of the key
+    `deleted` are deleted before the bucket is detached.
+    """
     for number, mode in enumerate(modes):
         url = f"s3://sites/{prefix}/{number}/"
         await (change(operator, bucket, url=url, mode=mode) if number else attach(operator, bucket, url, mode))

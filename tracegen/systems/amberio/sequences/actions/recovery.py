@@ -1,4 +1,4 @@
-"""Actions on the origin and the log, and checks of what nodes claim about them."""
+"""Operator actions on the default origin and the log tier, and checks of the nodes' reports on them."""
 
 import asyncio
 import re
@@ -23,19 +23,29 @@ from tracegen.systems.amberio.sequences.features import ORIGIN_REQUEST_S
 POLL_S: Final = 0.3
 OUTAGE_S: Final = 3.0
 EVICTED_S: Final = 1.5 * ORIGIN_REQUEST_S + 2
-"""From a shipment until it is finalized, and the evictor has made a pass."""
+"""The time from an object's shipment to its origin until it is finalized and the evictor has made a pass."""
 _RUN: Final = re.compile(r"_amberio-log/.*-(\d+)-(\d+)-term-")
-"""The key of a run, with its first and last entry (docs/reference/log-formats.md)."""
+"""The pattern for the origin's key of a run (a file of log entries); see docs/reference/log-formats.md.
+
+The groups are the sequence numbers of the first and last entry.
+"""
 
 
 async def await_origin(operator: ModelOperator) -> None:
-    """Wait until all is shipped, and evicted if it may be."""
+    """Wait until all changes have reached the default origin and, if eviction is on, the evictor has run."""
     await _await_shipped(operator)
     await asyncio.sleep(EVICTED_S if "eviction" in operator.state.features else 0)
 
 
 async def put_during_outage(operator: ModelOperator, fault: str, **put: Any) -> None:
-    """Write an object that the origin cannot take: no node may claim that it has it, or has read the former one."""
+    """Write an object during an outage of the default origin, then end the outage and wait for the shipment.
+
+    During the outage, no node may claim that the origin has the new object, or that it has verified the former one.
+
+    Args:
+        fault: The kind of outage: "refuses", "silent", "throttle", or "key" to refuse some keys, including this one.
+        **put: The parameters of PutObject.
+    """
     origin, state = operator.deployment.cluster.origin, operator.state
     assert origin is not None
     named, path = {"Bucket": put["Bucket"], "Key": put["Key"]}, f"{put['Bucket']}/{put['Key']}"
@@ -72,12 +82,12 @@ async def put_during_outage(operator: ModelOperator, fault: str, **put: Any) -> 
 
 
 async def set_logged_buckets(operator: ModelOperator, names: list[str]) -> None:
-    """Change `log.buckets`, on which all nodes must agree."""
+    """Set which buckets the log tier stores (`log.buckets`). All nodes restart together, as they must agree."""
     await change_agreed_setting(operator, "log.buckets", names)
 
 
 async def give_up_log(operator: ModelOperator) -> None:
-    """Take the log out of the configuration. The cluster must miss it until it is told to forget it."""
+    """Remove the log tier from the configuration, check that a backup warns of this, and call ForgetLog."""
     await operator.reconfigure({"log": {"backend": "none", "buckets": []}})
     expect(
         "warnings of a backup without the log", len((await operator.call("admin:ExportConfiguration"))["left_out"]), 1
@@ -86,7 +96,7 @@ async def give_up_log(operator: ModelOperator) -> None:
 
 
 async def replace_log(operator: ModelOperator) -> None:
-    """Lose the log, and continue from the origin."""
+    """Wait until the origin has the whole log, destroy the log, and restart with a log seeded from the origin."""
     await _await_shipped(operator)
     await operator.stop(*operator.state.nodes)
     await operator.deployment.lose_log()
@@ -95,7 +105,11 @@ async def replace_log(operator: ModelOperator) -> None:
 
 
 async def check_origin_contents(operator: ModelOperator) -> None:
-    """The origin has each object that an index calls shipped; and, if no node reports lag, all and no others."""
+    """Check the objects at the default origin, if there is one, against the model and the nodes' reports.
+
+    The origin must have each object that the nodes' indexes report as shipped. If no node reports a backlog, it must
+    have all objects of the buckets that are shipped automatically, and no deleted ones.
+    """
     if "archive" not in (state := operator.state).features:
         return
     has_no_lag, indexes = await _has_no_lag(operator), await _of_all(operator, "archive:ListIndex", limit=1000)
@@ -132,7 +146,7 @@ def _check_copy(bucket: Bucket, key: str, entry: OriginEntry | None) -> None:
 
 
 async def check_log(operator: ModelOperator) -> None:
-    """The watermarks are in order, and the origin has runs without a gap up to the high-water mark."""
+    """Check that the log tier's watermarks are in order, and that the origin has all entries reported as shipped."""
     if "log_tier" not in operator.state.features:
         return
     statuses, end = await _of_all(operator, "admin:GetLogStatus"), 0

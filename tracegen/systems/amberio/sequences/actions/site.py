@@ -23,10 +23,15 @@ async def lose_site(
     killed_after_s: float = 0,
     last_writes: Callable[[], Awaitable[None]] | None = None,
 ) -> None:
-    """Lose all machines, and recover onto this many. The recovery may be killed, and the lost site may return.
+    """Wait until the origin has all writes, destroy all nodes' disks, and recover the cluster from the origin.
 
-    It returns on the same machines, after its successor has been lost in turn. `last_writes` is called once
-    all earlier writes are safe, and the power fails at the instant at which it returns.
+    Args:
+        nodes: The number of nodes to recover onto, or 0 for the nodes with which the site began.
+        returns: Whether the lost site comes back, and must then refuse writes. It returns on the same machines, after a
+            first recovered site has been lost in turn.
+        loses_log: Whether the log of the log tier is lost too.
+        killed_after_s: The time after which a power cut interrupts the recovery, or 0 for no interruption.
+        last_writes: A function that is called once all earlier writes are safe. The power fails as soon as it returns.
     """
     deployment, url = operator.deployment, await _await_safety(operator)
     if last_writes:
@@ -48,13 +53,17 @@ async def lose_site(
 
 
 async def lose_site_now(operator: ModelOperator) -> None:
-    """Lose all machines without waiting for anything, and recover from the origin."""
+    """Destroy all nodes' disks without waiting for pending shipments, and recover from the default origin."""
     await operator.cut_power()
     await _recover(operator, "", 0, 0)
 
 
 async def _await_safety(operator: ModelOperator) -> str:
-    """Wait until the cluster says that nothing would be lost, unless it has promised that. Returns its origin's URL."""
+    """Wait until the cluster reports that its loss would lose nothing, unless its mode already guarantees that.
+
+    Returns:
+        The URL of the origin to recover from, or "" for the default origin.
+    """
     state = operator.state
     if "volumes" in state.features:
         await operator.call("admin:SaveCheckpoint")
@@ -84,7 +93,10 @@ async def _recover(operator: ModelOperator, url: str, count: int, killed_after_s
 
 
 async def _has_bucket(operator: ModelOperator, name: str) -> bool:
-    """No response comes from partial state."""
+    """Return whether a recovering site serves HeadBucket yet.
+
+    Any status but 200 or 503 fails the check, because no response may come from partly recovered state.
+    """
     key, node = plain_headers(ROOT_KEY), operator.state.nodes[-1]
     response = await send_once(operator.deployment.cluster, node, "HEAD", f"/{name}", None, key, HEALTH_S)
     if response is None or response.status == 503:
@@ -94,7 +106,10 @@ async def _has_bucket(operator: ModelOperator, name: str) -> bool:
 
 
 async def _check_fenced(operator: ModelOperator) -> None:
-    """The next recovery shows that none of these writes has reached an origin."""
+    """Check that a lost site which has returned refuses writes to buckets with an origin.
+
+    The next recovery shows that none of these writes has reached an origin.
+    """
     state = operator.state
     for bucket in (each for each in state.own_buckets.values() if shows_only_at_origin(state, each)):
         put = Step(0, ROOT, "s3:PutObject", Bucket=bucket.name, Key=min(bucket.objects, default="a"), Body=b"fenced")

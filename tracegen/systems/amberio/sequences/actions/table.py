@@ -58,29 +58,35 @@ ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
     "RotateKey": master_keys.rotate,
     "AbandonKey": master_keys.abandon,
 }
-"""Each gets a `ModelOperator` and the parameters of its step, and raises BrokenPromise."""
+"""The function that executes each `operator:` step, by the step's name.
+
+Each function receives a `ModelOperator` and the step's parameters, and raises `BrokenPromise` if a check fails.
+"""
 
 ONLINE: Final[tuple[str, ...]] = (
     *("ChangeSetting", "Recode", "RotateKey", "ReplaceDisk", "ReplaceFailedDisk"),
     *("AddNode", "RemoveNode", "ReplaceNode", "ChangeFactor"),
 )
-"""The actions during which a cluster keeps serving."""
+"""The actions during which a cluster of three or more nodes keeps serving, so that later steps overlap them."""
 
 ALWAYS_ONLINE: Final = ("ExchangeDisk",)
-"""The actions during which even a single node does."""
+"""The actions during which even a single node keeps serving requests."""
 
 EXTERNAL: Final = ("SwitchTargets",)
 """The actions that change nothing in a cluster, which is therefore not read back after them."""
 
 LAZY: Final = ("AttachExclusive", "ChangeExclusive", "FlushExclusive", "LoseSite")
-"""After these, only origins are read back: the next steps are to meet transfers, and objects that are not cached."""
+"""The actions after which only the origins are read back, and not the whole cluster.
+
+This lets the next steps encounter transfers in progress, and objects that are not cached.
+"""
 
 SCRIPTS: Final = {
     "WriteAtOrigin": steps_of_conflict,
     "RecreateBucket": steps_of_recreation,
     "CheckLateAttempt": steps_of_late_attempt,
 }
-"""The actions that consist of ordinary steps."""
+"""The actions that consist of ordinary steps, each with the function that yields those steps."""
 
 CLAIMS: Final[tuple[Callable[[ModelOperator], Awaitable[None]], ...]] = (
     recovery.check_origin_contents,
@@ -88,11 +94,11 @@ CLAIMS: Final[tuple[Callable[[ModelOperator], Awaitable[None]], ...]] = (
     claims.check_all,
     master_keys.check_keys,
 )
-"""Each compares something that the cluster reports about itself with the truth, and raises BrokenPromise."""
+"""The checks that compare the cluster's reports about itself with the truth. A failure raises `BrokenPromise`."""
 
 
 def awaits_action(step: Step) -> bool:
-    """Does the result of a step depend on how far an online action has got?"""
+    """Return whether a step must wait for a background operator action, whose progress would affect its result."""
     is_about_nodes = "node" in step.parameters or step.name.endswith(
         ("Membership", "MasterKeys", "Traces", "Configuration")
     )

@@ -1,4 +1,7 @@
-"""AWS's protocols, by botocore's models, serializers and parsers. Its client is not used: that needs real sockets."""
+"""The encoding of requests and decoding of responses for AWS's APIs, with botocore's serializers and parsers.
+
+botocore's client is not used, because it needs real sockets.
+"""
 
 import json
 from collections.abc import Mapping
@@ -22,12 +25,16 @@ from tracegen.systems.amberio.model.steps import Document, Reply
 
 @cache
 def service_model(service: str) -> Any:
-    """botocore's description of an API."""
+    """Return botocore's `ServiceModel` for an AWS service, such as "s3"."""
     return botocore.session.get_session().get_service_model(service)
 
 
 def encode(operation: Any, parameters: Document) -> tuple[str, str, dict[str, str], bytes]:
-    """The method, target, headers and body of a request. A document that is given for a text is sent as JSON."""
+    """Serialize boto3-style parameters, and return the HTTP method, target, headers and body, unsigned.
+
+    `operation` is botocore's `OperationModel`. A dict that is given for a string parameter, such as a policy, is sent
+    as JSON.
+    """
     members = operation.input_shape.members if operation.input_shape else {}
     texts = {
         name: json.dumps(each)
@@ -44,7 +51,11 @@ def encode(operation: Any, parameters: Document) -> tuple[str, str, dict[str, st
 
 
 def decode(operation: Any, response: Response, deployment: Deployment) -> Reply:
-    """A response as boto3 would return it, but with times as `Moment`s."""
+    """Parse an HTTP response into an error, or into the document that boto3 would return.
+
+    `operation` is botocore's `OperationModel`. Times become `Moment`s, and a successful status other than 200 and 204
+    is added as the field `HTTPStatus`.
+    """
     if operation.has_event_stream_output and response.status == 200:
         return Reply(_events(response.body))
     parser = PROTOCOL_PARSERS[operation.metadata["protocol"]](lambda text: deployment.moment_of(_time(text)))
@@ -61,7 +72,7 @@ def decode(operation: Any, response: Response, deployment: Deployment) -> Reply:
 
 
 def _events(body: bytes) -> Document:
-    """The events of SelectObjectContent by their type, with all records joined."""
+    """Parse the event stream of SelectObjectContent into a mapping by event type, with all records joined."""
     events, document = EventStreamBuffer(), dict[str, Any](Records=b"")
     events.add_data(body)
     for event in events:

@@ -1,4 +1,4 @@
-"""PostObject: sends the headers of a PutObject as the fields of a form."""
+"""The client of PostObject, which sends the headers of a PutObject as the fields of an HTML form."""
 
 import base64
 import json
@@ -17,12 +17,20 @@ from tracegen.systems.amberio.scripting import xml
 from tracegen.systems.amberio.sequences.clients.sender import StepSender
 
 OWN: Final = ("Form", "Sizes")
-"""The parameters that PutObject does not have."""
+"""The parameters of a PostObject step that PutObject does not have."""
 _RENAMED: Final = {"x-amz-acl": "acl", "x-amz-sdk-checksum-algorithm": "x-amz-checksum-algorithm"}
 
 
 async def post(sender: StepSender, parameters: Document, headers: Mapping[str, str], body: bytes) -> Response:
-    """Raises Unavailable."""
+    """Upload an object through an HTML form (PostObject), signed if the sender has a key, and return the response.
+
+    Args:
+        parameters: The step's parameters, of which `Bucket`, `Key`, `Form` and `Sizes` are used.
+        headers: The headers of the equivalent PutObject, which become fields of the form.
+
+    Raises:
+        Unavailable: The node gave no definite response.
+    """
     fields = {_RENAMED.get(name, name): value for name, value in headers.items()}
     fields |= {"key": parameters["Key"], **parameters.get("Form", {})}
     if tags := parse_qsl(fields.pop("x-amz-tagging", ""), keep_blank_values=True):

@@ -1,4 +1,7 @@
-"""The client of gRPC. Parameters without a field are sent as the headers of S3, and trailers are read as such."""
+"""The client of the gRPC API.
+
+Parameters without a message field are sent as metadata, named like S3's headers. Trailers are read as S3's headers.
+"""
 
 from datetime import UTC, datetime
 from typing import Any, Final
@@ -28,11 +31,17 @@ _STATUSES: Final = {
     **{"RESOURCE_EXHAUSTED QuotaExceeded": 403, "RESOURCE_EXHAUSTED EntityTooLarge": 400},
     **{"RESOURCE_EXHAUSTED": 503, "UNAVAILABLE": 503, "ABORTED InvalidBucketState": 409},
 }
-"""The status of HTTP for one of gRPC, with or without the code."""
+"""The HTTP status that corresponds to a gRPC status, or to a gRPC status followed by an S3 error code."""
 
 
 async def call(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Translation`. The response is the sum of all messages, and of all pages."""
+    """Call the gRPC method `name` with S3-style parameters, and return the response with S3's field names.
+
+    All messages of a stream and all pages of a list are merged. Errors are converted to the form "404 NoSuchKey".
+
+    Raises:
+        Unavailable: The call got no response, or a transient error.
+    """
     method, operation = object_store().methods_by_name[name], s3.operation_model(name.removesuffix("Stream"))
     others = {each: value for each, value in s3.completed(parameters).items() if each not in _FIELDS}
     metadata = aws.encode(operation, others)[2] | sender.plain_credentials()

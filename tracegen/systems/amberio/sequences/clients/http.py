@@ -18,7 +18,13 @@ _CORS: Final = "access-control-"
 
 
 async def call(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Translation`."""
+    """Send a browser's request (CORS or website) or a tampered upload, and return the decoded response.
+
+    `name` is GetPage, GetPreflight, GetCrossOrigin or PutForged.
+
+    Raises:
+        Unavailable: The node gave no definite response.
+    """
     if name.startswith("Get"):
         return await _visit(sender, name, parameters)
     via, pattern, replacement = parameters.pop("Forgery")
@@ -54,7 +60,7 @@ def _error(sender: StepSender, response: Response) -> Reply:
 
 @dataclass(kw_only=True)
 class _Forger(StepSender):
-    """Changes the text of a request after it is signed."""
+    """A sender that replaces the regular expression `pattern` in a request's text after signing the request."""
 
     pattern: str
     replacement: str

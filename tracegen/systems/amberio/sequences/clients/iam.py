@@ -1,4 +1,4 @@
-"""The client of IAM and STS. botocore parses the responses that it knows; those of our own actions come as JSON."""
+"""The client of IAM and STS. botocore parses AWS's responses, and Amberio's own actions respond in JSON."""
 
 import json
 from collections.abc import Iterator
@@ -18,7 +18,11 @@ from tracegen.systems.amberio.sim import issuer
 
 
 async def call(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Translation`. The response to a list is the sum of all its pages."""
+    """Call the IAM action `name`, and return the decoded response, with all pages of a list merged.
+
+    Raises:
+        Unavailable: The node gave no definite response.
+    """
     whole: dict[str, Any] = {}
     for _ in range(PAGES_MAX):
         if (reply := await _request(sender, "iam", name, parameters)).error:
@@ -34,7 +38,14 @@ async def call(sender: StepSender, name: str, parameters: dict[str, Any]) -> Rep
 
 
 async def call_sts(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Translation`, and `model/rules/iam/sessions.py` for the parameters that AWS does not have."""
+    """Call the STS action `name`, and return the decoded response.
+
+    Three parameters are not AWS's (see `model/rules/iam/sessions.py`). `Claims` and `Forgery` describe a web identity
+    token to build. `DeniedTo` names an account for which to obtain an encoded denial.
+
+    Raises:
+        Unavailable: The node gave no definite response.
+    """
     if claims := parameters.pop("Claims", None):
         parameters["WebIdentityToken"] = issuer.token(claims, **parameters.pop("Forgery", {}))
     if account := parameters.pop("DeniedTo", None):
@@ -65,7 +76,7 @@ async def _send(sender: StepSender, service: str, name: str, parameters: Documen
 
 
 def _flattened(name: str, value: Any) -> Iterator[tuple[str, str]]:
-    """Not by botocore, which refuses our own parameters."""
+    """Yield a parameter as form fields of AWS's query protocol. botocore would refuse Amberio's own parameters."""
     if isinstance(value, list):
         for number, each in enumerate(value, 1):
             yield from _flattened(f"{name}.member.{number}", each)

@@ -59,20 +59,26 @@ _ROUTES: Final = {
     },
 }
 PAUSE_S: Final = 0.1
-"""Between files under a rate limit: a step that is throttled starts again, and might never end."""
+"""The pause between requests for files under a rate limit. A throttled step starts again, and might never end."""
 _SSE: Final = "x-amz-server-side-encryption"
 _DELETED: Final = 2
-"""The status of an entry in a manifest."""
+"""The status that marks an entry of an Iceberg manifest as deleted."""
 _Files = Callable[[str, str], Awaitable[Response]]
-"""Sends a request with this method for the file at this location."""
+"""A function that takes an HTTP method and a file's `s3://` location, and sends that request."""
 
 
 class Failed(Exception):
-    """One of the requests of a step has failed. The arguments are the error and its message."""
+    """A request within a step has failed. The arguments are the `error` and `message` of the step's `Reply`."""
 
 
 async def call(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Translation`. An error is its type without "Exception"."""
+    """Execute the Iceberg catalog operation `name`, with its reads and writes of files, and return the result.
+
+    An error has its status and its type without the suffix "Exception", such as "404 NoSuchTable".
+
+    Raises:
+        Unavailable: The node gave no definite response, or the outcome of a commit is unknown.
+    """
     try:
         return Reply(await _execute(sender, name, parameters))
     except Failed as error:
@@ -108,7 +114,10 @@ async def _execute(sender: StepSender, operation: str, given: dict[str, Any]) ->
 
 
 async def _logged_files(sender: StepSender, url: str) -> set[str]:
-    """A table's earlier metadata files. Under faults, the server may fail to delete them."""
+    """Return the locations of a table's earlier metadata files, so that their deletion can be checked.
+
+    The result is empty on several nodes, where faults may keep the server from deleting the files.
+    """
     with suppress(Failed):
         if sender.setup.nodes == 1:
             metadata = (await _request(_as_root(sender), "GET", url))["metadata"]
@@ -198,7 +207,10 @@ async def _commit(sender: StepSender, kind: str, change: Document) -> Document:
 
 
 async def _write_snapshot(sender: StepSender, change: Document) -> Document:
-    """If the table or the parent snapshot is gone, the commit is sent all the same, with a parent that none has."""
+    """Upload the files of an append, and return the snapshot to commit.
+
+    If the table or the parent snapshot is gone, a snapshot is still returned, with a parent id that does not exist.
+    """
     snapshot = {"snapshot-id": _unique(sender), "sequence-number": change["after"] + 1, "manifest-list": "none"}
     snapshot |= {"timestamp-ms": int(sender.deployment.now_s() - 600) * 1000, "summary": {"operation": "append"}}
     snapshot["parent-snapshot-id"], inherited = change["after"] or None, []
@@ -294,7 +306,7 @@ async def _read(files: _Files, location: str) -> bytes:
 
 
 def _body_of(response: Response) -> bytes:
-    """The body of the response to a request for a file. Raises Failed, with an error that no rule predicts."""
+    """Return the body of a successful response for a file, or raise `Failed` with an error that no rule predicts."""
     if response.status >= 300:
         raise Failed(f"status {response.status} for a file", repr(response.body))
     return response.body

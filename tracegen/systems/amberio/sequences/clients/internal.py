@@ -13,7 +13,13 @@ TARGETS: Final = {"GetHealth": "/_health", "GetReadiness": "/_ready", "GetMetric
 
 
 async def call(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Translation`."""
+    """Request a node's health, readiness or metrics, or call its internal API, and return the decoded response.
+
+    An internal call uses the cluster's secret if the caller is root, and a wrong secret otherwise.
+
+    Raises:
+        Unavailable: The node gave no definite response.
+    """
     if name in TARGETS:
         return json_reply(await sender.send("GET", TARGETS[name], {}))
     secret = sender.deployment.cluster_secret if sender.key and sender.key.id == ROOT else "a guess"

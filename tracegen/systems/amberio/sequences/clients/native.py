@@ -1,4 +1,4 @@
-"""The client of the native API. The invocation id is the write id."""
+"""The client of the native API. It sends a step's invocation id as the write id, which makes retries idempotent."""
 
 import json
 from datetime import datetime
@@ -37,7 +37,11 @@ _HEADERS: Final = {
 
 
 async def call(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Translation`. The response to a list is the items of all its pages."""
+    """Call the native API's operation `name`, and return the decoded response, or the items of all pages of a list.
+
+    Raises:
+        Unavailable: The node gave no definite response.
+    """
     items = []
     for _ in range(PAGES_MAX):
         response = await _request(sender, name, parameters)

@@ -1,4 +1,4 @@
-"""The client of S3: what boto3 does around the protocol, such as checksums and pages."""
+"""The client of S3, including the work that boto3 adds to the protocol, such as checksums and pagination."""
 
 import base64
 import json
@@ -24,14 +24,23 @@ _PAGED: Final = {
     "ListObjectVersions": ("MaxKeys", {"KeyMarker": "NextKeyMarker", "VersionIdMarker": "NextVersionIdMarker"}),
     "ListMultipartUploads": ("MaxUploads", {"KeyMarker": "NextKeyMarker", "UploadIdMarker": "NextUploadIdMarker"}),
 }
-"""The parameter that limits a page, and those for the next page with the fields that have their values."""
+"""The paginated operations, each with the parameter for its page size and with its markers.
+
+The markers map each parameter of the next request to the response field that supplies its value.
+"""
 _NOT_MODELLED: Final = ("RequestCharged", "TransitionDefaultMinimumObjectSize")
 _TRANSIENT: Final = ("ServiceUnavailable", "SlowDown", "InsufficientStorage")
 _ENCODED: Final = ("Key", "Prefix", "Delimiter", "Marker", "NextMarker", "KeyMarker", "NextKeyMarker", "StartAfter")
 
 
 async def call(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Translation`. The response to a list is the sum of all its pages."""
+    """Call the S3 operation `name` with boto3-style parameters, and return the decoded response or error.
+
+    All pages of a list of buckets, objects, versions or uploads are fetched and merged.
+
+    Raises:
+        Unavailable: The node gave no definite response.
+    """
     if name == "PostObject":
         return await _post(sender, parameters)
     if name not in _PAGED:
@@ -57,14 +66,14 @@ async def call(sender: StepSender, name: str, parameters: dict[str, Any]) -> Rep
 
 
 async def call_late(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
-    """An attempt whose client has stopped waiting for the response."""
+    """Send an S3 request whose client has stopped waiting: ignore its outcome, and return an empty `Reply`."""
     with suppress(Unavailable):
         await _request(sender, name, parameters)
     return Reply()
 
 
 def operation_model(name: str) -> Any:
-    """botocore's description of an operation of S3, or of S3 Control."""
+    """Return botocore's `OperationModel` for the named operation of S3 or S3 Control."""
     return aws.service_model("s3control" if name.endswith("Resource") else "s3").operation_model(name)
 
 
@@ -95,7 +104,11 @@ async def _post(sender: StepSender, parameters: Document) -> Reply:
 
 
 def decoded(sender: StepSender, operation: Any, response: Response) -> Reply:
-    """A response as the model predicts it. Raises Unavailable."""
+    """Parse an S3 response into the form that the model predicts, dropping the fields that are not modelled.
+
+    Raises:
+        Unavailable: The response reports a transient conflict, or a transient error for a key of DeleteObjects.
+    """
     reply = aws.decode(operation, response, sender.deployment)
     if reply.error in ("409 OperationAborted", "409 ConditionalRequestConflict"):
         raise Unavailable(reply.error, is_unknown=False)
@@ -118,7 +131,7 @@ def decoded(sender: StepSender, operation: Any, response: Response) -> Reply:
 
 
 def completed(parameters: Document) -> Document:
-    """The parameters with those that boto3 adds."""
+    """Return S3 parameters as boto3 would complete them: with encoded copy source, SSE-C fields and checksum."""
     sent = dict(parameters)
     if source := sent.get("CopySource"):
         version = f"?versionId={source['VersionId']}" if "VersionId" in source else ""

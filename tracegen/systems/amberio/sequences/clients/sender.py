@@ -1,4 +1,4 @@
-"""What the translation of a step into requests works with."""
+"""The interface of the clients that turn steps into requests, and the sender that they use."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
@@ -13,12 +13,15 @@ from tracegen.systems.amberio.model.steps import Reply
 from tracegen.systems.amberio.sequences.features import Setup
 
 ATTEMPT_S: Final = 20.0
-"""Longer than any fault, so that a node is done with an attempt before the next one begins."""
+"""The timeout of one attempt. It outlasts any fault, so a node finishes an attempt before the next begins."""
 
 
 @dataclass(kw_only=True)
 class StepSender(Sender):
-    """Sends the requests of one attempt of a step. `invocation_id` is the same in all attempts."""
+    """The sender of the requests for one attempt of a step, to one node.
+
+    All attempts of a step have the same `invocation_id`, by which the server recognizes retries.
+    """
 
     deployment: Deployment
     setup: Setup
@@ -41,4 +44,9 @@ class StepSender(Sender):
 
 
 Translation = Callable[[StepSender, str, dict[str, Any]], Awaitable[Reply]]
-"""Executes the operation of this name. Its parameters have bytes, times and the server's values in place of symbols."""
+"""The client of one API: a function that takes a sender, an operation's name and its parameters.
+
+The parameters have real bytes, times and server-chosen values in place of `Content`, `Moment` and `Chosen`, and the
+function may change the dict. It returns any definite response, including an error, as a `Reply` in the form that the
+model predicts. It raises `Unavailable` if the attempt should be retried.
+"""

@@ -26,7 +26,13 @@ _ARGUMENTS: Final = ("version", "startingVersion", "maxFiles", "maxResults", "li
 
 
 async def call(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Translation`."""
+    """Execute the Delta Sharing operation `name` as a recipient, and return the result of all its pages.
+
+    Each data file is downloaded and replaced by its rows. An error has only its HTTP status.
+
+    Raises:
+        Unavailable: The node gave no definite response.
+    """
     try:
         return Reply(
             [await _download(sender, parameters["url"])] if name == "GetFile" else await _ask(sender, name, parameters)

@@ -1,6 +1,6 @@
-"""The files of Iceberg and Delta tables, as engines write them. Pure.
+"""The encoding and decoding of the files of Iceberg and Delta tables, as query engines write them. No I/O.
 
-The libraries are imported late: that takes a second, and most runs have no tables.
+pyarrow and pyiceberg are imported on first use, because that takes a second and most runs have no tables.
 """
 
 import io
@@ -25,7 +25,7 @@ IDS: Final = {name: at for at, name in enumerate(TYPES, 1)}
 
 
 def schema(columns: Sequence[str] = COLUMNS) -> Document:
-    """Iceberg's schema with these columns."""
+    """Return an Iceberg schema with the named columns, whose types come from `TYPES`."""
     return {
         "type": "struct",
         "fields": [{"id": IDS[it], "name": it, "type": TYPES[it], "required": False} for it in columns],
@@ -33,7 +33,14 @@ def schema(columns: Sequence[str] = COLUMNS) -> Document:
 
 
 def appended(start: str, snapshot: Document, ids: tuple[int, ...], inherited: list[Any]) -> dict[str, bytes]:
-    """The data file, manifest and manifest list of an append, by locations that begin with `start`."""
+    """Build the data file, manifest and manifest list of an Iceberg append, and return their contents by location.
+
+    Args:
+        start: The common prefix of the three locations.
+        snapshot: The new snapshot, with its `snapshot-id` and `sequence-number`.
+        ids: The ids of the appended rows.
+        inherited: The entries of the parent snapshot's manifest list.
+    """
     low, high = ([{"key": 1, "value": bound(ids).to_bytes(8, "little")}] for bound in (min, max))
     content, of_entries, of_lists = _parquet(ids), *_avro_schemas()
     file = {"content": 0, "file_path": f"{start}.parquet", "file_format": "PARQUET", "partition": {}}
@@ -51,7 +58,7 @@ def appended(start: str, snapshot: Document, ids: tuple[int, ...], inherited: li
 
 
 def delta_table() -> Iterator[tuple[str, bytes]]:
-    """The locations and contents of the files of DELTA_TABLE."""
+    """Yield the location and content of each data file and log file of the sample table `DELTA_TABLE`."""
     metadata = {"id": "clicks", "format": {"provider": "parquet"}, "schemaString": json.dumps(schema())}
     commits: list[list[object]] = [[{"protocol": {"minReaderVersion": 1}}, {"metaData": metadata}]]
     for ids in DELTA_TABLE.tip.files:
@@ -63,12 +70,12 @@ def delta_table() -> Iterator[tuple[str, bytes]]:
 
 
 def records(content: bytes) -> list[Any]:
-    """Those of an Avro file."""
+    """Decode an Avro file, and return its records."""
     return list(fastavro.reader(io.BytesIO(content)))
 
 
 def rows(content: bytes) -> list[Document]:
-    """Those of a Parquet file, by their id."""
+    """Decode a Parquet file, and return its rows, sorted by the column `id`."""
     from pyarrow import BufferReader, parquet
 
     return sorted(

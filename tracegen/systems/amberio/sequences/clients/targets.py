@@ -1,4 +1,4 @@
-"""Reads what the targets of deliveries have got, as the manual tells a consumer to."""
+"""The client that inspects notification and replication targets, as the manual tells a consumer to."""
 
 from typing import Any
 
@@ -10,7 +10,11 @@ from tracegen.systems.amberio.sequences.clients.sender import StepSender
 
 
 async def call(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Translation`. An event that arrives out of order is taken for a duplicate, and so is missing."""
+    """Return the number of pending deliveries (GetBacklog), or the events that the webhook has got (GetEvents).
+
+    Events are grouped by bucket, key and subscription. An event that arrives out of order is dropped as a duplicate, so
+    the model finds it missing.
+    """
     if name == "GetBacklog":
         backlog = await sender.deployment.backlog(sender.node)
         if backlog == 0 and sender.setup.nodes > 1:  # a single node is not stopped while it sends

@@ -24,14 +24,20 @@ _ROUTES: Final = {
     "TakeTheirs": "take-theirs",
 }
 EVICTING_S: Final = 3.0
-"""By then, the cluster has usually evicted a register that is imported, or was confirmed just before the write."""
+"""The pause after another writer's change at an origin.
+
+By its end, the cluster has usually evicted a register that was imported, or confirmed just before the change.
+"""
 _LABEL: Final = ("cluster", "generation", "ship", "etag", "write", "key")
 _DIGESTS: Final = ("md5", "sha256")
-"""The metadata `amberio-*` by which the cluster knows its own objects. Large ones have no digests."""
+"""The digests among the `amberio-*` metadata by which the cluster knows its own objects. Large ones have none."""
 
 
 async def call_archive(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Translation`. The response to ListIndex is the items of all pages, except deletions."""
+    """Call one of the native API's routes for the origin (below `/archive`), and return the decoded response.
+
+    The response to ListIndex is the items of all pages, except deletions.
+    """
     path = quote(f"{parameters['Bucket']}/{parameters['Key']}", "") if "Bucket" in parameters else ""
     if name == "GetStatus":
         return json_reply(await sender.send("GET", ARCHIVE, {}))
@@ -48,19 +54,26 @@ async def call_archive(sender: StepSender, name: str, parameters: dict[str, Any]
 
 
 async def call_past(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Translation`."""
+    """Send an S3 read for a past state of a logged bucket, at the log sequence number in the parameter `at`."""
     return await s3.call(_SenderAt(**vars(sender), seq=str(parameters.pop("at"))), name, parameters)
 
 
 async def call_origin(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Translation`. Bucket is the URL of a location."""
+    """Send an S3 request directly to an origin, bypassing the cluster, and return the decoded response.
+
+    The parameter `Bucket` is a URL such as "s3://sites/prefix/", whose prefix is put before `Key`.
+    """
     bucket, _, prefix = parameters["Bucket"].removeprefix("s3://").partition("/")
     named = {"Bucket": bucket, "Key": prefix + parameters["Key"]}
     return await s3.call(_OriginSender(**vars(sender) | {"key": None}), name, parameters | named)
 
 
 async def call_exclusive_origin(sender: StepSender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Translation`. A PUT copies the label of the key `label_of`. Responses lack the cluster's own metadata."""
+    """Send an S3 request directly to the exclusive origin in the parameter `url`, and return the decoded response.
+
+    The cluster labels its own objects with `amberio-*` metadata, which is removed from the response. A PUT with the
+    parameter `label_of` copies the label of that key. After a write, the function waits for `EVICTING_S`.
+    """
     parameters["Bucket"] = parameters.pop("url")
     copied = {f"amberio-{each}" for each in _LABEL + (_DIGESTS if parameters.pop("with_digests", False) else ())}
     if key := parameters.pop("label_of", None):

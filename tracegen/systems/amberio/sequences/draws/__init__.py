@@ -1,1 +1,4 @@
-"""Draws the parameters of each operation. Pure, given a random generator; `generator.py` chooses among them."""
+"""The functions that draw random parameters for each operation. `generator.py` chooses among them.
+
+The functions do no I/O, and are deterministic for a given random generator.
+"""

@@ -1,4 +1,4 @@
-"""Callers, policies and ACLs."""
+"""Random callers, policies and ACLs for generated steps."""
 
 import json
 from typing import Any, Final
@@ -43,13 +43,16 @@ CONDITIONS: Final = (
     ("s3:PutObject", "s3:x-amz-acl", _STRINGS, ("public-*", "private")),
     ("s3:PutObject", "s3:object-lock-mode", _STRINGS, ("COMPLIANCE",)),
 )
-"""An action, a condition key that applies to it, operators and values."""
+"""The policy conditions to draw from: an action ("" for any), a condition key, its operators, and its values."""
 RESTRICTIONS: Final = (
     ("policies", "s3:ListBucket", {"StringNotLike": {"s3:prefix": "a/*"}}),
     ("encryption", "s3:PutObject", {"Null": {"s3:x-amz-server-side-encryption": "true"}}),
     ("tags", "s3:PutObject", {"StringNotEquals": {"s3:RequestObjectTag/class": "public"}}),
 )
-"""Denials to everybody as in AWS's guide, which chance rarely makes; each with the feature that can comply with it."""
+"""Typical Deny statements from AWS's guide, which random draws would rarely produce.
+
+Each has the feature with which a request can comply, the action that is denied to everybody, and the condition.
+"""
 TENANTS: Final = ("acme", "globex", "initech")
 FLAWS: Final[tuple[Document, ...]] = (
     *({"Effect": "allow"}, {"NotAction": "s3:*"}, {"Action": []}, {"Action": "GetObject"}, {"Resource": "photos"}),
@@ -62,11 +65,17 @@ FLAWS: Final[tuple[Document, ...]] = (
     {"Condition": {"DateEquals": {"aws:CurrentTime": "today"}}},
     {"Effect": "Deny", "Condition": {"StringEquals": {"aws:SourceVpc": "vpc-1"}}},
 )
-"""Each makes a statement malformed in every kind of policy."""
+"""The elements that make a statement malformed in every kind of policy, each on its own."""
 
 
 def caller(draw: Draw) -> Caller:
-    """Mostly the account that the step is about, or its users and sessions; others more often if they have rights."""
+    """Draw the access key that sends a step: usually that of `draw.account`, or of one of its users or sessions.
+
+    Other callers are more frequent in runs with policies or ACLs, which may give them rights.
+
+    Raises:
+        Prerequisite: An access key should be created first.
+    """
     state, issued = draw.state, issued_keys(draw.state)
     draw.needs(state.access_keys or "users" not in state.features or draw.maybe(0.95), "iam:CreateAccessKey")
     if draw.maybe(0.5 if {"policies", "acls"} & state.features else 0.15):
@@ -90,14 +99,17 @@ def caller(draw: Draw) -> Caller:
 
 
 def any_account(draw: Draw) -> str:
-    """The owner of something new, which becomes the usual caller."""
+    """Draw and return the account that will own a new resource, and make it the step's usual caller."""
     in_service = (name for name in draw.state.tenants if is_in_service(draw.state, name))
     draw.account = draw.existing(in_service, draw.account, share=0.4)
     return draw.account
 
 
 def or_malformed(draw: Draw, policy: Document, action: str = "s3:GetObject") -> Document | str:
-    """Mostly this policy; else the text of one with a flaw in a statement about this action, or in the whole."""
+    """Return `policy` unchanged three times in four, and otherwise the JSON text of a malformed policy.
+
+    The flaw is in a statement about `action`, or in the document as a whole.
+    """
     if draw.maybe(0.75):
         return policy
     kept = {name: each for name, each in policy["Statement"][0].items() if name in ("Effect", "Principal", "Resource")}
@@ -106,7 +118,7 @@ def or_malformed(draw: Draw, policy: Document, action: str = "s3:GetObject") -> 
 
 
 def s3_statement(draw: Draw, bucket: str) -> dict[str, Any]:
-    """A statement about a bucket and some of its keys, without a principal."""
+    """Draw a policy statement without a principal, about the named bucket and some of its keys."""
     statement: dict[str, Any] = {"Effect": draw.pick("Allow", "Allow", "Deny")}
     action = ""
     if draw.maybe(0.4):
@@ -121,7 +133,7 @@ def s3_statement(draw: Draw, bucket: str) -> dict[str, Any]:
 
 
 def principal(draw: Draw) -> object:
-    """The principal of a statement in a resource's policy."""
+    """Draw the `Principal` element of a resource policy's statement: everybody, an account, a user or a role."""
     account = draw.pick(*(TENANTS if draw.uses("tenants") else ACCOUNTS))
     entities = [each.arn for each in draw.state.entities.values() if each.kind in ("User", "Role")]
     if entities and draw.maybe(0.4):
@@ -147,7 +159,7 @@ def put_public_access_block(draw: Draw) -> Document:
 
 
 def acl(draw: Draw) -> Document:
-    """An ACL in headers."""
+    """Draw the parameters that set an ACL through headers: a canned ACL, or explicit grants."""
     if draw.maybe(0.6):
         return {"ACL": draw.pick(*CANNED)}
     names = [f'{"uri" if "/" in name else "id"}="{name}"' for name in GRANTEES]
@@ -157,7 +169,7 @@ def acl(draw: Draw) -> Document:
 
 
 def acl_or_document(draw: Draw, owner: str) -> Document:
-    """An ACL in headers, or in the body."""
+    """Draw the parameters that set an ACL, either through headers or as a document that names `owner`."""
     if draw.maybe(0.6):
         return acl(draw)
     grants = [

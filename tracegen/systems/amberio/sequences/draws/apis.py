@@ -1,4 +1,4 @@
-"""The other ways of writing and reading: forms, gRPC and the native API. They take what they can of S3's draws."""
+"""Random parameters for forms, gRPC and the native API, derived from those for S3 where possible."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""Notifications, replication, CORS, websites and access logs."""
+"""Random parameters for notifications, replication, CORS, websites and access logs."""
 
 from typing import Any, Final
 
@@ -41,7 +41,11 @@ def put_notification(draw: Draw) -> Document:
 
 @draws("s3:PutBucketReplication", weight=8, feature="replication")
 def put_replication(draw: Draw) -> Document:
-    """A destination has one source and no quota, as replicas from two sources, or of two keys, come in any order."""
+    """Draw the parameters of PutBucketReplication.
+
+    The destination has no other source and no quota. Otherwise the result could not be predicted, since replicas from
+    two sources, or of two keys, arrive in any order.
+    """
     name, buckets = draw.bucket().name, draw.state.buckets
     taken = [destination_of(each) for each in buckets.values() if each.name != name]
     taken += [each.name for each in buckets.values() if each.settings.get("quota")]

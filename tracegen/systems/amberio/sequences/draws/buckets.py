@@ -1,4 +1,4 @@
-"""Buckets and their settings."""
+"""Random parameters for the operations on buckets and their settings."""
 
 from typing import Any
 

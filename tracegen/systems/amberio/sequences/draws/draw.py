@@ -1,7 +1,7 @@
-"""How the parameters of an operation are drawn, and the values that many operations share.
+"""The interface for drawing an operation's random parameters, and the values that many operations share.
 
-A function need not know whether its operation will succeed: the generator asks the model, and drops most steps that
-would fail. Names come from small sets, so that steps meet each other's effects.
+A draw function need not know whether its operation will succeed: the generator asks the model, and drops most steps
+that would fail. Names come from small sets, so that steps encounter each other's effects.
 """
 
 import random
@@ -40,14 +40,23 @@ Value = TypeVar("Value")
 
 
 class Prerequisite(Exception):
-    """The generator is to draw a step of this operation first, and then to try again."""
+    """A signal to the generator to draw a step of another operation first, and then to try again.
+
+    The exception's argument names that operation, such as "s3:CreateBucket".
+    """
 
 
 class Draw:
-    """The choices for one step. `account` usually sends it; `used` are the features that it exercises.
+    """The source of the random choices for one step, informed by the model's current state.
 
-    It gets the bucket and the key of its `rival`, a concurrent step. With the feature `locality`, it prefers the
-    `recent` value of each parameter, so that one version, upload or table gets a long history.
+    Args:
+        rival: A concurrent step, whose bucket and key the new step is to use.
+        recent: The latest value of each parameter in earlier steps. With the feature `locality`, these values are
+            preferred, so that one version, upload or table gets a long history.
+
+    Attributes:
+        account: The account that will usually send the step. Draw functions may change it.
+        used: The features that the step exercises.
     """
 
     def __init__(
@@ -60,49 +69,68 @@ class Draw:
         self.used: set[str] = set()
         self._recent = recent if recent and self.uses("locality", 0.8) else {}
         self.must_fail = False
-        """Keep the step only if the model refuses it."""
+        """Whether the generator may keep the step only if the model predicts an error."""
 
     def maybe(self, share: float = 0.5) -> bool:
+        """Return True with probability `share`."""
         return self.rng.random() < share
 
     def pick(self, *options: Value) -> Value:
         return self.rng.choice(options)
 
     def sometimes(self, *options: Value, share: float = 0.3) -> Value | None:
-        """One of these, or mostly None, which leaves a parameter out."""
+        """Return a random option with probability `share`, and otherwise None, which leaves a parameter out."""
         return self.pick(*options) if self.maybe(share) else None
 
     def some(self, options: Sequence[Value], most: int = 3) -> list[Value]:
-        """At least one of these, each at most once."""
+        """Return a random sample of between one and `most` of the options, without repetition."""
         return self.rng.sample(options, self.rng.randint(1, min(most, len(options))))
 
     def existing(self, there: Iterable[Value], *others: Value, share: float = 0.9) -> Value:
-        """Mostly one that is there."""
+        """Return one of the existing values `there` with probability `share`, and otherwise one of `others`.
+
+        If `there` is empty, the result is always from `others`. With the feature `locality`, recently used values are
+        preferred.
+        """
         options = list(there)
         options = [each for each in options if each in self._recent.values()] or options
         return self.rng.choice(options if options and self.maybe(share) else others)
 
     def needs(self, is_there: object, operation: str) -> None:
-        """Unless something is there, mostly have this operation create it first."""
+        """Ask for a step of `operation` first, by raising `Prerequisite`, if `is_there` is false.
+
+        Occasionally the method returns instead, so that some steps name missing things. It never raises for a
+        concurrent step.
+        """
         if not is_there and not self.rival and self.maybe(0.93):
             raise Prerequisite(operation)
 
     def uses(self, feature: str, share: float = 0.3) -> bool:
-        """Does this step use a feature? Never if the run does not have it."""
+        """Decide with probability `share` that this step uses a feature, and record that in `used`.
+
+        Returns:
+            Whether the step uses the feature. This is always false if the run lacks the feature.
+        """
         is_used = feature in self.state.features and self.maybe(share)
         if is_used:
             self.used.add(feature)
         return is_used
 
     def bucket(self) -> Bucket:
-        """A bucket, whose owner becomes the usual caller. One that does not exist is empty."""
+        """Draw a bucket, and make its owner the step's usual caller.
+
+        The bucket usually exists. For a name that does not exist, an empty placeholder is returned.
+        """
         name = self.rival.get("Bucket") or self.existing(self.state.own_buckets, *BUCKETS, share=0.97)
         bucket = self.state.buckets.get(name) or Bucket(name, self.account, Moment(0))
         self.account = bucket.owner
         return bucket
 
     def key(self, bucket: Bucket, share: float = 0.9) -> str:
-        """With this probability, a key that has versions."""
+        """Draw an object key: one of the bucket's with probability `share`, and otherwise one from a fixed set.
+
+        The key of a concurrent step takes precedence, as a recently used key usually does with the feature `locality`.
+        """
         if "Key" in self.rival:
             return str(self.rival["Key"])
         if self._recent.get("Key") in KEYS + AWKWARD_KEYS and self.maybe(0.8):
@@ -115,7 +143,10 @@ class Draw:
         return key if is_offered(key) or "exclusive_origins" not in self.state.features else KEYS[0]
 
     def version(self) -> tuple[dict[str, Any], Version]:
-        """The parameters that name an object or a version, and that version. One that does not exist is empty."""
+        """Draw an object version, and return its parameters (`Bucket`, `Key`, perhaps `VersionId`) and the version.
+
+        If the parameters name nothing that exists, the version is an empty placeholder.
+        """
         key = self.key(bucket := self.bucket())
         named: dict[str, Any] = {"Bucket": bucket.name, "Key": key}
         if self.maybe(0.5 if bucket.versioning else 0.05):
@@ -125,12 +156,15 @@ class Draw:
         return named, bucket.find(key, named.get("VersionId")) or Version(modified=Moment(-1))
 
     def version_with(self, has: Callable[[Version], object]) -> tuple[dict[str, Any], Version]:
-        """The same, mostly for one that has some property."""
+        """Draw an object version for which `has` is true, and return the parameters that name it and the version.
+
+        If `REDRAWS` tries find none, an arbitrary result of `version` is returned.
+        """
         drawn = (self.version() for _ in range(REDRAWS))
         return next((each for each in drawn if has(each[1])), None) or self.version()
 
     def content(self) -> Content:
-        """Some bodies are equal, and so share their parts."""
+        """Draw the body of an object or part. Some bodies are equal, so that the server shares their stored parts."""
         size_bytes = self.pick(*(LARGE_SIZES if self.uses("large_bodies", 0.4) else SIZES))
         if self.uses("select", 0.7):
             given = self.pick(*FORMATS, *3 * FORMATS[:1])  # parts of one format add up to an object with records
@@ -139,12 +173,18 @@ class Draw:
         return Content(0 if self.maybe(0.3) else self.rng.randrange(1000), size_bytes)
 
     def day(self) -> Moment:
-        """Mostly a midnight in the near future."""
+        """Draw a midnight: usually one within the next ten days, and sometimes the start of the current day."""
         return Moment(self.state.day + self.pick(0, 1, 1, 2, 3, 10))
 
 
 class Drawn(NamedTuple):
-    """How often an operation is drawn relative to others, in runs that have its feature."""
+    """The description of how an operation's steps are generated.
+
+    Attributes:
+        parameters: The function that draws a step's arguments.
+        weight: The operation's frequency relative to other operations.
+        feature: The feature that a run needs for the operation, or "" for none.
+    """
 
     parameters: Callable[[Draw], Document]
     weight: float
@@ -156,7 +196,12 @@ Function = TypeVar("Function", bound=Callable[[Draw], Document])
 
 
 def draws(*operations: str, weight: float = 1.0, feature: str = "") -> Callable[[Function], Function]:
-    """Declare the function that draws the arguments of these operations' steps."""
+    """Return a decorator that registers a function to draw the random arguments of the given operations.
+
+    Args:
+        weight: The frequency of each of these operations, relative to other operations.
+        feature: The feature that a run needs for these operations, or "" for none.
+    """
 
     def declare(function: Function) -> Function:
         DRAWS.update(dict.fromkeys(operations, Drawn(function, weight, feature)))
@@ -166,5 +211,5 @@ def draws(*operations: str, weight: float = 1.0, feature: str = "") -> Callable[
 
 
 def without_none(**fields: Any) -> dict[str, Any]:
-    """A document without the fields that were not drawn."""
+    """Return the keyword arguments as a dict, without those whose value is None."""
     return {name: value for name, value in fields.items() if value is not None}

@@ -1,4 +1,7 @@
-"""Exclusive origins, and other writers there. The requests of clients are those of any bucket."""
+"""Random operator actions on exclusive origins, and changes by other writers there.
+
+Clients' requests to such a bucket are drawn as for any other bucket.
+"""
 
 from dataclasses import replace
 from typing import Any, Final
@@ -11,7 +14,7 @@ from tracegen.systems.amberio.sequences.draws.draw import BUCKETS, DRAWS, Draw, 
 MODES: Final = ("write_through", "write_back")
 _IN_CONFLICTS: Final = (*3 * ("GetObject", "PutObject"), *2 * ("DeleteObject",), "HeadObject", "PutObjectTagging")
 _UNIQUE_BYTES_MIN: Final = 5
-"""The cluster cannot notice another writer who stores the same bytes."""
+"""The minimum size of another writer's body, which keeps it unique. Identical bytes would go unnoticed."""
 
 
 @draws("operator:AttachExclusive", weight=6, feature="exclusive_origins")
@@ -54,7 +57,11 @@ def write_at_origin(draw: Draw) -> Document:
 
 
 def _theirs(draw: Draw, bucket: Bucket, key: str) -> Document:
-    """With `label_of`, it has the cluster's own metadata of that key, as after a copy or an edit by some tools."""
+    """Draw the parameters of another writer's PutObject at the origin.
+
+    If they include `label_of`, the object gets the cluster's own metadata from that key, as happens when some tools
+    copy or edit an object.
+    """
     like = draw.pick(key, draw.key(bucket))
     size_bytes = max(len(version.body) if (version := bucket.current(like)) else 0, _UNIQUE_BYTES_MIN)
     label_of = draw.sometimes(like, share=0.5)
@@ -71,7 +78,7 @@ def _request(draw: Draw, name: str) -> tuple[str, Document]:
 
 
 def _properties(draw: Draw, bucket: Bucket) -> dict[str, Any]:
-    """Those that are imported."""
+    """Draw the headers, tags and metadata of an object at an origin: the properties that the cluster imports."""
     drawn = objects.properties(draw, bucket)
     metadata = drawn.get("Metadata") and draw.pick(*objects.METADATA[:2])
     return without_none(**{name: drawn.get(name) for name in (*objects.HEADERS, "Tagging")}, Metadata=metadata)

@@ -1,4 +1,7 @@
-"""Faults. Each begins within the next few requests, and lasts for some dozens. None loses data for good."""
+"""Random fault steps, none of which loses data permanently.
+
+Each fault begins within the next few requests, and lasts for some dozens of requests.
+"""
 
 from typing import Final
 
@@ -25,7 +28,10 @@ _OF_ORIGINS: Final = tuple(name for name in ORIGIN_NEMESES if name != "origin_re
 
 
 def nemesis_of(name: str) -> str:
-    """Return the nemesis of a fault. For example, `default_origin_down` is `origin_down` for the default origin."""
+    """Return the name of the nemesis (fault injector) that executes the fault step `name`.
+
+    For example, `default_origin_down` is executed by `origin_down`, on the default origin.
+    """
     return name.removeprefix("default_")
 
 

@@ -1,4 +1,4 @@
-"""IAM and STS. `OPERATIONS` says which parameters each has, and `VALUES` how each parameter is drawn."""
+"""Random parameters for IAM and STS. `OPERATIONS` lists the parameters, and `VALUES` says how each is drawn."""
 
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -24,7 +24,7 @@ from tracegen.systems.amberio.sequences.draws.access import TENANTS, any_account
 from tracegen.systems.amberio.sequences.draws.draw import BUCKETS, TAGS, Draw, draws
 
 NAMES: Final = ("a", "a", "A", "b")
-"""Those of objects, too, so that `${aws:username}` selects some."""
+"""The names of IAM entities. They overlap with object keys, so that `${aws:username}` matches some objects."""
 PATHS: Final = ("/", "/staff/")
 CLIENT_IDS: Final = ("amberio", "amberio", "amberio", "other")
 ADMINISTRATOR: Final = f"{BUILT_IN_ARN}AdministratorAccess"
@@ -59,11 +59,11 @@ COMPARISONS: Final = (
     (["StringNotEqualsIgnoreCase", "StringLike", "StringNotLike"], ("abc", "ABC", "a?c", "*b*")),
     (["BinaryEquals"], ("YQ==", "Yg==")),
 )
-"""Operators and values for the simulator, in which a key can have any value."""
+"""Pairs of condition operators and values for the policy simulator, in which a key can have any value."""
 
 
 def identity_policy(draw: Draw) -> Document:
-    """Often it allows much, and denies a little."""
+    """Draw a policy for a user, group, role or session. It often allows everything, with a few denials."""
     statements: list[Document] = [{"Effect": "Allow", "Action": "*", "Resource": "*"}] if draw.maybe(0.6) else []
     for _ in range(draw.pick(1, 1, 2, 3)):
         other: Any = draw.pick(
@@ -106,7 +106,7 @@ def _claims(draw: Draw, _: Entity) -> Document:
 
 
 def _simulation(draw: Draw) -> Document:
-    """One action for each comparison, and some that users take."""
+    """Draw the input of the policy simulator: a test action for each of `COMPARISONS`, and some real actions."""
     statements, entries = [], []
     for number, (operators, values) in enumerate(COMPARISONS):
         key, test = f"aws:PrincipalTag/{number}", draw.pick("", "ForAnyValue:", "ForAllValues:") + draw.pick(*operators)
@@ -166,7 +166,7 @@ VALUES: Final[Mapping[str, tuple[object, ...] | Callable[[Draw, Entity], object]
     "EncodedMessage": ("not a message",),
     "ResourceOwner": tuple(map(iam_arn, ACCOUNTS)),
 }
-"""The options, or a function of the entity that the step is about."""
+"""The source of each parameter: a tuple of options, or a function of the draw and the step's entity."""
 
 _LIMITS: Final = "DurationSeconds? Policy? PolicyArns?"
 OPERATIONS: Final[Mapping[str, str]] = {
@@ -223,7 +223,12 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "sts:GetAccessKeyInfo": "AccessKeyId",
     "sts:DecodeAuthorizationMessage": "EncodedMessage DeniedTo",
 }
-"""`?` marks what is optional. `@` names an existing entity, which mostly has what follows: see `NEEDS`."""
+"""The parameters to draw for each operation, separated by spaces.
+
+A trailing `?` makes a parameter optional. `@` stands for the name or ARN of an entity that usually exists. A word after
+`@`, as in `@keys`, is a key of `NEEDS` and says what the entity should have. `A=B` draws the parameter A from the
+values of B.
+"""
 NEEDS: Final[Mapping[str, tuple[Callable[[Draw, Entity], object], str]]] = {
     "": (lambda draw, of: True, "iam:Create{}"),
     "inline": (lambda draw, of: of.inline, "iam:Put{}Policy"),
@@ -234,7 +239,7 @@ NEEDS: Final[Mapping[str, tuple[Callable[[Draw, Entity], object], str]]] = {
     "users": (lambda draw, of: every(draw.state, of.account, "User"), "iam:CreateUser"),
     "providers": (lambda draw, of: every(draw.state, of.account, PROVIDER), f"iam:Create{PROVIDER}"),
 }
-"""Whether an entity has something, and the operation that gives it that."""
+"""The requirements on an entity that `OPERATIONS` can name, each as a test and the operation that fulfils it."""
 WEIGHTS: Final = {
     "iam:CreateAccessKey": 4,
     "iam:DeleteAccessKey": 1.5,

@@ -1,4 +1,4 @@
-"""Iceberg's catalog and Delta Sharing."""
+"""Random parameters for the Iceberg catalog and Delta Sharing."""
 
 from collections.abc import Callable
 from itertools import takewhile
@@ -38,7 +38,7 @@ _Parameters = Callable[[Draw], Document]
 
 
 def _set_up(draw: Draw, operation: str) -> None:
-    """An operation needs the effects of these, as far as they come before itself."""
+    """Request, through `Draw.needs`, the missing setup steps that must precede an operation, such as CreateTable."""
     lake, entries = draw.state.lake, draw.state.lake.entries.values()
     has_roles, is_of_catalog = any(each.roles for each in entries), operation.startswith("iceberg:")
     needed = {
@@ -84,7 +84,7 @@ def _new(draw: Draw, kind: str = "table") -> dict[str, Any]:
 
 
 def _change(draw: Draw, kind: str = "table", appends: bool = True) -> Document:
-    """Sometimes by a client that has loaded an earlier snapshot, or another table."""
+    """Draw a commit to a table or view. It is sometimes based on an earlier snapshot, or has a wrong UUID."""
     entry = draw.state.lake.entries.get(name := _name(draw, kind), Entry())
     change = {"name": name, "uuid": entry.uuid if entry.uuid and draw.maybe(0.93) else "0" * 32}
     if kind == "view":
@@ -131,7 +131,7 @@ def _filter_id(draw: Draw) -> Document:
 
 
 def _catalog(names: str, weight: float, more: _Parameters = lambda draw: {}) -> None:
-    """Declare operations that by default name something that exists."""
+    """Register the draws of the catalog operations in `names`, which by default address an existing entry."""
     for name in names.split():
 
         @draws(f"iceberg:{name}", weight=weight, feature="tables")
@@ -187,7 +187,7 @@ def _to_share(draw: Draw) -> Document:
 
 
 def _recipient(draw: Draw, *fields: str) -> Document:
-    """Tokens end in the middle of a day, which no run reaches."""
+    """Draw a recipient's name and the given parameters. Tokens expire in mid-day, a time that no run reaches."""
     drawn = {
         "shares": draw.existing([list(draw.state.lake.shares)], None, [], ["public"]),
         "networks": draw.sometimes([], [ANYWHERE, ELSEWHERE], [ELSEWHERE], ["nowhere"]),

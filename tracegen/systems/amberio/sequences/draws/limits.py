@@ -1,4 +1,4 @@
-"""Usage, quotas, rate limits and the audit log."""
+"""Random parameters for usage, quotas, rate limits and the audit log."""
 
 from tracegen.systems.amberio.model.rules.events import destination_of
 from tracegen.systems.amberio.model.rules.limits import usage
@@ -14,7 +14,7 @@ draws("operator:CheckAuditLog", weight=1.5, feature="audit")(lambda _: {})
 
 @draws("admin:PutBucketQuota", weight=6, feature="quotas")
 def put_quota(draw: Draw) -> Document:
-    """Near the usage, or the same as an earlier one."""
+    """Draw the parameters of PutBucketQuota: limits near the bucket's usage, a recurring fixed limit, or none."""
     used = usage(bucket := draw.bucket())
     if bucket.name in map(destination_of, draw.state.buckets.values()):
         return {"bucket": bucket.name}  # which replicas would fit depends on their order

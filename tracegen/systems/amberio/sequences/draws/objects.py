@@ -1,4 +1,4 @@
-"""Objects, uploads and lists. The properties of an object are drawn alike for all ways of writing it."""
+"""Random parameters for S3's objects, uploads and lists. All ways of writing an object share `properties`."""
 
 from typing import Any, Final
 from urllib.parse import quote, urlencode
@@ -40,7 +40,7 @@ ENCRYPTIONS: Final[tuple[Document, ...]] = (
 
 
 def properties(draw: Draw, bucket: Bucket) -> dict[str, Any]:
-    """The key and the properties of a new version."""
+    """Draw the parameters that all writes of a new version share, such as key, metadata, tags and encryption."""
     drawn: dict[str, Any] = {"Bucket": bucket.name, "Key": draw.key(bucket, 0.4)}
     if draw.uses("metadata", 0.6):
         drawn |= {name: draw.sometimes(*values) for name, values in HEADERS.items()}
@@ -66,7 +66,7 @@ def properties(draw: Draw, bucket: Bucket) -> dict[str, Any]:
 
 
 def write_conditions(draw: Draw, current: Version | None) -> Document:
-    """Sometimes a condition on the current version."""
+    """Draw a write's precondition: `IfNoneMatch`, an `IfMatch` that may fit `current`, or usually none."""
     if not draw.uses("conditions", 0.4):
         return {}
     return {"IfNoneMatch": "*"} if draw.maybe() else {"IfMatch": _etag(draw, current)}
@@ -90,7 +90,7 @@ def _customer_key(draw: Draw, version: Version) -> str | None:
 
 
 def read_options(draw: Draw, version: Version) -> dict[str, Any]:
-    """The key and the conditions of a read."""
+    """Draw the SSE-C key and the conditional headers for a read of a version. They are sometimes wrong."""
     drawn: dict[str, Any] = {"SSECustomerKey": _customer_key(draw, version)}
     if draw.uses("conditions", 0.4):
         for name in draw.some(("IfMatch", "IfNoneMatch", "IfModifiedSince", "IfUnmodifiedSince"), 2):
@@ -99,14 +99,14 @@ def read_options(draw: Draw, version: Version) -> dict[str, Any]:
 
 
 def copy_source(draw: Draw) -> tuple[dict[str, Any], Version]:
-    """The parameters that name the source of a copy, and that version."""
+    """Draw the source of a copy, and return the request's parameters for it and the source version."""
     named, version = draw.version()
     options = {f"CopySource{name}": value for name, value in read_options(draw, version).items()}
     return {"CopySource": named, "ExpectedSourceBucketOwner": draw.sometimes(*ACCOUNTS, share=0.05), **options}, version
 
 
 def offsets(draw: Draw, version: Version) -> list[int]:
-    """Two places in a body, in order, mostly at its boundaries."""
+    """Draw two sorted byte offsets in a version's body, from its ends, its middle and the 64 KiB boundary."""
     size_bytes = len(version.body)
     edges = (0, 1, size_bytes // 2, size_bytes - 1, size_bytes, INLINE_BYTES_MAX - 1, INLINE_BYTES_MAX)
     return sorted(draw.rng.choices([each for each in edges if 0 <= each <= size_bytes], k=2))
@@ -169,7 +169,11 @@ def delete_object(draw: Draw) -> Document:
 
 @draws("s3:DeleteObjects", weight=2)
 def delete_objects(draw: Draw) -> Document:
-    """Each key is named either once, or by its versions: the order of entries is not defined."""
+    """Draw the parameters of DeleteObjects.
+
+    Each key appears either once without a version id, or only with version ids, because the server may process the
+    entries in any order.
+    """
     bucket, empties = draw.bucket(), draw.maybe(0.2)
     entries: list[Document] = []
     for key in dict.fromkeys([draw.key(bucket), draw.key(bucket), *(bucket.objects if empties else ())]):
@@ -237,7 +241,7 @@ def _part(draw: Draw) -> tuple[dict[str, Any], Upload]:
 
 
 def _repeated(draw: Draw, upload: Upload) -> dict[str, Any]:
-    """minio-go repeats the encryption of an upload in its later requests."""
+    """Draw an optional extra header that repeats an upload's encryption in a later request, as minio-go does."""
     mode = upload.version.encryption.get("ServerSideEncryption")
     return {"Extra": mode and draw.sometimes({"x-amz-server-side-encryption": mode})}
 
@@ -311,7 +315,10 @@ def _listing(draw: Draw, marker: str, limit: str = "MaxKeys") -> dict[str, Any]:
 
 @draws("s3:ListObjectVersions", weight=4)
 def list_versions(draw: Draw) -> Document:
-    """The version that it continues after, or its whole key, may have been deleted since the page before."""
+    """Draw the parameters of ListObjectVersions.
+
+    The markers may name a missing version or key, as if it had been deleted since the previous page.
+    """
     drawn, (named, version) = _listing(draw, "KeyMarker"), draw.version()
     after = {
         "KeyMarker": draw.pick(named["Key"], named["Key"][:2]),

@@ -1,4 +1,4 @@
-"""Operator actions, and the APIs for the cluster itself."""
+"""Random parameters for operator actions, and for the APIs that manage and monitor the cluster."""
 
 from collections.abc import Callable, Mapping
 from typing import Any, Final

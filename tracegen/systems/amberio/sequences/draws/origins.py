@@ -1,4 +1,4 @@
-"""Origins, and the objects of shared buckets. These take what they can of S3's draws."""
+"""Random parameters for shared origins and their objects, derived from those for S3 where possible."""
 
 from dataclasses import replace
 from functools import partial
@@ -13,7 +13,7 @@ from tracegen.systems.amberio.sequences.draws import objects
 from tracegen.systems.amberio.sequences.draws.draw import DRAWS, Draw, Prerequisite, draws
 
 NAMES: Final = ("edge-1", "edge-2", "edge-3")
-"""No other draw names them while they are shared."""
+"""The names of shared buckets. Other modules do not draw these buckets while they are attached to an origin."""
 _WEIGHTS: Final = {
     "GetObject": 20,
     "PutObject": 8,
@@ -72,7 +72,7 @@ def cycle_origin(draw: Draw) -> Document:
 
 
 def _shared_bucket(draw: Draw) -> Bucket:
-    """With its origin's objects. The first gets most steps, so that they meet what it has cached."""
+    """Draw a shared bucket, filled with its origin's objects. The first is preferred, so that steps hit its cache."""
     shared = [each for each in with_origins(draw.state).buckets.values() if each.origin]
     if not shared:
         raise Prerequisite("admin:AttachOrigin")
@@ -81,7 +81,10 @@ def _shared_bucket(draw: Draw) -> Bucket:
 
 
 def _of_s3(draw: Draw, name: str, bucket: Bucket) -> dict[str, Any]:
-    """S3's draw in this bucket. The origin has no versions, and the cache knows no exact dates."""
+    """Draw the parameters of the S3 operation `name` in this bucket, without version ids or date conditions.
+
+    The origin has no versions, and the cache knows no exact dates.
+    """
     state, draw.state = draw.state, replace(draw.state, buckets={bucket.name: replace(bucket, origin=None)})
     try:
         drawn = next(

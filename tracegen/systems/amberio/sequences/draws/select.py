@@ -1,4 +1,4 @@
-"""Queries of objects. `Draw.content` gives some objects records, however they are written."""
+"""Random S3 Select queries. `Draw.content` supplies bodies with records for all ways of writing an object."""
 
 from tracegen.systems.amberio.model.rules.objects import customer_key
 from tracegen.systems.amberio.model.rules.select import FORMATS, INVALID_QUERIES, PLAIN_LINES, QUERIES

@@ -1,4 +1,4 @@
-"""The origin, the log, and backups of the configuration."""
+"""Random parameters for the default origin, the log tier, site loss, and backups of the configuration."""
 
 from dataclasses import replace
 from functools import partial
@@ -26,7 +26,10 @@ def no_parameters(draw: Draw) -> Document:
 
 @draws("operator:LoseSite", weight=1.5, feature="site_loss")
 def lose_site(draw: Draw) -> Document:
-    """The fence is taken after 3 s."""
+    """Draw the parameters of `operator:LoseSite`, the loss of all disks and the recovery from the origin.
+
+    A recovery takes over the origin's fence after 3 s, so interruptions are drawn both before and after that time.
+    """
     draw.needs(any(each.objects for each in draw.state.buckets.values()), "s3:PutObject")
     return {
         "nodes": draw.pick(1, 2, 3, 4) if draw.uses("resizing", 0.8) else None,
@@ -79,13 +82,16 @@ draws("operator:SetLoggedBuckets", weight=0.5, feature="log_tier")(lambda draw: 
 
 
 def _of_log(draw: Draw, state: State) -> Draw:
-    """Mostly draws from the logged buckets of this state."""
+    """Return a `Draw` that sees the logged buckets of `state`, and only rarely its other buckets."""
     buckets = {name: each for name, each in state.own_buckets.items() if state.is_logged(name) or draw.maybe(0.1)}
     return Draw(draw.rng, replace(state, buckets=buckets))
 
 
 def read_the_past(name: str, draw: Draw) -> Document:
-    """Its parameters are drawn from the state of then, or of now."""
+    """Draw the parameters of the S3 read `name` at a past sequence number of the log.
+
+    The read usually names objects that existed at that point, and sometimes objects that exist now.
+    """
     at = draw.existing(draw.state.history, FUTURE_SEQ, "first", share=0.95)
     then = _of_log(draw, draw.state.history[at].state if isinstance(at, Chosen) and draw.maybe(0.8) else draw.state)
     drawn = {field: each for field, each in DRAWS[f"s3:{name}"].parameters(then).items() if "Since" not in field}

@@ -1,4 +1,4 @@
-"""Block volumes. Writes overlap, and cross the boundaries of the pages of a volume's map."""
+"""Random parameters for block volumes. Writes overlap, and cross the page boundaries of a volume's map."""
 
 from typing import Any, Final
 

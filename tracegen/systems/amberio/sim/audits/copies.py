@@ -10,9 +10,11 @@ from tracegen.systems.amberio.sim.node import SimNode
 
 
 def short_of_copies(nodes: Iterable[SimNode], factor: int) -> Iterator[str]:
-    """The paths that lack a shard, or whose newest head is not on `factor` replicas together with its parts.
+    """Yield the paths that have too few intact copies on the running nodes.
 
-    Bodies that are in the origin may have been evicted, so their parts are not looked for.
+    A path is yielded if one of its shards is missing, or if fewer than `factor` replicas have both its newest head and
+    that head's parts. The replicated parts of a body that is at the origin are not required, because they may have been
+    evicted.
     """
     rows: dict[tuple[str, int], dict[str, Register]] = defaultdict(dict)
     holders: dict[tuple[int, str], set[str]] = defaultdict(set)

@@ -1,14 +1,14 @@
-"""Checks the disks of a simulated cluster against what the storage promises.
+"""Checks the disks of a simulated cluster against the guarantees of the storage layer.
 
-When a write is acknowledged, each part of its body is on a write quorum of disks. At the end of a run:
+When a write is acknowledged, each part of its body must be on a write quorum of disks. At the end of a run:
 
-- Every part has the bytes that its name states, unless the harness flipped a bit of it.
-- A node that has accepted a head has all parts that it names, so a chosen head's parts are on as many disks as accepted
-  it.
-- The parts of an unfinished upload are on a write quorum of disks, and no parts are left of one that is over.
+- Every part has the digest that its name states, unless the harness flipped one of its bits.
+- A node that has accepted a head has all of that head's parts. The parts of a chosen head are therefore on as many
+  disks as have accepted it.
+- The parts of an unfinished upload are on a write quorum of disks, and no parts of an ended upload are left.
 
-Parts that are in the origin need not be on a disk: a node may evict them. Nor need the body of a replica that
-is behind, where nodes evict: the origin may have replaced it since.
+There are two exceptions. A part that is at the origin need not be on a disk, because a node may evict it. Where nodes
+evict, an outdated replica need not have its body either, because the origin may have replaced that body since.
 """
 
 import hashlib
@@ -43,7 +43,7 @@ HEADS_BYTES_MAX: Final = 1 << 30
 
 
 Databases = Mapping[str, Sequence[Callable[[], Engine]]]
-"""node -> what opens the engine of each of its disks"""
+"""A mapping from each node's id to the functions that open the storage engines of its disks."""
 
 
 def audit(
@@ -55,9 +55,15 @@ def audit(
     *,
     evicts: bool,
 ) -> list[str]:
-    """One line for each broken promise. Call it when all nodes have stopped, with working disks.
+    """Check that the disks hold intact copies of the parts that heads and uploads need, and describe each violation.
 
-    `archived` has the bodies in the origin, by path.
+    All nodes must have stopped, and their disks must be working.
+
+    Args:
+        disks: The disks of each node, by node id.
+        table: The ids of each slot's replicas.
+        archived: The bodies at the origin, by path. Their parts need not be on a disk.
+        evicts: Whether nodes evict bodies. If so, an outdated replica need not have the body of its null version.
     """
     stored = {node: _digests(disk) for node, disk in disks.items()}
     problems = [
@@ -88,7 +94,10 @@ def audit(
 
 
 def corrupt_rows(databases: Databases) -> list[str]:
-    """One line for each register that is still lost on a disk, long after nodes should have recovered it."""
+    """Return a message for each row that is still corrupt on a disk, except for the rows of system paths.
+
+    Call this function only after the nodes have had ample time to recover such rows.
+    """
     problems = []
     for node, files in databases.items():
         for open_engine in files:
@@ -103,7 +112,7 @@ def corrupt_rows(databases: Databases) -> list[str]:
 
 
 def rows_left(databases: Databases, traces: Path) -> list[str]:
-    """One line for each row that a node still has, though its trace says that it has forgotten the path."""
+    """Return a message for each row that a node still has, although its trace says that it has forgotten the path."""
     return [
         f"{node} has forgotten {path}, and still has its row"
         for node, engines in databases.items()
@@ -113,7 +122,11 @@ def rows_left(databases: Databases, traces: Path) -> list[str]:
 
 
 def uploads_left(accepted: Iterable[tuple[str, Ballot, Head]]) -> list[str]:
-    """One line for each upload that is over, and still has parts. `accepted` has the heads of all nodes."""
+    """Return a message for each multipart upload that has ended but still has records of parts.
+
+    Args:
+        accepted: The heads that all nodes have accepted, as tuples (path, ballot, head).
+    """
     newest = {path: head for path, _, head in sorted(accepted, key=lambda each: each[1])}
     there = [path for path, head in newest.items() if not head.deleted]
     going_on = {_object_of(path)[0] for path in there if path.startswith(UPLOADS_START)}
@@ -133,9 +146,17 @@ def unstored(
     is_grace_short: bool,
     part_bytes: int,
 ) -> list[str]:
-    """One line for each part of an acknowledged body that a power cut of all machines could leave on too few disks.
+    """Return a message for each part of an acknowledged body that is not durable on enough disks.
 
-    Parts that have reached the origin may be missing: a retry can acknowledge a write from long ago.
+    After a power cut of all machines, a part must be on a write quorum of disks, or in a stripe with a spare shard.
+    Parts that have reached the origin may be missing, because a retry can acknowledge a write from long ago.
+
+    Args:
+        disks: The disks of each node, by node id.
+        target: The name of the written object in the messages.
+        is_archived: A function that returns whether the part with a given digest has reached the origin.
+        is_grace_short: Whether garbage collection may delete shards during a write. A stripe then needs no spare shard.
+        part_bytes: The size of the parts into which nodes cut a body.
     """
 
     def holders_of(content: bytes) -> list[str]:
@@ -149,7 +170,7 @@ def unstored(
         return stripes.is_durable(disks, hashlib.sha256(content).hexdigest(), may_be_collected=is_grace_short)
 
     def is_stored_in_any_way(block: bytes) -> bool:
-        """A node that is short of memory cuts a part after any piece that has arrived."""
+        """Return whether a block is durable as one part or several, since a node short of memory cuts parts early."""
         cuts = range(PIECE_BYTES, len(block), PIECE_BYTES)
         return is_stored(block) or any(is_stored(block[:at]) and is_stored_in_any_way(block[at:]) for at in cuts)
 
@@ -167,12 +188,15 @@ def unstored(
 
 
 def _replaced(disks: Mapping[str, SimDisk | SimDisks], nodes: Iterable[str], holders: Sequence[str]) -> int:
-    """How many of the other nodes have lost a disk, and perhaps this part with it."""
+    """Return how many of `nodes`, other than the `holders` of a part, have lost a disk and perhaps the part with it."""
     return sum(disks[node].is_replaced for node in nodes if node not in holders)
 
 
 def _digests(disk: SimDisk | SimDisks) -> dict[str, bool]:
-    """The parts on a disk, including those quarantined as corrupt, and whether each has the right bytes."""
+    """Return whether each part or shard on a disk is intact, by file name and including quarantined files.
+
+    A file that the harness has corrupted on purpose counts as intact.
+    """
     found: dict[str, bool] = {}
     for name, content in disk.files():
         file = PurePath(name)
@@ -184,7 +208,7 @@ def _digests(disk: SimDisk | SimDisks) -> dict[str, bool]:
 
 
 Heads = dict[str, tuple[Ballot, Head]]
-"""What a node has accepted, by path."""
+"""The ballot and the head that a node has accepted for each path."""
 
 
 def _heads(engines: Sequence[Callable[[], Engine]]) -> Heads:
@@ -199,7 +223,7 @@ def _heads(engines: Sequence[Callable[[], Engine]]) -> Heads:
 
 
 def _uploading(heads: Mapping[str, Heads], total_slots: int, quorum: int) -> Iterator[tuple[str, str, int]]:
-    """The parts of unfinished uploads that a quorum has accepted: path, digest, and the object's slot."""
+    """Yield (path, digest, the object's slot) for each part of an unfinished upload that a quorum has accepted."""
     accepted: dict[str, list[tuple[Ballot, Head]]] = {}
     for of_node in heads.values():
         for path, each in of_node.items():
@@ -218,7 +242,7 @@ def _uploading(heads: Mapping[str, Heads], total_slots: int, quorum: int) -> Ite
 
 
 def _archived_parts(heads: Mapping[str, Heads], archived: Mapping[str, bytes]) -> set[str]:
-    """The digests of the parts of shipped bodies, split as a head of their path describes."""
+    """Return the digests of the parts of the origin's bodies, cut at the sizes that the heads of their paths give."""
     found: set[str] = set()
     for path, (_, head) in (each for of_node in heads.values() for each in of_node.items()):
         body = archived.get(path, b"")
@@ -230,6 +254,6 @@ def _archived_parts(heads: Mapping[str, Heads], archived: Mapping[str, bytes]) -
 
 
 def _object_of(upload_path: str) -> tuple[str, str]:
-    """An upload's id, and the path of its object, in whose slot its parts are stored."""
+    """Parse an upload's register path into the upload's id and the path of its object, whose slot has the parts."""
     bucket, _, key, upload = upload_path.removeprefix(UPLOADS_START).split("/")
     return upload, f"{bucket}/{bytes.fromhex(key).decode()}"

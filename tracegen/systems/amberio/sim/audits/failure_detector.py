@@ -15,10 +15,10 @@ from tracegen.core.cluster import Cluster, Wire
 
 POLL_S: Final = 0.01
 NEWS_S: Final = 0.1
-"""A node's announcement reaches the others within this time."""
+"""The time within which a node's announcement must reach the other nodes."""
 RECOVERY_S: Final = 3.0
 Phase = tuple[float, tuple[str, ...]]
-"""A duration, and the statuses that others may give the node meanwhile."""
+"""A duration in seconds, and the statuses that other nodes may report for the audited node during that time."""
 HEALTHY: Final[Sequence[Phase]] = ((6.0, ("healthy",)),)
 SILENT: Final[Sequence[Phase]] = (
     (0.9, ("healthy",)),
@@ -31,7 +31,11 @@ DISCONNECTED: Final[Sequence[Phase]] = ((0.4, ("healthy",)), (0.4, ("healthy", "
 
 
 class DetectorAudit:
-    """Disturbs the first node in several ways, and checks which status the others give it."""
+    """An audit that drains the first node and breaks its links, and checks the status that other nodes report for it.
+
+    Args:
+        views: The failure detector of each node, by node id.
+    """
 
     def __init__(self, cluster: Cluster, views: Mapping[str, Liveness]) -> None:
         self._cluster = cluster
@@ -40,7 +44,7 @@ class DetectorAudit:
         self._problems: dict[str, str] = {}
 
     async def run(self) -> list[str]:
-        """One line for each step of the audit in which a node held a wrong belief."""
+        """Run the audit, and return a message for each of its steps in which a node reported a wrong status."""
         await asyncio.sleep(RECOVERY_S)
         await self._watch("nothing happened to it", HEALTHY)
         for is_draining, status in ((True, "draining"), (False, "healthy")):

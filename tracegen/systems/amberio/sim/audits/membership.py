@@ -30,7 +30,11 @@ DEVIATIONS_MAX: Final = 3.5
 
 
 def misplaced(first: Membership, now: Membership) -> Iterator[str]:
-    """What is wrong with a membership of the cluster that began with `first`."""
+    """Yield a message for each rule of slot placement that the membership `now` breaks.
+
+    Args:
+        first: The membership with which the cluster was founded.
+    """
     if now.move > now.epoch:
         yield f"it has the move {now.move}, which has not begun"
     dead = set(now.nodes("dead"))
@@ -47,14 +51,20 @@ def misplaced(first: Membership, now: Membership) -> Iterator[str]:
 
 
 def moved_needlessly(first: Membership, now: Membership, old: str, new: str) -> Iterator[str]:
-    """The slots that are not where they were, if `new` has replaced `old` and nothing else has changed."""
+    """Yield a message for each slot whose replicas have changed by more than replacing the node `old` with `new`.
+
+    That replacement must be the only change that was requested between the memberships `first` and `now`.
+    """
     for slot, (before, after) in enumerate(zip(first.groups, now.groups, strict=True)):
         if {new if node == old else node for node in before.nodes} != set(after.nodes):
             yield f"the slot {slot} has moved to {', '.join(after.nodes)}, though {new} only replaced {old}"
 
 
 def unfair_shares(now: Membership) -> Iterator[str]:
-    """The nodes whose number of slots is far from what drawing by weight gives. Each must have a rack of its own."""
+    """Yield a message for each active node whose number of slots is far from the share that its weight deserves.
+
+    The expected shares are estimated by weighted random draws, which is valid only if each node has a rack of its own.
+    """
     weights = {member.node: member.weight for member in now.members if member.state == "active"}
     rng, drawn = random.Random(0), Counter[str]()
     for _ in range(DRAWS):
@@ -97,7 +107,7 @@ SENSIBLE: Final = NodeChange("n99", "active", "10.0.0.99:1", "n99.example:2", "a
 
 
 async def wrong_refusals(changes: Changes) -> list[str]:
-    """One line for each request that is refused though it makes sense, or the other way round. All are dry runs."""
+    """Submit invalid membership changes and a valid one as dry runs, and describe each wrong acceptance or refusal."""
     lines = []
     for what, change in (*NONSENSE.items(), ("a new node", SENSIBLE)):
         try:
@@ -110,14 +120,21 @@ async def wrong_refusals(changes: Changes) -> list[str]:
 
 
 def slot_bytes(nodes: Sequence[SimNode], membership: Membership) -> float:
-    """The mean size of the parts of a slot, on one of its replicas."""
+    """Return the mean number of bytes in parts that one replica stores for one slot."""
     held = ((node.name, slot, content) for node in nodes for (slot, _), content in node.parts().items())
     size_bytes = sum(len(content) for node, slot, content in held if node in membership.groups[slot].nodes)
     return size_bytes / sum(len(group.nodes) for group in membership.groups)
 
 
 def false_promises(plan: ChangePlan, before: Membership, after: Membership, least_slot_bytes: float) -> Iterator[str]:
-    """`after` is the membership once the planned change has finished."""
+    """Yield a message for each prediction of a membership change's plan that has turned out to be wrong.
+
+    The predictions are the slots that each node gains and loses, the bytes to copy, and the minimum duration.
+
+    Args:
+        after: The membership once the planned change has finished.
+        least_slot_bytes: A lower bound on the mean size of a slot, from which the minimum bytes to copy follow.
+    """
     pairs = [(set(old.nodes), set(new.nodes)) for old, new in zip(before.groups, after.groups, strict=True)]
     gains = Counter(node for old, new in pairs for node in new - old)
     losses = Counter(node for old, new in pairs for node in old - new)
@@ -137,7 +154,12 @@ POLLS_MAX: Final = 20
 
 
 class _Copy(NamedTuple):
-    """A row on a disk. `is_whole`: the parts of all its versions are there, and have the right bytes."""
+    """The state of a path's row on one node.
+
+    Attributes:
+        is_object: Whether the row's head has any version.
+        is_whole: Whether the node has intact copies of the parts of all versions.
+    """
 
     accepted: Ballot
     is_object: bool
@@ -149,7 +171,12 @@ _Copies = Mapping[str, _Copy]
 
 
 async def audit_ledger(at: SimNode, nodes: Sequence[SimNode], shape: ClusterShape) -> list[str] | None:
-    """Have the ledger of one node count. Returns one line for each false claim; None if the pass cannot be checked."""
+    """Have the durability ledger of the node `at` count all copies, and compare its claims with the disks.
+
+    Returns:
+        A message for each false claim. The result is None if nothing can be checked, because the node is down, the
+        count failed, or the membership changed.
+    """
     if (inside := at.inside()) is None:
         return None
     moves, before = inside.running.moves, _on_disks(nodes)
@@ -173,7 +200,13 @@ async def audit_ledger(at: SimNode, nodes: Sequence[SimNode], shape: ClusterShap
 
 
 async def audit_totals(at: SimNode, nodes: Sequence[SimNode]) -> list[str]:
-    """The totals and single objects that operators are shown must agree with the pages. Nothing may change."""
+    """Check that a durability ledger's totals and single-object reports agree with its full listing.
+
+    The disks must not change during the call.
+
+    Returns:
+        A message about the disagreement or the change, if any. The list is also empty if the node `at` is down.
+    """
     if (inside := at.inside()) is None:
         return []
     moves, before = inside.running.moves, (_on_disks(nodes), _shards(nodes))
@@ -199,7 +232,10 @@ async def audit_totals(at: SimNode, nodes: Sequence[SimNode]) -> list[str]:
 
 
 async def audit_repair(moves: Moves) -> list[str]:
-    """Ask for a pass that repairs while one that only counts is running. There must be something to repair."""
+    """Request a repairing count of copies while a plain count is running, and return a message unless it repairs all.
+
+    At least one object must lack a copy before the call.
+    """
     before = await _ended(moves.count_copies(repairs=False))
     moves.count_copies(repairs=False)
     totals = await _ended(moves.count_copies(repairs=True))
@@ -215,7 +251,11 @@ async def _ended(totals: Durability) -> Durability:
 
 
 async def missing_copies(nodes: Sequence[SimNode], groups: Sequence[ReplicaSet]) -> list[str]:
-    """One line for each replica that has no whole and current copy of an object which is not being written."""
+    """Return a message for each replica that lacks an intact, current copy of an object that is not being written.
+
+    Args:
+        groups: The replicas of each slot, indexed by slot.
+    """
     before = _on_disks(nodes)
     await asyncio.sleep(IN_FLIGHT_S)
     problems: list[str] = []
@@ -258,7 +298,7 @@ def _false_shards(entry: LedgerEntry, stripes: Mapping[PartRef, Sequence[Copy]])
 
 
 def _shards(nodes: Sequence[SimNode]) -> dict[str, dict[PartRef, list[Copy]]]:
-    """The intact shards of the stripes of each path."""
+    """Return the intact shards on the nodes' disks as pairs (node, shard index), by path and then by stripe."""
     return intact_shards({node.name: node.disk for node in nodes}, filter(None, (node.inside() for node in nodes)))
 
 
@@ -267,7 +307,7 @@ def _is_chosen(copy: _Copy, held: _Copies, group: ReplicaSet) -> bool:
 
 
 def _on_disks(nodes: Sequence[SimNode]) -> dict[str, dict[str, _Copy]]:
-    """The copies of each path on the nodes that run."""
+    """Return the copies on the running nodes, by path and then by node id."""
     found: dict[str, dict[str, _Copy]] = {}
     for node in nodes:
         if (inside := node.inside()) is None:

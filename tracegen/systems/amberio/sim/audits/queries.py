@@ -1,7 +1,8 @@
-"""Asks the store of a node that is idle every kind of query, in short pages, and compares the results with its rows.
+"""Sends every kind of query to an idle node's store, in short pages, and compares the results with its rows.
 
-A run sends most queries with only a few of their arguments, and a wrong response from one replica is mostly outvoted.
-This looks at the states that the run has left: versions, markers, tombstones, floors, and records of the origin.
+A normal run uses most queries with only a few of their arguments, and a wrong response from one replica is mostly
+outvoted. This audit queries the states that the run has left: versions, delete markers, tombstones, floors, and records
+of the origin.
 """
 
 import random
@@ -28,13 +29,17 @@ ABSENT: Final = "a path/that nobody wrote"
 Item = TypeVar("Item")
 ByPath = list[tuple[str, Item]]
 Page = Callable[[Any], Awaitable[tuple[Sequence[Item], Any]]]
-"""Gets the items after a position, and the next position; that is None at the end."""
+"""A function that takes a position, and returns the items after it and the next position, or None at the end."""
 Comparison = tuple[str, object, object]
-"""A query, its response, and what the rows say."""
+"""A tuple of a query's description, the store's response, and the response that the rows call for."""
 
 
 class ScanKind(NamedTuple):
-    """What a scan asks for; see `Lists`."""
+    """The options with which the audit scans a store.
+
+    The fields select whether the result has older versions, tombstones and heads, and whether heads are abridged to
+    their summaries.
+    """
 
     older: bool = False
     tombstones: bool = False
@@ -49,7 +54,10 @@ SCANS: Final = (
 
 
 async def audit_queries(node: SimNode, rng: random.Random) -> list[str]:
-    """One line for each wrong response. Nothing is checked on a node whose rows are damaged, or change meanwhile."""
+    """Send every kind of query to a node's store, and return a message for each response that contradicts its rows.
+
+    Nothing is checked if the node is down, or if its rows are damaged or change during the audit.
+    """
     before = node.inside()
     if before is None or not before.is_whole or any(row.register is None for row in before.rows):
         return []
@@ -74,7 +82,10 @@ async def audit_queries(node: SimNode, rng: random.Random) -> list[str]:
 
 
 class QueryAudit:
-    """Asks a store that has these rows, in the order of their paths. `fresh` is the result of `fresh_deletions`."""
+    """A generator of queries to a store, which yields each response together with the expected one.
+
+    `rows` must be the store's rows, sorted by path. The methods' argument `fresh` is the result of `fresh_deletions`.
+    """
 
     def __init__(self, store: Store, rows: Sequence[StoredRow], rng: random.Random) -> None:
         self._store = store
@@ -85,24 +96,33 @@ class QueryAudit:
         self._deleted = {path: each.accepted for path, each in self._rows.items() if _is_deleted(each)}
 
     async def fresh_deletions(self) -> dict[str, Ballot]:
-        """The deletions that the store does not know to be on a write quorum."""
+        """Return the ballot, by path, of each deletion that the store does not know to be on a write quorum."""
         return dict(await self._short_pages(self._store.queries.fresh_deletions))
 
     async def all(self, fresh: Mapping[str, Ballot]) -> AsyncIterator[Comparison]:
-        """Every kind of query."""
+        """Run every kind of query, and yield (description, response, expected response) for each.
+
+        Args:
+            fresh: The result of `fresh_deletions`.
+        """
         yield "which deletions are fresh", fresh, {path: self._deleted.get(path) for path in fresh}
         for part in (self.scans(fresh), self.lookups(), self._lacking(), self.of_disks_in_service()):
             async for compared in part:
                 yield compared
 
     async def of_disks_in_service(self) -> AsyncIterator[Comparison]:
-        """The queries that leave out a failed disk."""
+        """Run the queries that skip a failed disk instead of failing, and yield a comparison for each."""
         for part in (self._walks(), self._origin_queues()):
             async for compared in part:
                 yield compared
 
     async def scans(self, fresh: Mapping[str, Ballot], ignored: Collection[str] = ()) -> AsyncIterator[Comparison]:
-        """Each kind of scan, in a random order. Nothing is checked of the `ignored` paths."""
+        """Run each kind of scan on a random prefix, in a random order, and yield the comparisons of their results.
+
+        Args:
+            fresh: The result of `fresh_deletions`.
+            ignored: The paths that are left out of the comparisons.
+        """
         path = self._rng.choice([*self._rows, ABSENT])
         prefix = path[: self._rng.choice((0, 0, path.find("/") + 1, len(path) - 1, len(path)))]
         rows = {path: each for path, each in self._rows.items() if path.startswith(prefix) and path not in ignored}
@@ -136,7 +156,10 @@ class QueryAudit:
         return await self._pages(page, None)
 
     async def lookups(self) -> AsyncIterator[Comparison]:
-        """The other queries whose responses say that a path which they lack has no row."""
+        """Run the lookups by path and by slot, and yield a comparison for each.
+
+        As with scans, a response that omits a path claims that the path has no row.
+        """
         store, rows, paths = self._store, self._rows, self._some_paths()
         page = await store.queries.at(paths)
         found = sorted(page.registers, key=lambda row: row[0])
@@ -224,7 +247,7 @@ class QueryAudit:
         yield "what is quarantined", await self._short_pages(store.queries.quarantined), refused
 
     async def _short_pages(self, ask: Callable[[str, int], Awaitable[ByPath[Item]]]) -> ByPath[Item]:
-        """For queries that end with a page that is not full."""
+        """Return all items of a paged query that signals its end with a page that is not full."""
 
         async def page(after: str) -> tuple[ByPath[Item], str | None]:
             items = await ask(after, self._limit)
@@ -233,7 +256,7 @@ class QueryAudit:
         return await self._pages(page, "")
 
     async def _pages(self, page: Page[Item], after: object) -> list[Item]:
-        """All items, or those of as many pages as a correct result could have."""
+        """Return the items of all pages of a query, but stop after as many pages as a correct result could have."""
         found: list[Item] = []
         for _ in range(len(self._rows) + 2):
             items, after = await page(after)
@@ -248,12 +271,16 @@ def _is_deleted(register: Register) -> bool:
 
 
 def _is_listed(register: Register, with_older: bool) -> bool:
-    """Does a scan without tombstones have its row?"""
+    """Return whether a scan that leaves out tombstones includes this register."""
     return not register.is_tombstone if with_older else not _is_deleted(register)
 
 
 def _heads(rows: Sequence[tuple[str, Register]], scan: ScanKind, *, is_stored: bool = False) -> list[object]:
-    """What a scan says of the registers that have accepted something; if they are as stored, what it must say."""
+    """Return (path, ballot, head as this kind of scan shows it) for each register that has accepted something.
+
+    If `is_stored` is true, the rows are the stored ones and not a scan's result, so the fields that a scan omits are
+    removed from their heads.
+    """
 
     def shown(path: str, head: Head | None) -> object:
         if head is None or not scan.heads:

@@ -1,7 +1,8 @@
-"""What a simulated cluster must achieve by itself once faults and clients are gone: it becomes quiescent.
+"""Checks that a simulated cluster finishes all repair and cleanup by itself, once faults and clients are gone.
 
-Each check lists what is not done yet. A line is a problem only if it is there at every poll for TIMEOUT_S, so work in
-progress is never reported, and a run ends as soon as its nodes are done.
+Such a cluster is called quiescent. Each check yields a message for each piece of unfinished work. A message is a
+problem only if it appears at every poll for `TIMEOUT_S`. Work in progress is therefore never reported, and a run ends
+as soon as its nodes are done.
 """
 
 import asyncio
@@ -19,23 +20,29 @@ from tracegen.systems.amberio.sim.inside import Inside, digests_in
 from tracegen.systems.amberio.sim.node import SimNode
 
 TIMEOUT_S: Final = 45.0
-"""Longer than any request between nodes may take, and than the longest back-off."""
+"""The time allowed for becoming quiescent. It exceeds the longest request between nodes, and the longest back-off."""
 FIRST_PAUSE_S: Final = 0.05
 PAUSE_S_MAX: Final = 1.0
 GROWTH: Final = 1.5
 COLLECT_AFTER_S: Final = 10.0
-"""Simulations put garbage collection off, and a body that nobody reads to its end may be garbage."""
+"""The waiting time after which Python's garbage collector is run once.
+
+Simulations postpone garbage collection, and a body that was not read to its end may be released only then.
+"""
 SOON_S: Final = 12.0
-"""Work that a scenario's settings put off for longer than this is not waited for."""
+"""The longest configured delay, such as a grace period, that the checks wait for. Later work is not checked."""
 PAGED_GRACE_S: Final = 0.04
-"""A node collects only if it can list all uploads in half the grace period. Tiny pages need one this long."""
+"""The shortest grace period with which unused parts must be collected if lists have tiny pages.
+
+A node collects parts only if it can list all uploads in half of the grace period.
+"""
 LINES_MAX: Final = 10
 
 Nodes = Sequence[tuple[SimNode, Inside]]
 
 
 class Quiescence:
-    """The checks of one cluster."""
+    """The checks that a simulated cluster finishes its background work once faults and clients are gone."""
 
     def __init__(self, nodes: Sequence[SimNode], shape: ClusterShape, origin: OriginShape) -> None:
         self._nodes = nodes
@@ -47,13 +54,16 @@ class Quiescence:
         self._forgets = self._heals and 0 < shape.tombstone_grace_s <= SOON_S and self._finalizes == origin.is_there
 
     async def repaired(self) -> list[str]:
-        """The damage that nodes fail to repair. Call it before the final reads and writes, which repair, too."""
+        """Wait up to `TIMEOUT_S` for the nodes to repair all damage, and return messages about the remaining damage.
+
+        Call this method before the run's final reads and writes, because they also trigger repairs.
+        """
         return await self._lasting(
             self._damage, self._stripes, *([_corrupt_rows, self._unshipped] if self._heals else [])
         )
 
     async def reached(self) -> list[str]:
-        """Everything that keeps the cluster from being quiescent."""
+        """Wait up to `TIMEOUT_S` for the cluster to become quiescent, and return messages about the unfinished work."""
         return await self._lasting(
             self._damage, self._stripes, _corrupt_rows, self._garbage, self._shipping, self._stalls, _leaks, _beliefs
         )
@@ -81,7 +91,7 @@ class Quiescence:
         return [(node, inside) for node in self._nodes if (inside := node.inside()) is not None]
 
     def _damage(self, nodes: Nodes) -> Iterator[str]:
-        """Lost disks are rebuilt, and whatever is corrupt is fetched from another replica."""
+        """Yield a message for each node that has not rebuilt a lost disk, and for each missing or corrupt part."""
         for node, inside in nodes:
             if inside.slots_behind:
                 yield f"{node.name} has not caught up after its lost disk"
@@ -97,7 +107,7 @@ class Quiescence:
                     yield f"{node.name} has no good copy of the part {digest[:12]} of {uses[0].path}"
 
     def _stripes(self, nodes: Nodes) -> Iterator[str]:
-        """Stripes are repaired, moved, converted and collected."""
+        """Yield a message for each stripe or shard that has yet to be repaired, moved, converted or collected."""
         if self._scrubs and (self._shape.code, self._shape.later_code) != ("none", "same"):
             disks = {node.name: node.disk for node in self._nodes}
             first, later = self._shape.code, self._shape.later_code
@@ -105,7 +115,7 @@ class Quiescence:
             yield from stripes.when_quiescent(disks, [inside for _, inside in nodes], self._shape, codes)
 
     def _unshipped(self, nodes: Nodes) -> Iterator[str]:
-        """Objects that the scenario ships reach the origin, whatever the nodes have queued or quarantined."""
+        """Yield a message for each object that should be at the origin but is not, even if it is quarantined."""
         for node, inside in nodes if self._finalizes else ():
             for path, _, register in inside.rows:
                 if register is None or register.head is None or object_of(path).startswith(SYSTEM_START):
@@ -119,7 +129,7 @@ class Quiescence:
                     yield f"{node.name} has generation {register.generation} of {path}, which is not archived"
 
     def _garbage(self, nodes: Nodes) -> Iterator[str]:
-        """Parts that nothing names are deleted, and tombstones are forgotten."""
+        """Yield a message for each leftover: a tombstone, an unused part, an ended upload or an unflushed version."""
         heads = [
             (node.name, path, register.accepted, register.head)
             for node, inside in nodes
@@ -150,7 +160,7 @@ class Quiescence:
                 yield f"{node.name} still has the part {digest[:12]}, which nothing names"
 
     def _shipping(self, nodes: Nodes) -> Iterator[str]:
-        """What is shipped gets finalized, and is evicted while the disks hold too much."""
+        """Yield a message for each shipped object that is not finalized, or not evicted from a node over its limit."""
         if not self._finalizes or not self._heals:
             return
         uploading = {
@@ -171,7 +181,10 @@ class Quiescence:
                         yield f"{node.name} is over its limit, and has not evicted {uses[0].path}"
 
     def _stalls(self, nodes: Nodes) -> Iterator[str]:
-        """Background tasks keep succeeding. Those that sleep for hours after a failure are not waited for."""
+        """Yield a message for each background task that hangs or keeps failing.
+
+        Tasks that may sleep for hours after a failure are exempt.
+        """
         resting = ["chosen deletions"]  # until the next delete
         resting += [] if self._scrubs else ["parts", "shards", "scrubbing", "scrubbing shards", "scrubbing rows"]
         resting += [] if self._forgets else ["tombstones"]
@@ -182,7 +195,10 @@ class Quiescence:
 
 
 def _corrupt_rows(nodes: Nodes) -> Iterator[str]:
-    """A row that the scrubber or a read has found corrupt is recovered. Without healing, nobody reads system paths."""
+    """Yield a message for each corrupt row that has not been recovered.
+
+    System paths are exempt, because without healing nothing may ever read them.
+    """
     for node, inside in nodes:
         for row in inside.rows:
             if row.register is None and not row.path.startswith(SYSTEM_START):
@@ -190,7 +206,7 @@ def _corrupt_rows(nodes: Nodes) -> Iterator[str]:
 
 
 def _leaks(nodes: Nodes) -> Iterator[str]:
-    """Resources are released, and tasks end."""
+    """Yield a message for each resource that a node has not released, and for each task that has not ended."""
     for node, inside in nodes:
         yield from (f"{node.name} leaks {what}" for what, used in inside.held().items() if used)
         yield from (f"{node.name} still waits in {task}" for task in node.unfinished())
@@ -199,7 +215,10 @@ def _leaks(nodes: Nodes) -> Iterator[str]:
 
 
 def _beliefs(nodes: Nodes) -> Iterator[str]:
-    """A node's memory agrees with its disks, so that a restart changes nothing, and it knows the others' status."""
+    """Yield a message wherever a node's memory disagrees with its disks, or with the other nodes' true status.
+
+    Memory and disks must agree, so that a restart changes nothing.
+    """
     running = {node.name for node, _ in nodes}
     for node, inside in nodes:
         if inside.is_whole and all(row.register is not None for row in inside.rows):

@@ -1,10 +1,11 @@
-"""Checks the shards on simulated disks against what spec/striping/models/StripingMC.tla promises.
+"""Checks the shards on simulated disks against the invariants of spec/striping/models/StripingMC.tla.
 
-- When a write is acknowledged, each of its stripes would survive a power cut of all machines, and the loss of any one.
-- No deletion of a shard makes a stripe undecodable that a replica's head names.
-- No node is removed with a shard that no other has.
-- In the end, each named stripe is whole, intact, spread over nodes and racks, and in the configured code. Those of
-  unfinished uploads can be read. No other shard is left.
+- When a write is acknowledged, each of its stripes would survive a power cut of all machines, and the loss of any one
+  machine.
+- Deleting a shard never makes a stripe undecodable while a replica's head refers to it.
+- No node is removed while it has the only copy of a shard.
+- In the end, each stripe that a head refers to is complete, intact, spread over nodes and racks, and in the configured
+  code. The stripes of unfinished uploads can be read. No other shard is left.
 """
 
 from collections import Counter, defaultdict
@@ -24,21 +25,26 @@ from tracegen.systems.amberio.sim.inside import Inside
 
 Disks = Mapping[str, SimDisk | SimDisks]
 Named = tuple[int, PartRef]
-"""A stripe, and its slot."""
+"""The identity of a stripe: its slot, and the reference to its part."""
 
 
 def shard_in(file: str) -> tuple[Named, int] | None:
-    """The stripe and index of the shard in a file; None if it is another kind of file."""
+    """Parse the path of a shard's file into ((slot, stripe), shard index). Return None for any other kind of file."""
     *_, slot, folder, name = PurePath(file).parts
     found = shard.named(name) if folder == "shards" else None
     return None if found is None else ((int(slot), found[0]), found[1])
 
 
 def is_durable(disks: Disks, digest: str, *, may_be_collected: bool) -> bool:
-    """Is this digest stored as a stripe that survives the loss of any one node, or of any disk of the only one?
+    """Return whether a part is synced as a stripe that survives the loss of any one node.
 
-    What a node has deleted on purpose counts, as the object may be gone again. Each disk that was lost makes up for one
-    shard. If shards `may_be_collected` during a write, it need only be decodable.
+    If there is only one node, the stripe must survive the loss of any one disk. Shards that a node has deleted on
+    purpose still count, because the object may already be deleted. Each node that has lost a disk is credited with the
+    shards that it may have held.
+
+    Args:
+        may_be_collected: Whether garbage collection may delete shards during a write. If so, the stripe only has to be
+            decodable.
     """
     copies: dict[Named, set[Copy]] = defaultdict(set)  # two slots with the same bytes each have their own shards
     for node, disk in disks.items():
@@ -56,7 +62,7 @@ def is_durable(disks: Disks, digest: str, *, may_be_collected: bool) -> bool:
 
 
 def after_deletion(disks: Disks, insides: Iterable[Inside], node: str, file: str) -> Iterator[str]:
-    """A node has just deleted a file."""
+    """Yield a message if the file that a node has just deleted was a shard without which an object is unreadable."""
     if (found := shard_in(file)) is None:
         return
     (slot, stripe), index = found
@@ -67,7 +73,10 @@ def after_deletion(disks: Disks, insides: Iterable[Inside], node: str, file: str
 
 
 def when_stable(disks: Disks, insides: Sequence[Inside], membership: Membership) -> Iterator[str]:
-    """A change of membership has just ended."""
+    """Yield a message for each needed shard that only a removed node has. Call it when a membership change ends.
+
+    Nothing is checked if any disk was replaced.
+    """
     if not (copies := _copies(disks, "/shards/")) or any(disk.is_replaced for disk in disks.values()):
         return
     for (slot, stripe), paths in named_by(insides).items():
@@ -79,7 +88,11 @@ def when_stable(disks: Disks, insides: Sequence[Inside], membership: Membership)
 def when_quiescent(
     disks: Disks, insides: Sequence[Inside], shape: ClusterShape, codes: Mapping[str, str]
 ) -> Iterator[str]:
-    """What is still wrong with the stripes. `codes` has each node's; a slot's first replica decides."""
+    """Yield a message for each stripe that is incomplete, damaged, badly spread, unused or in the wrong code.
+
+    Args:
+        codes: The erasure code that each node is configured with, by node id. A slot's first replica decides.
+    """
     named, copies = named_by(insides), _copies(disks, "/shards/")
     for (slot, stripe), paths in named.items():
         held, code = copies.get((slot, stripe), []), shape_of_stripe(stripe)
@@ -112,7 +125,7 @@ def when_quiescent(
 
 
 def intact_shards(disks: Disks, insides: Iterable[Inside]) -> dict[str, dict[PartRef, list[Copy]]]:
-    """The shards that have the right bytes, by path and stripe."""
+    """Return the intact shards on the disks as pairs (node, shard index), by path and then by stripe."""
     intact: dict[Named, list[Copy]] = defaultdict(list)
     for node, disk in disks.items():
         for file, content in disk.files("/shards/"):
@@ -126,7 +139,7 @@ def intact_shards(disks: Disks, insides: Iterable[Inside]) -> dict[str, dict[Par
 
 
 def shape_of_stripe(stripe: PartRef) -> Shape:
-    """Its code, in the harness's own terms."""
+    """Return the parameters of a stripe's erasure code as a `Shape`, the harness's own model of a code."""
     code = shard.code_of(stripe)
     return Shape(code.k, code.local, code.m)
 
@@ -140,7 +153,10 @@ def _copies(disks: Disks, within: str) -> dict[Named, list[Copy]]:
 
 
 def _refs(inside: Inside, *, of_uploads: bool = False) -> Iterator[tuple[str, int, PartRef]]:
-    """The parts that a node's heads name, except in slots that have moved away from it."""
+    """Yield (path, slot, part) for each part that a node's heads refer to, except in slots that have moved away.
+
+    If `of_uploads` is true, only the parts of multipart uploads are yielded. Otherwise those are left out.
+    """
     node = inside.running.node
     for path, slot, register in (row for row in inside.rows if node.node_id in node.locate(row.path)[1].nodes):
         if register is not None and register.head is not None and path.startswith(UPLOAD_PARTS_START) == of_uploads:
@@ -148,7 +164,7 @@ def _refs(inside: Inside, *, of_uploads: bool = False) -> Iterator[tuple[str, in
 
 
 def named_by(insides: Iterable[Inside]) -> dict[Named, list[str]]:
-    """The paths whose heads name each stripe, on these nodes."""
+    """Return, for each stripe, the paths whose heads on these nodes refer to it. Open uploads are left out."""
     named: dict[Named, list[str]] = defaultdict(list)
     for path, slot, ref in (each for inside in insides for each in _refs(inside)):
         if ref.code is not None:
@@ -171,10 +187,14 @@ def untraced(
     removed: Mapping[str, Iterable[str]],
     recovered: Collection[str],
 ) -> Iterator[str]:
-    """What nodes have done to stripes without its event.
+    """Yield a message for each stripe that a node has accepted, or shard that it has deleted, without a trace event.
 
-    For each node, `accepted` has the stripes that its heads have named, with their paths, and `removed` the files that
-    it has deleted. Nodes that have `recovered` registers may have taken over heads whose stripes were lost.
+    Args:
+        traces: The directory with the nodes' trace files.
+        accepted: For each node, the stripes that its heads have referred to, with their paths.
+        removed: For each node, the files that it has deleted.
+        recovered: The nodes that have recovered registers. They need only the event `PinStripe`, because they may have
+            taken over heads whose stripes were lost.
     """
     for node, named in accepted.items():
         shards = Counter(filter(None, map(shard_in, removed[node])))

@@ -8,7 +8,11 @@ from tracegen.systems.amberio.upgrades import AmberioUpgrades
 
 
 class VersionAudit:
-    """The cluster has the version `first` until `upgrades` is asked to finalize."""
+    """An audit that checks the invariants of Upgrade.tla on the nodes of a cluster during an upgrade.
+
+    Args:
+        first: The initial cluster version, which must stay in use until `upgrades` is asked to finalize.
+    """
 
     def __init__(self, first: int, upgrades: AmberioUpgrades) -> None:
         self._first = first
@@ -19,7 +23,7 @@ class VersionAudit:
         self._reported: set[str] = set()
 
     def check(self, nodes: Collection[SimNode]) -> list[str]:
-        """The violations at this instant that have not been reported yet."""
+        """Return a message for each current violation of the upgrade's invariants that no earlier call has returned."""
         found = [line for line in self._violations(nodes) if line not in self._reported]
         self._reported.update(found)
         return found

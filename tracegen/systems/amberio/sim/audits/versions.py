@@ -7,9 +7,13 @@ from impl.protocol.versions import due, is_in_register, is_too_large, position_i
 
 
 def unflushed(accepted: Iterable[tuple[str, Ballot, Head]], versions_max: int) -> Iterator[str]:
-    """One line for each head that is not flushed, and each register that is leaked or lost.
+    """Yield a message for each head with versions left to flush, and each version register that is leaked or missing.
 
-    `accepted` has the heads of all nodes. Whether a version below the boundary should exist is for clients to check.
+    Whether a version that has entirely left its head should exist is not checked here, but by the clients.
+
+    Args:
+        accepted: The heads that all nodes have accepted, as tuples (path, ballot, head).
+        versions_max: The number of versions that a head may keep.
     """
     newest = {path: head for path, _, head in sorted(accepted, key=lambda each: each[1])}
     for path, head in newest.items():

@@ -1,5 +1,6 @@
-"""From spec to code: the server's code is driven through behaviours that TLC generates.
+"""Tests that the server's code follows the behaviours (sequences of steps) that TLC generates from the specs.
 
-`walks` generates them, `run` compares the states after each step, and `adapter` runs services one register operation at
-a time. Each other module is the adapter of the spec of its name. spec/README.md says what each leaves out.
+`walks.py` generates the behaviours. `run.py` replays them, and compares the states of code and spec after each step.
+`adapter.py` runs the server's services one register operation at a time. Every other module is the adapter for the spec
+of the same name. spec/README.md says what each adapter leaves out.
 """

@@ -35,7 +35,7 @@ POLICY: Final = '{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Ac
 
 
 class _LeaseHolder(SteppedNode):
-    """A node that reaches the replicas only in the step Contact."""
+    """A node that reads only from its read leases. It reaches the replicas only in the spec's step `Contact`."""
 
     def __init__(self, adapter: Adapter) -> None:
         super().__init__(adapter)
@@ -46,7 +46,11 @@ class _LeaseHolder(SteppedNode):
 
 
 class AccessAdapter(Adapter):
-    """Each key belongs to a user of its name, and has a session. Each call is a process on a node of its own."""
+    """The adapter that replays AccessWalk.tla on the code that manages and looks up access keys.
+
+    Each key of the spec belongs to a user of the same name, and has one session. Each IAM call is a `Process` with its
+    own `Directory`, as if it ran on a node of its own.
+    """
 
     def __init__(self, sim: Simulation, nodes: set[int], keys: set[str]) -> None:
         super().__init__(sim)
@@ -95,7 +99,11 @@ class AccessAdapter(Adapter):
         }
 
     def _authenticated(self, key: str, activates: bool) -> Process:
-        """In every other behaviour, the first of the two reads of Authorize happens early, too."""
+        """Start an UpdateAccessKey call that activates or deactivates a key, and run it past authentication.
+
+        A user activates its own key, and the account's owner deactivates it. In every second behaviour, an activation
+        also performs the first of the two reads of the step `Authorize` here, ahead of time.
+        """
         user = self._users[key]
         caller, status = (user, "Active") if activates else (OWNER, "Inactive")
         update = self._call(caller, "UpdateAccessKey", UserName=key, AccessKeyId=user.access_key_id, Status=status)

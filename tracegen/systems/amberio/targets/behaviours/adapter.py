@@ -1,4 +1,4 @@
-"""What adapters share: registers in memory, and processes that wait before each operation until it is released."""
+"""The parts that all adapters share: registers in memory, and processes that run one operation at a time."""
 
 import asyncio
 from abc import ABC, abstractmethod
@@ -27,14 +27,18 @@ from tracegen.systems.amberio.targets.behaviours.walks import Action
 
 REPLICAS: Final = ReplicaSet(("n1", "n2", "n3"), 2)
 OPERATIONS_MAX: Final = 100
-"""A process that needs more for one step of a spec is in a loop."""
+"""The most operations that a process may need for one step of a spec. A process that needs more is in a loop."""
 INSTANT_S: Final = 1e-6
 MEMORY_BYTES: Final = 2**30
 _PROCESS: Final[ContextVar["Process | None"]] = ContextVar("process", default=None)
 
 
 class Adapter(ABC):
-    """The code of one spec, for one behaviour. A subclass also takes the arguments of the walk's step Init."""
+    """The base class for driving the server's code through one behaviour of a spec.
+
+    The runner creates an adapter for each behaviour, and passes the arguments of the walk's step `Init` after `sim`. It
+    calls `take` for each later step, compares `state` with the spec after every step, and finally calls `close`.
+    """
 
     def __init__(self, sim: Simulation) -> None:
         self.sim = sim
@@ -45,21 +49,36 @@ class Adapter(ABC):
 
     @abstractmethod
     def take(self, action: Action) -> None:
-        """Have the code take one step. Raises BrokenPromise if it is about to do something else."""
+        """Make the code take one step of the spec.
+
+        Args:
+            action: The step's name followed by its arguments, such as `("Promise", 1, 5)`.
+
+        Raises:
+            BrokenPromise: The code is about to do something other than this step.
+        """
 
     @abstractmethod
     def state(self) -> object:
-        """The state of the code, as the walk shows that of the spec."""
+        """Return the state of the code, in the form in which the walk prints the state of the spec.
+
+        The two states are compared with `==`. Use a dict for a TLA+ record, a tuple for a sequence, and a set for a
+        set.
+        """
 
     def close(self) -> None:
-        """End the processes that are left."""
+        """Cancel the processes that have not finished."""
         for task in asyncio.all_tasks(self.sim.loop):
             task.cancel()
         self.sim.run(asyncio.sleep(INSTANT_S))
 
 
 class Process:
-    """A call into the server, with the tasks that it starts. One that is never released again has crashed."""
+    """A call into the server that pauses before each operation, until the adapter releases that operation.
+
+    The constructor runs the call up to its first operation. Tasks that the call starts belong to the same process. To
+    simulate a crash, never release the process again.
+    """
 
     def __init__(self, sim: Simulation, call: Coroutine[Any, Any, object]) -> None:
         self._sim = sim
@@ -72,29 +91,45 @@ class Process:
 
     @property
     def status(self) -> str:
-        """Its next operation, such as "put PATH"; once it has ended, "done" or the class of its error."""
+        """The operation before which the process is paused, such as "put PATH", or else its outcome.
+
+        The outcome is "done", or the class name of the error that the call raised. The status is "waiting" while the
+        process is blocked on something other than an operation.
+        """
         if not self.task.done():
             return self._operation
         return type(self.task.exception()).__name__ if self.task.exception() else "done"
 
     def is_at(self, *statuses: str) -> bool:
-        """Is its status one of these? An operation without a path stands for all paths."""
+        """Return whether the process has one of these statuses. A bare operation, such as "put", matches any path."""
         return self.status in statuses or self.status.partition(" ")[0] in statuses
 
     def require(self, *statuses: str) -> None:
-        """Raises BrokenPromise unless its status is one of these."""
+        """Raise BrokenPromise unless the process has one of these statuses (see `is_at`)."""
         if not self.is_at(*statuses):
             raise BrokenPromise(f"the code is at {self.status!r}, the spec at {' or '.join(map(repr, statuses))}")
 
     def step(self, operation: str, page: Listing | None = None) -> None:
-        """Release its next operation, which must be this one. A list returns `page`, if one is given."""
+        """Release the next operation, and run the process until it pauses again or ends.
+
+        Args:
+            operation: The operation that must be next, such as "put PATH", or "put" for any path.
+            page: The result that the operation returns if it is a list. None means an empty page.
+
+        Raises:
+            BrokenPromise: The process is not paused before this operation.
+        """
         self.require(operation)
         self._operation = "waiting"
         self._released.set_result(page)
         self.wait()
 
     def run_to(self, *statuses: str) -> "Process":
-        """Release operations until it has one of these statuses. Raises BrokenPromise if it never does."""
+        """Release operations until the process has one of these statuses, and return the process.
+
+        Raises:
+            BrokenPromise: The process ends, blocks or exceeds `OPERATIONS_MAX` without reaching such a status.
+        """
         for _ in range(OPERATIONS_MAX):
             if self.task.done() or self.is_at("waiting", *statuses):
                 break
@@ -103,12 +138,16 @@ class Process:
         return self
 
     def wait(self, seconds: float = INSTANT_S) -> None:
-        """Let the event loop's time pass. Everything that is ready runs first."""
+        """Advance the event loop's virtual time, after running every task that is ready."""
         self._sim.run(asyncio.sleep(seconds))
 
     @staticmethod
     async def before(operation: str) -> Listing | None:
-        """Wait until this operation of the current process is released; outside a process, do not wait."""
+        """Pause the current process until the adapter releases this operation.
+
+        Returns:
+            The page that was passed to `step`, if any. Outside a process, the call returns None at once.
+        """
         if (process := _PROCESS.get()) is None:
             return None
         process._operation, process._released = operation, asyncio.Future()
@@ -116,7 +155,7 @@ class Process:
 
 
 class SteppedClock:
-    """A clock that only adapters and released sleeps advance."""
+    """A clock that advances only when an adapter sets it, or releases a process from `sleep`."""
 
     def __init__(self) -> None:
         self.wall_s = self.elapsed_s = 0.0
@@ -133,7 +172,10 @@ class SteppedClock:
 
 
 class SteppedNode(TieredView):
-    """The server's node without replication: each operation is atomic, as LinearRegister.tla promises."""
+    """A stand-in for the server's node that keeps its registers in the adapter's memory, without replication.
+
+    A `Process` pauses before each read, list and write. Reads and writes are atomic, as LinearRegister.tla promises.
+    """
 
     def __init__(self, adapter: Adapter) -> None:
         self.node_id, self.incarnation, self.advanced = adapter.random.token(), 1, ADVANCED_DEFAULTS
@@ -179,7 +221,10 @@ class SteppedNode(TieredView):
         with_older: bool = False,
         is_abridged: bool = False,
     ) -> Listing:
-        """A list is no snapshot, so the behaviour decides what it finds; by default, nothing."""
+        """Return the page that the adapter passes to `Process.step`, or an empty page by default.
+
+        A list is not a snapshot, so the behaviour decides what it finds.
+        """
         return await Process.before(f"list {prefix}") or Listing([], None)
 
     async def _change(self, path: str, change: Write) -> Written:
@@ -196,7 +241,7 @@ def topology_of(node: str) -> Topology:
 
 
 def empty_database() -> Dictionary:
-    """Return the contents of a new database in memory. They outlive each engine that opens them."""
+    """Return a new, empty database in memory, whose contents outlive each engine that opens it."""
     return Dictionary(Path("/walk/database"), MemoryQuota(MEMORY_BYTES))
 
 
@@ -209,12 +254,15 @@ async def put(writer: ObjectWriter, path: str, body: bytes = b"x", attributes: A
 
 
 async def cut_off(path: str) -> ChosenHead:
-    """The quorum read of a node that reaches no replica."""
+    """Raise NoQuorum, as the quorum read of a node that reaches no replica would."""
     raise NoQuorum(f"{path} cannot be read")
 
 
 def require_equal(name: str, code: object, spec: object) -> None:
-    """Raises BrokenPromise, with the first field that differs."""
+    """Raise BrokenPromise if a value differs between the code and the spec.
+
+    The message calls the value `name`. For dicts, it names the first field that differs.
+    """
     if code == spec:
         return
     if isinstance(code, dict) and isinstance(spec, dict):

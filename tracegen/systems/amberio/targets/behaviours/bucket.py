@@ -31,7 +31,10 @@ WRITER_STEPS: Final = {
 
 
 class BucketAdapter(Adapter):
-    """Each writer and each deleter is a process."""
+    """The adapter that replays BucketWalk.tla, in which writes of objects race with the deletion of their bucket.
+
+    Each writer and each deleter of the spec is a `Process`.
+    """
 
     def __init__(self, sim: Simulation) -> None:
         super().__init__(sim)

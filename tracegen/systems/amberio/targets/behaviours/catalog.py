@@ -1,4 +1,7 @@
-"""Drives `TransactionalStore` through spec/catalog/models/CatalogWalk.tla. Metadata files are only a set here."""
+"""Drives `TransactionalStore` through spec/catalog/models/CatalogWalk.tla.
+
+No metadata files are written. The adapter only tracks the set of files that would exist.
+"""
 
 from collections.abc import Sequence
 from typing import Final
@@ -27,7 +30,11 @@ class _Table(msgspec.Struct, frozen=True):
 
 
 class CatalogAdapter(Adapter):
-    """Each attempt and each helper is a process on a node of its own. An attempt stops where the code would retry."""
+    """The adapter that replays CatalogWalk.tla on the transactions of the table catalog.
+
+    Each attempt at a transaction, and each reader that helps to resolve one, is a `Process` with its own store, as if
+    on a node of its own. An attempt stops where the code would retry.
+    """
 
     def __init__(self, sim: Simulation, keys_max: int, attempts: Sequence[tuple[int, set[int]]]) -> None:
         super().__init__(sim)
@@ -96,7 +103,11 @@ class CatalogAdapter(Adapter):
                 attempt.run_to("done")
 
     def _aborter(self, attempt: Process, record: str, held: set[int]) -> Process:
-        """The attempt itself after a conflict; or a writer that has waited for one of its tables; or maintenance."""
+        """Return a process that is about to abort an attempt by deleting its transaction record.
+
+        After a conflict, the process is the attempt itself. Otherwise it is a writer that has waited for one of the
+        tables in `held`, or maintenance if the attempt holds no table.
+        """
         if attempt.is_at("delete"):
             return attempt
         if held:
@@ -122,7 +133,7 @@ class CatalogAdapter(Adapter):
         return Process(self.sim, self._store().change("", create_or_keep))
 
     def _current(self, table: int) -> _Table:
-        """What a reader gets. It works on a copy of the registers, as it resolves intents."""
+        """Return a table as a reader sees it. The read uses a copy of the registers, because it resolves intents."""
         copy = SteppedNode(self)
         copy.heads = dict(self.heads)
         return self.sim.run(self._store(copy).get(str(table))) or _Table()

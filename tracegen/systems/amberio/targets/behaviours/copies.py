@@ -20,7 +20,11 @@ PER_DISK_IN_SPEC: Final = 10
 
 
 class CopiesAdapter(Adapter):
-    """Each node has one database in memory. The adapter carries the messages, and empties a rolled-back disk."""
+    """The adapter that replays CopiesWalk.tla, in which watermarks reveal a disk restored from an old backup.
+
+    Each node has one database in memory. The adapter carries the messages between the nodes, and empties a disk that is
+    found to be rolled back.
+    """
 
     def __init__(self, sim: Simulation) -> None:
         super().__init__(sim)

@@ -26,7 +26,11 @@ WORKER_STEPS: Final = {"done": "idle", LIST_OBJECTS: "reading", "amend": "reseal
 
 
 class KeyRotationAdapter(Adapter):
-    """The number of a write is both its body and its data key. An envelope is only the sealed data key."""
+    """The adapter that replays KeyRotationWalk.tla on the code that rotates master keys.
+
+    The spec's number for a write serves as both the object's body and its data key. An object's encryption envelope
+    consists only of the sealed data key.
+    """
 
     def __init__(self, sim: Simulation, keys: set[str], paths: set[int]) -> None:
         super().__init__(sim)

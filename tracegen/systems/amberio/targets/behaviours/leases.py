@@ -1,4 +1,7 @@
-"""Drives `ReadLeases` and `Reader` through spec/leases/models/LeasesWalk.tla. The replicas are the spec's own."""
+"""Drives `ReadLeases` and `Reader` through spec/leases/models/LeasesWalk.tla.
+
+No replica code runs: the replicas' responses come from the spec.
+"""
 
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -28,13 +31,20 @@ from tracegen.systems.amberio.targets.behaviours.walks import Action
 PATH: Final = "leased"
 NO_REPORT: Final = -1
 CLOCK_RATES: Final = ((1, 1), (1, 0), (0, 1))
-"""Of the wall clock and the monotonic one, for a whole behaviour: either alone must end a lease."""
+"""The pairs of rates (wall clock, monotonic clock), of which each behaviour uses one.
+
+A rate of 0 stops a clock, which tests that either clock alone ends a lease.
+"""
 
 OnReport = Callable[[str, State], None]
 
 
 class LeasesAdapter(Adapter):
-    """After each step, it tries a read without the replicas: that must succeed exactly while the spec holds a lease."""
+    """The adapter that replays LeasesWalk.tla on the code of a node that holds read leases.
+
+    After each step, the adapter tries a read without the replicas. That read must succeed if and only if the node holds
+    a lease in the spec.
+    """
 
     def __init__(self, sim: Simulation) -> None:
         super().__init__(sim)

@@ -23,14 +23,15 @@ from tracegen.systems.amberio.targets.behaviours.register import PATH, RegisterA
 from tracegen.systems.amberio.targets.behaviours.walks import Action
 
 SCAN_S: Final = 1.0
-"""By then, a simulated disk has answered."""
+"""The time that is allowed for a scan of a simulated disk to finish."""
 
 
 class ListsAdapter(RegisterAdapter):
-    """A list gets the response of a replica when the spec shows it, and none to its further questions.
+    """The adapter that replays ListsWalk.tla on the code that lists objects across replicas.
 
-    So it ends with NoQuorum unless the first responses decide. The behaviours alternate between a list at a replica and
-    one at a node without slots, and between the methods `page` and `objects`.
+    A list gets a replica's response at the spec's step `Show`, and gets no response to follow-up requests. It therefore
+    ends with NoQuorum unless the first responses decide its result. The behaviours alternate between listing at a
+    replica and at a node without slots, and between `Lister.page` and `Lister.objects`.
     """
 
     def __init__(self, sim: Simulation) -> None:

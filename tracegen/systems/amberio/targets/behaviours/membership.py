@@ -22,7 +22,10 @@ NODES: Final = ("1", "2", "3", "4")
 
 
 class MembershipAdapter(Adapter):
-    """The cluster has one slot. Each proposal is a put, so a head's generation is the length of the spec's head."""
+    """The adapter that replays MembershipWalk.tla, in which a slot moves to other nodes while it is written.
+
+    The cluster has one slot. Each proposal is a put, so a head's generation equals the length of the spec's head.
+    """
 
     def __init__(self, sim: Simulation) -> None:
         super().__init__(sim)

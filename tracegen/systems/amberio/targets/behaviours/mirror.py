@@ -31,7 +31,11 @@ _ERRORS: Final = {"Full": DiskFull, "Drop": CorruptPages, "Fail": InternalError}
 
 
 class MirrorAdapter(Adapter):
-    """Commit n adds the row with the path n. The code's sequence numbers are one above the spec's."""
+    """The adapter that replays MirrorWalk.tla on the code that mirrors a database across a node's disks.
+
+    The spec's commit number n adds a row whose path is n. The sequence numbers of disk tables are one higher in the
+    code than in the spec.
+    """
 
     def __init__(self, sim: Simulation) -> None:
         super().__init__(sim)
@@ -106,7 +110,10 @@ class MirrorAdapter(Adapter):
 
 
 class _BlockingCall(Thread):
-    """A `Process` for code that blocks. Its thread runs only while the adapter waits, so runs are deterministic."""
+    """A call of blocking code in a thread, which pauses before each operation as a `Process` does.
+
+    The thread runs only while the adapter waits for it, so runs are deterministic.
+    """
 
     def __init__(self, function: Callable[[], object]) -> None:
         super().__init__(daemon=True)
@@ -124,7 +131,11 @@ class _BlockingCall(Thread):
             self._reached.put((type(error).__name__, True))
 
     def step(self, operation: str, error: BaseException | None = None) -> None:
-        """Release the next operation, or make it raise `error`. Raises BrokenPromise if it is another operation."""
+        """Release the next operation, or make it raise `error`, and wait until the call pauses again or ends.
+
+        Raises:
+            BrokenPromise: The next operation is not `operation`.
+        """
         require_equal("the next operation", self.status, operation)
         self._released.put(error)
         self._wait()
@@ -150,7 +161,10 @@ class _BlockingCall(Thread):
 
 
 class _SteppedEngine(KeyValueEngine):
-    """The copy on one disk. While it is being made, `is_partial` is true and its commits do not wait."""
+    """The copy of the database on one disk, which pauses before each commit.
+
+    While the copy is still being filled, `is_partial` is true and commits do not pause.
+    """
 
     def __init__(self, disk: int, database: Dictionary, is_partial: bool = False) -> None:
         super().__init__(database)

@@ -32,7 +32,11 @@ DESTINATION: Final = Bucket("destination", 0, "", "")
 
 
 class OutboxAdapter(Adapter):
-    """Each write and each delivery is a process on a node of its own. What a webhook is sent arrives as a replica."""
+    """The adapter that replays OutboxWalk.tla on the code that queues and delivers an object's changes.
+
+    Each write and each delivery is a `Process` on a node of its own. A change is sent as a webhook notification, but
+    arrives as a replicated version in another bucket.
+    """
 
     def __init__(self, sim: Simulation, window: int) -> None:
         super().__init__(sim)

@@ -18,7 +18,10 @@ PREFIX: Final = "bucket/"
 
 
 class QuotaAdapter(Adapter):
-    """Each object has one byte. Every other behaviour limits the bytes, and the rest the objects."""
+    """The adapter that replays QuotaWalk.tla on the code that enforces a bucket's quota.
+
+    Each object has one byte. The behaviours alternate between a limit on bytes and a limit on objects.
+    """
 
     def __init__(self, sim: Simulation, limit: int) -> None:
         super().__init__(sim)

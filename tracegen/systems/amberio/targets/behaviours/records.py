@@ -20,9 +20,10 @@ _TOMBSTONE: Final = replace(_OBJECT, deleted=True, etag=None, body=None)
 
 
 class RecordsAdapter(Adapter):
-    """Asks the code in each state what it would ship before each possible request.
+    """The adapter that replays RecordsWalk.tla on the code that orders the shipments of versions to an origin.
 
-    The adapter stands in for the shipper, the reader and the resolver. Its origin has no versions of its own.
+    In each state, the adapter asks the code what it would ship before each possible request. The adapter itself stands
+    in for the shipper, the reader and the resolver. The modelled origin has no versioning of its own.
     """
 
     def __init__(self, sim: Simulation) -> None:
@@ -53,7 +54,7 @@ class RecordsAdapter(Adapter):
         return self.sim.run(self._waiting())
 
     async def head(self, path: str) -> Head:
-        """See `Reader.head`."""
+        """Return the head of the object or of one of its version registers, in place of `Reader.head`."""
         if path != PATH:
             return _OBJECT if _number(path) in self._versions else _TOMBSTONE
         heads = [replace(_OBJECT, version=version_id_of(_name(each))) for each in sorted(self._versions)]
@@ -61,15 +62,15 @@ class RecordsAdapter(Adapter):
         return replace(heads[-1], older=older) if heads else _TOMBSTONE
 
     async def find(self, path: str, head: Head) -> None:
-        """See `Resolver.find`."""
+        """Do nothing, in place of `Resolver.find`."""
 
     async def ship(self, path: str, *, trusts_record: bool) -> None:
-        """See `Shipper.ship`."""
+        """Note that the object would be shipped, unless the origin is up to date. Stands in for `Shipper.ship`."""
         if self._object != max(self._versions, default=NOTHING):
             self._shipped_first.add(path)
 
     async def ship_version(self, path: str) -> None:
-        """See `Shipper.ship_version`."""
+        """Note that a version would be shipped if the origin lacks its record. Stands in for `Shipper.ship_version`."""
         if _number(path) in self._versions - self._records:
             self._shipped_first.add(path)
 

@@ -36,14 +36,21 @@ from tracegen.systems.amberio.targets.behaviours.walks import Action
 
 PATH: Final = "walked"
 BASE: Final = 4
-"""BallotBase of RegisterWalk.cfg."""
+"""The factor in the spec's encoding of a ballot, `round * BASE + node` (`BallotBase` in RegisterWalk.cfg)."""
 
 Flat = tuple[int, bool, int, tuple[int, ...], tuple[tuple[int, bool, int], ...]]
-"""A head as the spec prints it: generation, deleted, etag, recent writes, and id, marker and etag of each version."""
+"""A head as the spec prints it: (generation, deleted, etag, recent write ids, versions).
+
+Each version is a tuple (id, whether it is a delete marker, etag).
+"""
 
 
 class RegisterAdapter(Adapter):
-    """The state of one behaviour: durable in the stores, volatile in `replies` and `reports`."""
+    """The adapter that replays RegisterWalk.tla on the replication protocol and on three real stores.
+
+    The replicas' durable state is in the stores. The adapter holds the volatile state: the replies that coordinators
+    have received, and the replicas' reports to reads.
+    """
 
     def __init__(self, sim: Simulation) -> None:
         super().__init__(sim)
@@ -200,7 +207,7 @@ def _nodes(counted: set[int]) -> list[str]:
 
 
 def _flat(register: Register) -> Flat:
-    """A head as RegisterWalk prints it; the etags and write ids here contain the spec's numbers."""
+    """Return a register's head as RegisterWalk.tla prints it. The etag "e3" and the write id "w3" become 3."""
     head = register.head
     if head is None:
         return (0, False, 0, (), ())

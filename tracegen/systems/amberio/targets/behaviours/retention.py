@@ -13,7 +13,11 @@ from tracegen.systems.amberio.targets.behaviours.walks import Action
 
 
 class RetentionAdapter(Adapter):
-    """The version is a null version. The behaviours alternate between deleting it and replacing it by a marker."""
+    """The adapter that replays RetentionWalk.tla on the code that enforces Object Lock for one version.
+
+    The version is the object's null version. To remove it, the behaviours alternate between deleting it and replacing
+    it with a delete marker.
+    """
 
     def __init__(self, sim: Simulation, lock: Mapping[str, Any]) -> None:
         super().__init__(sim)

@@ -1,4 +1,4 @@
-"""The target `behaviours`, which has one scenario for each spec."""
+"""The target `behaviours`, which replays TLC's behaviours on the server's code. Each spec is one scenario."""
 
 from collections.abc import Mapping, Sequence
 from contextlib import closing
@@ -43,7 +43,7 @@ BEHAVIOURS_OF: Final = {
     "sharing": 25,
     "versions": 25,
 }
-"""How many each seed generates."""
+"""The number of behaviours that each seed generates, by spec. Other specs get `BEHAVIOURS`."""
 ADAPTERS: Final[Mapping[str, type[Adapter]]] = {
     "register": register.RegisterAdapter,
     "access": access.AccessAdapter,
@@ -66,7 +66,11 @@ SCENARIOS: Final = {spec: TargetScenario(f"the code follows the spec `{spec}`", 
 
 
 def simulate(case: Case, run_paths: RunPaths) -> RunResult:
-    """Generate behaviours with this seed, and drive the server's code through each. Raises HarnessError."""
+    """Generate behaviours of the spec that the case's scenario names, and drive the server's code through each.
+
+    Raises:
+        HarnessError: TLC failed, or the behaviours never take one of the spec's steps.
+    """
     spec = str(case.scenario)
     behaviours = walk(spec, BEHAVIOURS_OF.get(spec, BEHAVIOURS), case.seed)
     return RunResult.of(
@@ -75,7 +79,11 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
 
 
 def mismatches(spec: str, behaviours: Sequence[Behaviour]) -> list[str]:
-    """The first difference between code and spec in each behaviour. Raises HarnessError if a step is never taken."""
+    """Replay behaviours on the code, and describe the first difference from the spec in each one that has any.
+
+    Raises:
+        HarnessError: None of the behaviours takes one of the spec's steps, which would leave that step untested.
+    """
     if missing := step_names(spec) - {step.action[0] for steps in behaviours for step in steps}:
         raise HarnessError(f"no behaviour of `{spec}` takes these steps: {', '.join(sorted(missing))}")
     return [found for number, steps in enumerate(behaviours, start=1) if (found := _follow(spec, number, steps))]

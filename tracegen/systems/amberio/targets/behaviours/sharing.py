@@ -22,10 +22,11 @@ WRITER: Final = -1
 
 
 class SharingAdapter(Adapter):
-    """An object of the spec is an extent of one sector. The adapter is the volume's writer.
+    """The adapter that replays SharingWalk.tla on the snapshots and the garbage collection of a block volume.
 
-    The writer's n-th extent is sector n. Sector 0 is always in the journal's tail, so each snapshot stores an extent.
-    Creating the volume takes one record and one revision, so the code's numbers are one above the spec's.
+    The adapter acts as the volume's writer. An object of the spec is an extent of one sector, and the writer's n-th
+    extent is sector n. Sector 0 is always in the journal's tail, so each snapshot stores an extent. Creating the volume
+    takes one record and one revision, so the code's numbers are one higher than the spec's.
     """
 
     def __init__(self, sim: Simulation) -> None:

@@ -23,7 +23,11 @@ PATH = "bucket/key"
 
 
 class VersionsAdapter(Adapter):
-    """A version's body is its position, and its one attribute its stamp. Each flush stops after one write."""
+    """The adapter that replays VersionsWalk.tla on the code that moves old versions to registers of their own.
+
+    A version's body holds its position, which is the generation that created it. Its only attribute holds its stamp,
+    the generation that last changed it. Each flush is stopped after one write.
+    """
 
     def __init__(self, sim: Simulation) -> None:
         super().__init__(sim)

@@ -1,4 +1,4 @@
-"""Has TLC take random walks through a spec, as its module `models/*Walk.tla` describes them."""
+"""Generates behaviours by running TLC on random walks through a spec, as its `models/*Walk.tla` defines them."""
 
 import re
 from collections.abc import Sequence
@@ -14,7 +14,7 @@ from tracegen.core.errors import HarnessError
 
 LENGTH: Final = 60
 SHORT_COUNT_MAX: Final = 100
-"""This few walks finish before Java's full compiler has paid off."""
+"""The largest number of walks that counts as a short run of TLC, in which Java's full compiler does not pay off."""
 _LABEL: Final = re.compile(r'<<"([A-Z]\w+)"')
 
 Action = tuple[Any, ...]
@@ -22,7 +22,7 @@ Action = tuple[Any, ...]
 
 
 class WalkStep(NamedTuple):
-    """A step, and what the code must show after it."""
+    """A step of a behaviour, with the state that the code must have after it."""
 
     action: Action
     after: object
@@ -32,7 +32,7 @@ Behaviour = Sequence[WalkStep]
 
 
 def module_of(spec: str) -> Path:
-    """Return the file with the walks of a spec, whose name is that of its module in lower case."""
+    """Return the path of the TLA+ module that defines a spec's walks, such as KeyRotationWalk.tla for "keyrotation"."""
     return next(path for path in specs().glob("*/models/*Walk.tla") if path.stem.lower() == f"{spec}walk")
 
 
@@ -42,7 +42,7 @@ def libraries_of(spec: str) -> list[Path]:
 
 
 def step_names(spec: str) -> set[str]:
-    """The names of all steps that its walks can take."""
+    """Return the names of all steps that the walks of a spec can take."""
     return set(_LABEL.findall(module_of(spec).read_text(encoding="utf-8")))
 
 
@@ -77,7 +77,7 @@ def read(lines: Sequence[str]) -> Sequence[Behaviour]:
 
 
 def _plain(value: tla_value.Value) -> Any:
-    """A function on 1..n becomes a tuple, any other a dict."""
+    """Convert a TLA+ value to plain Python. A function on 1..n becomes a tuple, and any other function a dict."""
     if isinstance(value, int):
         return value
     if isinstance(value, tla_value.Text):

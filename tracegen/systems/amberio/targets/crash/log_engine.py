@@ -1,8 +1,8 @@
 """Crashes the log tier's pager, engine and file log after every call that changes their files.
 
-Each state that `tracegen/systems/amberio/sim/crash_states.py` finds must open without complaint, and hold what one step
-of the workload left, but no older one than was promised. Workloads are also killed and continue, and some recoveries
-are crashed in their turn.
+Each crash state that `tracegen/systems/amberio/sim/crash_states.py` enumerates must open without an error. It must hold
+the result of the workload's last acknowledged step, or of a later step. The workloads also kill and reopen their
+component as they run, and some recoveries are themselves crashed.
 """
 
 import random
@@ -23,7 +23,7 @@ from tracegen.systems.amberio.sim.memory_files import MemoryFiles
 
 STEPS: Final = 14
 RECOVERIES_CRASHED: Final = 0.01
-"""The share of recoveries that are crashed, too."""
+"""The fraction of recoveries that are themselves tested for crashes."""
 PAGES: Final = 5
 KEYS: Final = ("a", "ab", "c" * 40)
 VALUE_BYTES: Final = (0, 90, 960, 1500)
@@ -36,16 +36,22 @@ Recover = Callable[[LogFiles], object]
 
 
 class Witnessed(LogFiles, Protocol):
-    """Files to which a workload reports which of its steps is durable."""
+    """The log tier's files, with a method by which a workload reports which of its steps are durable."""
 
-    def acknowledge(self, count: int) -> None: ...
+    def acknowledge(self, count: int) -> None:
+        """Record that from now on, a recovery must find the workload's state number `count` or a later one."""
 
 
 class Subject(NamedTuple):
-    """What is crashed. `work` returns what `recover` may find after each of its steps.
+    """A component of the log tier under crash testing, with its workload and its recovery.
 
-    After bit rot, a recovery is refused, or finds an earlier state. The only copy may have lost just its last step,
-    which looks as if a crash had torn it.
+    After bit rot, a recovery must either raise `Corrupt` or find one of the workload's states.
+
+    Attributes:
+        work: Runs the workload, and returns the successive states that `recover` may find.
+        recover: Opens the component on the given files, and returns its state.
+        is_only_copy: Whether the data exists nowhere else. If so, bit rot may silently lose only the last step, which
+            looks as if a crash had torn it.
     """
 
     name: str
@@ -55,7 +61,11 @@ class Subject(NamedTuple):
 
 
 def try_crashes(seed: int) -> tuple[int, list[str]]:
-    """How many distinct states were recovered, and what was wrong with the first that failed."""
+    """Test the recovery of each log tier component after crashes and bit rot, up to the first failure.
+
+    Returns:
+        The number of recoveries that were tried, and a list that describes the failure or is empty.
+    """
     rng, count = random.Random(f"{seed}/crashes"), 0
     for name, workload, recover, is_only_copy in SUBJECTS:
         files = MemoryFiles()
@@ -74,7 +84,10 @@ def try_crashes(seed: int) -> tuple[int, list[str]]:
 def _anomalies(
     files: MemoryFiles, recover: Recover, expected: list[object], rng: random.Random | None
 ) -> Iterator[str]:
-    """For each distinct state, what is wrong with it, or ""."""
+    """Recover from each distinct crash state, and yield a description of what is wrong, or "" if nothing is.
+
+    If `rng` is given, a random sample of the recoveries is tested for crashes, too.
+    """
     seen = set()
     for crash in crashes(files.operations):
         if (key := hash((crash.image.contents(), crash.responses))) in seen:
@@ -93,7 +106,7 @@ def _anomalies(
 
 
 def _bit_rot(files: MemoryFiles, recover: Recover, expected: list[object], rng: random.Random) -> Iterator[str]:
-    """For each damage, what is wrong with the recovery, or an empty string."""
+    """Recover from corrupted copies of the files, and yield for each what is wrong, or "" if nothing is."""
     for left in _damaged({name: files.read(name, 0, files.size_bytes(name)) for name in files.names()}, rng):
         try:
             yield "" if recover(left) in expected else "has lost or changed commits after bit rot, and does not say so"
@@ -104,7 +117,10 @@ def _bit_rot(files: MemoryFiles, recover: Recover, expected: list[object], rng: 
 
 
 def _damaged(whole: dict[str, bytes], rng: random.Random) -> Iterator[MemoryFiles]:
-    """Flipped bits anywhere; then in the first headers of each file, which those seldom hit; then zeroed pages."""
+    """Yield copies of the files, each with one flipped bit or one zeroed page.
+
+    Bits are flipped at random, and also in the first headers of each file, which random flips seldom hit.
+    """
     for _ in range(FLIPS):
         (left := MemoryFiles(whole)).flip_bit(rng)
         yield left
@@ -117,7 +133,10 @@ def _damaged(whole: dict[str, bytes], rng: random.Random) -> Iterator[MemoryFile
 
 
 def _pager_works(files: Witnessed, rng: random.Random) -> list[object]:
-    """Two transactions at a time overwrite their halves of the pages, across checkpoints, evictions and kills."""
+    """Run the pager's workload, and return the successive states that a recovery may find.
+
+    Two concurrent transactions each overwrite their half of the pages, across checkpoints, evictions and kills.
+    """
     pager = Pager(files, _LAYOUT)
     for page in range(PAGES):
         pager.allocate(page)
@@ -160,7 +179,10 @@ def _pager_holds(files: LogFiles) -> object:
 
 
 class _Heap:
-    """What an engine must hold: `rows` are all that were applied, and `kept` the versions in its heap, in order."""
+    """A model of the contents that a `HotEngine` must have.
+
+    `rows` has all rows that were applied, and `kept` has the versions that remain in the engine's heap, in order.
+    """
 
     def __init__(self) -> None:
         self.rows: list[LogRow] = []
@@ -186,7 +208,10 @@ def _stays(key: str) -> bool:
 
 
 def _engine_works(files: Witnessed, rng: random.Random, steps: int = STEPS) -> list[object]:
-    """Applies, purges and takes back entries that span pages; in some runs each commit is synced."""
+    """Run the engine's workload, and return the successive states that a recovery may find.
+
+    The workload applies, purges and restores entries that span pages. In about half of the runs, each commit is synced.
+    """
     layout = PageLayout(1024, 2, 3072, 3000, syncs_commits=rng.random() < 0.5)
     engine, heap = HotEngine(files, layout), _Heap()
     expected = [heap.held]
@@ -214,7 +239,10 @@ def _engine_works(files: Witnessed, rng: random.Random, steps: int = STEPS) -> l
 
 
 def _keep(engine: HotEngine, heap: _Heap, rng: random.Random) -> None:
-    """Offer it the newest purged version of each key; sometimes as looked up before the last purge."""
+    """Offer the engine the newest purged version of each key, and check which versions it takes back.
+
+    Some offers are stale, as if they were looked up before the last purge. The engine must refuse those.
+    """
     offered, is_stale = list({row.key: row for row in heap.rows[: heap.purged]}.values()), rng.random() < 0.3
     taken = [row for row in offered if not is_stale and all(other.key != row.key for other in heap.kept)]
     heap.kept += taken
@@ -246,7 +274,10 @@ def _engine_holds(files: LogFiles) -> object:
 
 
 def _erasure_works(files: Witnessed, rng: random.Random) -> list[object]:
-    """An engine that is being erased is what it was, or is found corrupt; afterwards it is empty for good."""
+    """Fill an engine, erase its files, and return the successive states that a recovery may find.
+
+    During the erasure, the engine may be found unchanged, corrupt (None) or empty. Afterwards it must be empty.
+    """
     expected = _engine_works(files, rng, STEPS // 3)
     engine = HotEngine(files, _LAYOUT)
     for _ in range(3):
@@ -266,7 +297,7 @@ def _erasure_leaves(files: LogFiles) -> object:
 
 
 def _log_works(files: Witnessed, rng: random.Random) -> list[object]:
-    """Every call is durable when it returns."""
+    """Run the file log's workload, and return its successive states. Each call must be durable when it returns."""
     log, entries, lwm, trimmed, term = LogContents(files, 2000), list[tuple[int, bytes]](), 0, 0, 0
     expected: list[object] = [(0, 0, 0, [])]
     for step in range(1, STEPS):

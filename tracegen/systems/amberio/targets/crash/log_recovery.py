@@ -1,7 +1,7 @@
-"""Traces the log tier's pager through power cuts, for TLC to replay by spec/logtiering/recovery.toml.
+"""Traces the log tier's pager through power cuts, for TLC to check with the manifest spec/logtiering/recovery.toml.
 
-As in the spec, a page holds the number of the transaction that wrote it. The pager emits no events: they are read off
-its calls to its WAL and its pool.
+As in the spec, a page holds the number of the transaction that wrote it. The pager emits no events itself, so they are
+derived from its calls to its write-ahead log (WAL) and its buffer pool.
 """
 
 import random
@@ -20,7 +20,13 @@ _LAYOUT: Final = PageLayout(page_bytes=64, file_pages=2, segment_bytes=300)
 
 @dataclass
 class _Notes:
-    """The events, the LSNs of the records that the spec has, and its number for each transaction."""
+    """The trace that is being recorded, and the bookkeeping that outlives each restart of the pager.
+
+    Attributes:
+        lines: The events, as lines of JSON.
+        lsns: The log sequence numbers of the WAL records that the spec models.
+        numbers: The spec's number for each of the pager's transaction ids.
+    """
 
     lines: list[bytes] = field(default_factory=list)
     lsns: list[int] = field(default_factory=list)
@@ -77,7 +83,11 @@ class _Observed(Pager):
 
 
 def trace_recoveries(seed: int) -> bytes:
-    """The events of two transactions at a time, with flushes, checkpoints and power cuts, some right after another."""
+    """Run a random workload on the pager, and return its trace with one JSON event on each line.
+
+    The workload has up to two concurrent transactions, flushes, checkpoints and power cuts. Some power cuts directly
+    follow the previous recovery.
+    """
     rng, files, notes = random.Random(f"{seed}/recovery"), MemoryFiles(), _Notes()
     first = Pager(files, _LAYOUT)
     for page in PAGES:

@@ -1,4 +1,4 @@
-"""The origin in a directory: what workloads write there, and what is asked of it after a crash or other damage."""
+"""The workload for an origin that is stored in a directory, and its checks after a crash or other damage."""
 
 import dataclasses
 import re
@@ -21,9 +21,13 @@ from impl.origin.environment import origin_environment
 from tracegen.systems.amberio.targets.crash.witness import Acknowledged, Witness
 
 KEYS: Final = ("one", "one/two/three", "one-two", "x" * 64 + "/y", "x" * 64 + "-", "x" * 64 + "0")
-"""The last three share a name that is too long for one directory, and sort on both sides of the slash."""
+"""The keys that the workload writes.
+
+The last three share a prefix that is too long for one directory name. They continue with a slash, and with characters
+that sort before and after the slash.
+"""
 NESTED: Final = "in/a-directory"
-"""Its directory is made, removed with it, and made again."""
+"""A key that is written, deleted and written again, so that its directory is created, removed and created again."""
 LIMITS: Final = OriginLimits(part_bytes=100, attempts_max=1)
 SIZES: Final = (3, 100, 150)
 WRITES: Final = 3
@@ -41,7 +45,7 @@ async def open_bucket(root: Path) -> OriginBucket:
 
 
 async def write_some(root: Path, witness: Witness, rng: Random) -> None:
-    """Write, replace and delete objects."""
+    """Write, replace and delete objects in the origin at `root`, and record each request and response in `witness`."""
     origin_bucket, keys = await open_bucket(root), rng.sample(KEYS, 2)
     writes = [(rng.choice(keys), _some_body(rng)) for _ in range(WRITES)]
     for key, body in (*writes, (NESTED, b"old"), (NESTED, None), (NESTED, b"new")):
@@ -56,7 +60,11 @@ def _some_body(rng: Random) -> bytes | None:
 
 
 async def anomalies_after_crash(root: Path, witness: Witness, acknowledged: Acknowledged) -> AsyncIterator[str]:
-    """Each object is as it was acknowledged, or newer. Parts that a note names, and no object, are cleared away."""
+    """Open the directory origin that a crash has left, and yield a description of each anomaly.
+
+    Each object must have its last acknowledged body or a newer one. Parts that a dead process had noted as in progress
+    must be deleted, unless an object refers to them.
+    """
     noted = {file.name for file in root.glob("notes/*/*") if file.read_bytes().endswith(b"}")}
     noted &= {file.name for lock in root.glob("notes/*/lock") for file in lock.parent.iterdir()}
     origin_bucket = await open_bucket(root)
@@ -81,7 +89,11 @@ async def anomalies_after_crash(root: Path, witness: Witness, acknowledged: Ackn
 
 
 async def anomalies_after_damage(root: Path, rng: Random) -> AsyncIterator[str]:
-    """Fill an origin. Then each file is corrupted in turn, each part gets lost, and the directory is unmounted."""
+    """Create a directory origin at `root`, damage it, and yield a description of each incorrect reaction.
+
+    For each object in turn, a part is corrupted, a part is deleted, and the metadata is corrupted. Finally, an object
+    is made unreadable and the directory is unmounted.
+    """
     origin_bucket, held = await open_bucket(root), {key: rng.randbytes(size) for key, size in zip(KEYS, cycle(SIZES))}
     try:
         for key, body in held.items():
@@ -108,7 +120,10 @@ async def anomalies_after_damage(root: Path, rng: Random) -> AsyncIterator[str]:
 async def _faults_of_object(
     origin_bucket: OriginBucket, root: Path, key: str, body: bytes, rng: Random
 ) -> AsyncIterator[str]:
-    """A damaged object is reported as such, and can be written again."""
+    """Damage an object's files in three ways, and yield an anomaly whenever a read does not report the damage.
+
+    The object is written again after each damage, which must succeed.
+    """
     for damage in ("a part is corrupted", "a part is lost", "its metadata is corrupted"):
         about = next(file for file in root.rglob("*=m") if f'"key":"{key}"'.encode() in file.read_bytes())
         parts = [file for file in sorted(about.parent.glob("*=b.*")) if file.suffix[1:].encode() in about.read_bytes()]
@@ -127,14 +142,17 @@ async def _faults_of_object(
 
 
 async def _beside_another_process(root: Path) -> AsyncIterator[bytes]:
-    """A body. Between its parts, another process opens the origin and cleans up after dead processes."""
+    """Yield a body in two chunks, and between them open the origin again, which cleans up after dead processes."""
     yield bytes(2 * max(SIZES))
     await (await open_bucket(root)).close()
     yield b"end"
 
 
 async def _fault_when_unreadable(origin_bucket: OriginBucket, root: Path) -> str:
-    """An object that cannot be read is not missing. A directory in place of its file causes such an error."""
+    """Check that an unreadable object causes an error and is not reported as missing. Return the anomaly, or "".
+
+    The object is made unreadable by putting a directory in place of its metadata file.
+    """
     file = root / "objects" / f"{place(KEYS[0])[1]}=m"
     anomaly, away = "", file.rename(root.with_name("unreadable"))
     file.mkdir()
@@ -148,7 +166,7 @@ async def _fault_when_unreadable(origin_bucket: OriginBucket, root: Path) -> str
 
 
 async def _fault_when_unmounted(origin_bucket: OriginBucket, root: Path) -> str:
-    """The empty mount point must not be mistaken for an origin that has nothing."""
+    """Check that an empty mount point is not mistaken for an empty origin. Return the anomaly, or ""."""
     anomaly, away = "", root.rename(root.with_name("unmounted"))
     root.mkdir()
     for request in (partial(origin_bucket.put, KEYS[0], b""), partial(origin_bucket.head, KEYS[0]), origin_bucket.list):
@@ -163,14 +181,14 @@ async def _fault_when_unmounted(origin_bucket: OriginBucket, root: Path) -> str:
 
 
 def _unnamed(root: Path) -> set[str]:
-    """The tokens of the parts that no object names."""
+    """Return the tokens (the ids in the file names) of the parts to which no object's metadata refers."""
     named = b"".join(file.read_bytes() for file in root.rglob("*=m"))
     tokens = (found[1] for file in root.rglob("*=b.*") if (found := _PART.match(file.name)))
     return {token for token in tokens if token.encode() not in named}
 
 
 async def _contradictions(origin_bucket: OriginBucket, held: Mapping[str, bytes]) -> AsyncIterator[str]:
-    """Lists, ranges and conditions must agree with the objects that the origin returns."""
+    """Yield an anomaly for each list, range read or conditional request that contradicts `held`, the bodies by key."""
     for prefix in ("", *held):
         pages = [await origin_bucket.list(prefix, None, 1)]
         while pages[-1].next_token is not None and len(pages) <= len(held):

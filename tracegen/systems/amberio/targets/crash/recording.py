@@ -1,8 +1,10 @@
-"""Mounts a recording disk: run this module in its own process, with the arguments DIRECTORY MOUNTPOINT FILE.
+"""A program that mounts a FUSE disk and records the calls that change it.
 
-At the end of its input it unmounts the disk, writes the recorded operations to FILE, and ends. The workload marks its
-progress by setting an extended attribute, which is recorded in order with all other calls and changes nothing. Another
-attribute makes a sync fail.
+Run this module in its own process, with the arguments DIRECTORY MOUNTPOINT FILE. When its standard input is closed, the
+program writes the recorded operations to FILE, unmounts the disk, and exits.
+
+The workload marks its progress by setting the extended attribute `MARK`, which is recorded in order with all other
+calls and changes nothing. Setting `FAIL_SYNC` makes a sync fail.
 """
 
 import sys
@@ -16,7 +18,7 @@ from tracegen.systems.amberio.sim.recorder import FAIL_SYNC, MARK, DiskRecorder
 
 
 class Recording(Passthrough):
-    """A Passthrough that also handles the two attributes."""
+    """A pass-through file system that forwards the extended attributes `MARK` and `FAIL_SYNC` to its recorder."""
 
     def __init__(self, recorder: DiskRecorder) -> None:
         super().__init__(recorder)
@@ -31,7 +33,7 @@ class Recording(Passthrough):
 
 
 def main() -> None:
-    """Serve until the input ends."""
+    """Mount the recording disk that the command line describes, and serve it until standard input is closed."""
     directory, mountpoint, file = map(Path, sys.argv[1:])
     recorder = DiskRecorder(directory)
     threading.Thread(target=_finish, args=(recorder, file, mountpoint), daemon=True).start()
@@ -39,7 +41,11 @@ def main() -> None:
 
 
 def _finish(recorder: DiskRecorder, file: Path, mountpoint: Path) -> None:
-    """Save first: as long as anything holds the mount, `serve` does not return, and this process may be killed."""
+    """Wait until standard input is closed, save the recorded operations, and unmount the disk.
+
+    Saving comes first, because `serve` does not return while anything holds the mount, and this process may then be
+    killed.
+    """
     sys.stdin.read()
     file.write_bytes(msgspec.msgpack.encode(recorder.operations))
     unmount(mountpoint)

@@ -56,11 +56,18 @@ SCENARIOS: Final = {
 }
 
 Check = Callable[[Path, int], Awaitable[list[str]]]
-"""What is wrong with the disk in this directory, after a workload got this many responses."""
+"""A function that returns the anomalies of a crash state.
+
+Its arguments are a directory with the disk's contents, and the number of responses that preceded the crash.
+"""
 
 
 def simulate(case: Case, run_paths: RunPaths) -> RunResult:
-    """Run a workload, and check what crashes may leave of it. Raises HarnessError without FUSE."""
+    """Run a workload on a recording disk, and check the recovery from each state that a crash may leave.
+
+    Raises:
+        HarnessError: FUSE is not available.
+    """
     quiet_logs()
     counts = Counter[str]()
     if case.scenario == "log-tier":
@@ -70,7 +77,7 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
 
 
 async def _try_store(scenario: str, seed: int, counts: Counter[str]) -> list[str]:
-    """Run the workload of a store, on a new disk or one in an old format, and try its crashes."""
+    """Run a store's workload on a new or an old-format disk, and return the anomalies of the first bad crash state."""
     is_migration = scenario == "migration"
     engine = "sqlite" if is_migration else scenario
     async with recorded_disk() as (mountpoint, operations):
@@ -99,7 +106,10 @@ async def _try_log_tier(subject: Subject, seed: int, counts: Counter[str]) -> li
 
 @asynccontextmanager
 async def recorded_disk() -> AsyncIterator[tuple[Path, list[DiskOperation]]]:
-    """The mount point of a new disk, and a list that has the disk's operations once the context is left."""
+    """Mount a temporary recording disk, and yield its mount point and a list for its operations.
+
+    The list is filled only when the context is left.
+    """
     operations: list[DiskOperation] = []
     with tempfile.TemporaryDirectory(prefix="amberio-crash-") as name:
         backing_store, mountpoint, log, file = (Path(name, each) for each in ("backing", "mount", "log", "operations"))
@@ -115,7 +125,7 @@ async def recorded_disk() -> AsyncIterator[tuple[Path, list[DiskOperation]]]:
 
 
 async def _try_crashes(operations: Sequence[DiskOperation], check: Check, counts: Counter[str]) -> list[str]:
-    """Check each distinct state that a crash may leave of these operations, up to the first that is wrong."""
+    """Check each distinct state that a crash may leave, and return the anomalies of the first that has any."""
     counts["calls"] += len(operations)
     states: dict[object, Crash] = {}
     for crash in crashes(operations):
@@ -136,7 +146,15 @@ async def _try_crashes(operations: Sequence[DiskOperation], check: Check, counts
 
 
 async def anomalies(directory: Path, engine: str, witness: Witness, acknowledged: Acknowledged) -> list[str]:
-    """All problems of this data directory, given what had been acknowledged. The directory is modified."""
+    """Start a store on a data directory that a crash has left, and return a description of each anomaly.
+
+    The check modifies the directory.
+
+    Args:
+        engine: The name of the storage engine, such as "sqlite".
+        witness: The record of everything that the workload requested.
+        acknowledged: The changes that were acknowledged before the crash, and must have survived it.
+    """
     if (anomaly := _backup_anomaly(directory, witness)) is not None:
         return [anomaly]
     configuration = DirectoryFile(directory).read()
@@ -189,7 +207,7 @@ async def _anomalies(storage: NodeStorage, witness: Witness, acknowledged: Ackno
 
 
 async def _part(storage: NodeStorage, slot: int, digest: str) -> bytes | AmberioError | None:
-    """The bytes that the store serves for a part, or its error; None if the part does not exist."""
+    """Return the bytes that the store serves for a part, the error that it raises, or None if the part is missing."""
     try:
         return await storage.parts.get(slot, digest)
     except NeverWritten:
@@ -199,7 +217,7 @@ async def _part(storage: NodeStorage, slot: int, digest: str) -> bytes | Amberio
 
 
 def _backup_anomaly(directory: Path, witness: Witness) -> str | None:
-    """A migrated database must have an intact backup of its former content next to it."""
+    """Check that a migrated database has an intact backup of its former content. Return the anomaly, or None."""
     database = DiskLayout(directory).database
     if not witness.old_rows:
         return None
@@ -216,7 +234,7 @@ def _backup_anomaly(directory: Path, witness: Witness) -> str | None:
 
 
 def _asked(file: Path, query: str) -> list[tuple[object, ...]]:
-    """The result of a query. The database is left unchanged."""
+    """Return the rows of an SQL query on a database file, and leave the database unchanged."""
     connection = apsw.Connection(str(file))
     try:
         connection.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1)
@@ -235,11 +253,11 @@ def _describe(register: Register) -> str:
 # leave the same bytes in both, and what `RealFiles` has synced must be durable.
 
 HOT_DIRECTORY: Final = "hot"
-"""`RealFiles` creates this directory itself."""
+"""The name of the directory for the log tier's files, which `RealFiles` creates itself."""
 
 
 class _MarkedFiles(RealFiles):
-    """Files on a recording disk."""
+    """The log tier's real files on a recording disk, where each acknowledgement is recorded as a mark."""
 
     def __init__(self, mountpoint: Path) -> None:
         super().__init__(mountpoint / HOT_DIRECTORY)
@@ -251,7 +269,11 @@ class _MarkedFiles(RealFiles):
 
 
 def _work_on_files(subject: Subject, mountpoint: Path, seed: int) -> tuple[list[object], list[str]]:
-    """Run a workload on a recording disk. Returns what a recovery may find after each step, and what is wrong now."""
+    """Run a workload both in memory and on a recording disk, and compare the files that the two runs leave.
+
+    Returns:
+        The successive states that a recovery may find, and the anomalies that occurred without any crash.
+    """
     in_memory = MemoryFiles()
     try:
         expected = subject.work(in_memory, Random(seed))
@@ -266,7 +288,7 @@ def _work_on_files(subject: Subject, mountpoint: Path, seed: int) -> tuple[list[
 
 
 def _check_recovery(subject: Subject, directory: Path, expected: list[object]) -> list[str]:
-    """What is wrong with the recovery from the disk in this directory, which must find one of the `expected` states."""
+    """Recover from the files in a directory, and return an anomaly unless the result is one of the expected states."""
     try:
         with closing(RealFiles(directory / HOT_DIRECTORY)) as files:
             found = subject.recover(files)

@@ -13,10 +13,15 @@ from tracegen.systems.amberio.sim.recorder import FAIL_SYNC, MARK
 
 @dataclass
 class Acknowledged:
-    """What has been acknowledged so far, and must survive a crash.
+    """The changes that a store has acknowledged up to some moment, which must survive a crash.
 
-    `steps` has the number of acknowledged steps for each path, as an index into the register's `asked` states, and
-    `writes` the same for each object in the origin. `rounds` and `incarnation` are the highest numbers given out.
+    Attributes:
+        steps: For each path, the index of its last acknowledged state in `Witness.asked`.
+        writes: For each key at the origin, the index of its last acknowledged body in `Witness.archived`.
+        parts: The parts that must exist, as pairs of a slot and a digest.
+        rounds: The highest ballot round that was issued.
+        incarnation: The highest incarnation number that was issued.
+        is_configured: Whether the cluster's configuration was saved.
     """
 
     steps: dict[str, int] = field(default_factory=dict)
@@ -28,56 +33,70 @@ class Acknowledged:
 
 
 class Witness:
-    """Records the responses of one workload, and marks each one on the disk at `mountpoint`."""
+    """The record of a workload's requests and responses, from which follows what must survive each crash.
+
+    Each response is also marked on the recording disk at `mountpoint`, which orders it among the disk's operations.
+    """
 
     def __init__(self, mountpoint: Path) -> None:
         self._mountpoint = mountpoint
         self.asked: dict[str, list[Register]] = {}
-        """Every state that each register was ever meant to have, in order."""
+        """All states that were requested for each register, by path and in order. The first is the unwritten state."""
         self.parts: dict[Part, bytes] = {}
         self.archived: dict[str, list[bytes | None]] = {}
-        """Every body that each object in the origin was ever meant to have, in order; None for a deletion."""
+        """All bodies that were requested for each key at the origin, in order. None means that there is no object."""
         self.old_rows: list[tuple[object, ...]] = []
         """The rows of the old-format database that the workload began with, if any."""
         self._responses: list[Callable[[Acknowledged], object]] = []
         self._is_begun = False
 
     def asks(self, path: str, register: Register) -> int:
-        """A step that leads to this register was decided. Returns its number, for `acknowledge_step`."""
+        """Record that a register is about to get a new state, and return the step's number for `acknowledge_step`."""
         states = self.asked.setdefault(path, [UNPROMISED])
         states.append(register)
         return len(states) - 1
 
     def asks_part(self, slot: int, content: bytes) -> Part:
-        """This part will be stored."""
+        """Record that a part is about to be stored, and return its slot and its SHA-256 digest."""
         part = slot, sha256(content).hexdigest()
         self.parts[part] = content
         return part
 
     def asks_origin(self, key: str, body: bytes | None) -> Callable[[], None]:
-        """This object will be written, or deleted. Returns what to call once that was acknowledged."""
+        """Record that an object at the origin is about to be written, or deleted if `body` is None.
+
+        Returns:
+            A function to call once the origin has acknowledged the request.
+        """
         bodies = self.archived.setdefault(key, [None])
         bodies.append(body)
         write = len(bodies) - 1
         return lambda: self.record_response(lambda acknowledged: acknowledged.writes.update({key: write}))
 
     def begin(self) -> None:
-        """Everything on the disk by now counts as durable: it was there before the workload."""
+        """Mark the start of the workload. Everything that is already on the disk counts as durable."""
         self._is_begun = True
         self._mark()
 
     def record_response(self, acknowledge: Callable[[Acknowledged], object]) -> None:
-        """A response was given; `acknowledge` adds what is required because of it."""
+        """Record that the store has responded to a request.
+
+        Args:
+            acknowledge: A function that adds to its argument whatever must be durable because of this response.
+        """
         self._responses.append(acknowledge)
         if self._is_begun:
             self._mark()
 
     def fail_sync(self, after: int) -> None:
-        """Let one sync of the disk fail, after this many that succeed."""
+        """Make one sync of the disk fail, once `after` more syncs have succeeded."""
         os.setxattr(self._mountpoint, FAIL_SYNC, str(after).encode())
 
     def reads(self, path: str, register: Register) -> None:
-        """This was read after a failure, which acknowledges it: the last state, or one requested without a response."""
+        """Record the state that a register was read to have after a failure, and treat that state as acknowledged.
+
+        The state is either the last acknowledged one, or one that was requested without a response.
+        """
         if register != self.last_asked(path):
             self.asks(path, register)
         self.acknowledge_step(path, len(self._states(path)) - 1)
@@ -86,13 +105,13 @@ class Witness:
         os.setxattr(self._mountpoint, MARK, str(len(self._responses)).encode())
 
     def acknowledge_step(self, path: str, step: int) -> None:
-        """This step, and all before it, are durable."""
+        """Record that a register's step, as numbered by `asks`, and all its earlier steps must now be durable."""
         self.record_response(
             lambda acknowledged: acknowledged.steps.update({path: max(step, acknowledged.steps.get(path, 0))})
         )
 
     def acknowledged(self, responses: int) -> Acknowledged:
-        """What must be durable after this many responses."""
+        """Return everything that must be durable once the workload has received the given number of responses."""
         acknowledged = Acknowledged()
         for response in self._responses[:responses]:
             response(acknowledged)
@@ -102,7 +121,7 @@ class Witness:
         return self._states(path)[-1]
 
     def is_kept(self, path: str, register: Register, acknowledged: Acknowledged) -> bool:
-        """May the register have this state after a crash? It must be the last acknowledged one, or a later one."""
+        """Return whether a register's state after a crash is the last acknowledged state or a later requested one."""
         return register in self._states(path)[acknowledged.steps.get(path, 0) :]
 
     def _states(self, path: str) -> Sequence[Register]:

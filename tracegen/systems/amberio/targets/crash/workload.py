@@ -1,6 +1,6 @@
-"""Short workloads for the real storage code: operations of a node on one of its disks, drawn from a seed.
+"""Short random workloads that run a node's real storage code on one disk, for the crash tests.
 
-An origin that is a directory is on the same disk.
+The workloads also write to a directory origin on the same disk.
 """
 
 import asyncio
@@ -40,7 +40,7 @@ PATHS: Final = ("a", "a/b", "bucket/key", "z")
 FORGOTTEN: Final = "soon/to/be/forgotten"
 SIZES: Final = (0, 10, 3000, 20_000)
 LOG_PAGES_MAX: Final = 10
-"""Small, so that SQLite runs a few checkpoints even in a short workload."""
+"""The limit on the pages in SQLite's write-ahead log. It is small, so that even a short workload has checkpoints."""
 CACHE_BYTES: Final = 1 << 20
 NEVER: Final = 1 << 30
 ORIGIN: Final = "origin"
@@ -52,7 +52,7 @@ class _ShortLogs(RealDisk):
 
 
 class NodeStorage:
-    """What a node opens on a disk at each start: its registers and its parts."""
+    """The register store and the part store that a node opens on a data directory at each start."""
 
     def __init__(self, directory: Path, engine: str) -> None:
         """Open the store, as `impl.node.startup.opening` does. Raises AmberioError."""
@@ -78,7 +78,7 @@ class NodeStorage:
 
 
 class CrashWorkload:
-    """A sequence of random steps, some of which contain concurrent operations."""
+    """A sequence of random storage operations, some concurrent, whose requests and responses a `Witness` records."""
 
     def __init__(self, directory: Path, witness: Witness, rng: Random, engine: str) -> None:
         self._engine = engine
@@ -90,7 +90,10 @@ class CrashWorkload:
         self._round = 1
 
     async def run(self, steps: int) -> None:
-        """Start the store, take this many steps, and stop it. No kind of step is repeated before all were taken."""
+        """Start the store, take the given number of steps, and close the store.
+
+        The steps cycle through a shuffled list of all kinds of steps, so a long enough run takes every kind.
+        """
         self._start()
         kinds: tuple[Callable[[], Awaitable[None]], ...]
         kinds = (
@@ -116,7 +119,10 @@ class CrashWorkload:
         self._start()
 
     async def _fail(self) -> None:
-        """A sync fails, and the node restarts, as it should. What it then reads counts as acknowledged."""
+        """Make a sync fail during a write, and restart the store as a node would.
+
+        The registers that are read after the restart count as acknowledged.
+        """
         is_commit = self._rng.random() < 0.5
         self._witness.fail_sync(0 if is_commit else self._rng.randrange(4))
         with suppress(AmberioError):
@@ -128,7 +134,7 @@ class CrashWorkload:
             self._witness.reads(path, await self._storage.store.registers.read(path))
 
     async def _fail_to_name(self, *, restarts: bool) -> None:
-        """A part is stored, but the sync of its directory fails; the client then retries, perhaps after a restart."""
+        """Make the sync of a new part's directory fail, and store the part again, after a restart if requested."""
         slot = slot_of(self._rng.choice(PATHS))
         first, second = (self._witness.asks_part(slot, self._rng.randbytes(100)) for _ in range(2))
         for _ in range(2):  # the first time that it reuses a part, the store syncs the directory anyway
@@ -142,7 +148,7 @@ class CrashWorkload:
         await self._put(second)
 
     async def _write(self) -> None:
-        """Several operations share a commit; some may be on the same path."""
+        """Run up to four concurrent promises and accepts, which share a commit. Some may be on the same path."""
         steps = []
         for _ in range(self._rng.randint(1, 4)):
             path = self._rng.choice(PATHS)
@@ -153,13 +159,16 @@ class CrashWorkload:
         await _all(steps)
 
     async def _forget(self) -> None:
-        """A register comes and goes, each time up to a checkpoint. The store must only open afterwards."""
+        """Create a register and then remove it, with a restart after each step to force a checkpoint.
+
+        The register's state after a crash is not checked. The store only has to open.
+        """
         for step in (Step(Register(self._ballot()), True, None), Step(UNPROMISED, True, None, forgets=True)):
             await self._storage.store.registers.apply(FORGOTTEN, slot_of(FORGOTTEN), partial(_decided, step))
             await self._restart()
 
     async def _store_body(self) -> None:
-        """Store the parts first, then the head that names them."""
+        """Write an object with one or two parts: first the parts, then the head that refers to them."""
         path = self._rng.choice(PATHS)
         contents = [self._rng.randbytes(self._rng.choice(SIZES)) for _ in range(self._rng.randint(1, 2))]
         parts = [self._witness.asks_part(slot_of(path), content) for content in contents]
@@ -171,7 +180,7 @@ class CrashWorkload:
         self._witness.record_response(lambda acknowledged: acknowledged.parts.add(part))
 
     async def _discard(self) -> None:
-        """Delete a part that no head names any more."""
+        """Delete one part to which no head refers any more, if there is such a part."""
         named = {
             (slot_of(path), part.digest)
             for path in PATHS
@@ -217,7 +226,7 @@ def _decided(step: Step, found: Register) -> Step:
 
 
 async def _all(steps: Iterable[Awaitable[None]]) -> None:
-    """Run the steps concurrently, and wait for all of them even if some fail."""
+    """Run the steps concurrently, wait for all of them, and then raise the first error, if any."""
     for outcome in await asyncio.gather(*steps, return_exceptions=True):
         if outcome is not None:
             raise outcome

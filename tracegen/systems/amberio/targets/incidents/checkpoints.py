@@ -1,6 +1,6 @@
-"""Incidents about the cluster's state at its origin (docs/operate/recovery.md).
+"""Incidents about checkpoints, the copies of a cluster's own state at its origin (docs/operate/recovery.md).
 
-The site may be lost at any instant. So a dry run checks every state that the origin passes through.
+The site may be lost at any instant, so a dry run of the recovery checks the states that the origin passes through.
 """
 
 import asyncio
@@ -42,7 +42,10 @@ OFTEN: Final = {"enabled": True, "lease_s": 2, "every_s": 0.5, "volumes_every_s"
 NEVER: Final = OFTEN | {"every_s": 3600, "volumes_every_s": 3600}
 TABLES: Final = (f"/i/{BUCKET}/id/t/a", f"/i/{BUCKET}/id/t/b")
 PAUSES_S: Final = ((0, 0), (1.2, 5), (3, 1))
-"""After the commit that names a hindered file, and after the one that expires it. A save begins within a second."""
+"""Pairs of pauses: after the commit that refers to a blocked file, and after the commit that expires the file.
+
+For comparison, the saving of a checkpoint begins within a second.
+"""
 BLOCK: Final = 4096
 LAYOUT: Final = VolumeLayout(4, BLOCK, 3 * BLOCK, 4 * BLOCK, fanout=2, height=2)
 VOLUME_BYTES: Final = LAYOUT.span_bytes(LAYOUT.height)
@@ -51,7 +54,7 @@ Objects = Mapping[str, tuple[OriginObject, bytes]]
 
 
 async def settings_are_saved(site: IncidentSite) -> None:
-    """With write-through, the origin has each change of settings when it is answered, whichever nodes compete."""
+    """With write-through, a change of settings is at the origin when it is acknowledged, even if nodes compete."""
     await _prepare(site, "write_through", NEVER)
 
     async def change(node: str) -> None:
@@ -88,17 +91,21 @@ async def settings_are_saved(site: IncidentSite) -> None:
 
 
 async def tables_have_their_files(site: IncidentSite) -> None:
-    """A saved catalog has whole transactions, and names only files that the origin has, whatever is late or refused."""
+    """With write-back, a saved table catalog has only whole transactions, and names only files that the origin has."""
     await _commit_with_hindrances(site, "write_back")
 
 
 async def tables_are_written_through(site: IncidentSite) -> None:
-    """With write-through, too, a saved catalog has whole transactions, and names only files that the origin has."""
+    """With write-through, a saved table catalog has only whole transactions, and names only files at the origin."""
     await _commit_with_hindrances(site, "write_through")
 
 
 async def _commit_with_hindrances(site: IncidentSite, mode: str) -> None:
-    """While a file or the manifest is hindered, one commit names that file, and sooner or later the next expires it."""
+    """Commit to two tables while the origin fails or refuses some writes, and check each saved catalog.
+
+    In each round, either a metadata file or the checkpoint's manifest is blocked. One commit refers to the file, and
+    after a varying pause, the next commit expires it.
+    """
     await _prepare(site, mode, OFTEN)
     origin, files = site.origin, list[str]()
     cases = list(itertools.product((origin.failing_keys, origin.refused_keys), (True, False), PAUSES_S))
@@ -136,7 +143,7 @@ async def _commit_with_hindrances(site: IncidentSite, mode: str) -> None:
 
 
 async def write_back_states_its_time(site: IncidentSite) -> None:
-    """The origin has all from before `complete_until_ms`, the status counts the rest, and an idle site is silent."""
+    """The origin has all writes before `complete_until_ms`, the status counts the rest, and an idle site is silent."""
     await _prepare(site, "write_back", OFTEN)
     origin, hot = site.origin, f"{BUCKET}/hot"
 
@@ -169,7 +176,7 @@ async def write_back_states_its_time(site: IncidentSite) -> None:
 
 
 async def checkpoint_is_kept_whole(site: IncidentSite) -> None:
-    """Collection leaves just what is needed while volumes change, and any damage is repaired."""
+    """Garbage collection keeps just the chunks that a checkpoint needs, and a damaged checkpoint is repaired."""
     await _prepare(site, "write_through", OFTEN | {"verify_every_s": 2})
     origin = site.origin
 
@@ -213,7 +220,7 @@ async def checkpoint_is_kept_whole(site: IncidentSite) -> None:
 
 
 async def checkpoint_moves(site: IncidentSite) -> None:
-    """The checkpoint follows its origin, and leaves a detached one. Other origins say where it is."""
+    """The checkpoint moves when its origin is changed or detached, and other origins point to its location."""
     await _prepare(site, site.rng.choice(MODES), OFTEN | {"volumes_every_s": 3600})
     await _use_volume(site)
     await site.operator.attach("other", "s3://cloud/other/", mode="write_back")
@@ -246,7 +253,7 @@ async def checkpoint_moves(site: IncidentSite) -> None:
 
 
 async def key_outlasts_checkpoint(site: IncidentSite) -> None:
-    """A master key is retired only once a recovery works without it."""
+    """An old master key is retired only after the site can be recovered from its checkpoint without that key."""
     await _prepare(site, "write_back", NEVER)
     origin, new = site.origin, KeySettings(secret="the new master key, of enough length")
     for node in site.cluster.nodes:
@@ -266,7 +273,7 @@ async def key_outlasts_checkpoint(site: IncidentSite) -> None:
 
 
 async def volumes_come_back(site: IncidentSite) -> None:
-    """Recovered volumes work before their extents are back, survive a second loss, and then do without the origin."""
+    """Recovered volumes work before their data is fetched, and survive a second site loss and a detached origin."""
     await _prepare(site, site.rng.choice(MODES), NEVER)
     images = await _use_volume(site)
 
@@ -299,7 +306,7 @@ async def _prepare(site: IncidentSite, mode: str, recovery: Sections) -> None:
 
 
 async def _commit(site: IncidentSite, metadata: str, at: str = "") -> None:
-    """Make both tables name a file, in one transaction."""
+    """Point both tables at a metadata file in one transaction, on the node `at` or else on a random node."""
 
     async def decide(transaction: Transaction[CatalogEntry]) -> None:
         for path in TABLES:
@@ -311,7 +318,7 @@ async def _commit(site: IncidentSite, metadata: str, at: str = "") -> None:
 
 
 async def _interrupt_commit(site: IncidentSite) -> None:
-    """Kill a node that has changed only one of the tables."""
+    """Kill n3 in the middle of a transaction that has changed only one of the two tables, and restart it."""
     await site.put(path := f"{BUCKET}/interrupted", size_bytes=9)
     committing = asyncio.ensure_future(_commit(site, path, "n3"))
     await until("a table has an intent", lambda: site.deployment.rows("n1").get(TABLES[0]), FAST_POLL_S)
@@ -322,7 +329,7 @@ async def _interrupt_commit(site: IncidentSite) -> None:
 
 
 async def _use_volume(site: IncidentSite) -> dict[str, bytes]:
-    """Create a volume, and write to it between collections. Returns its image and that of a clone, by name."""
+    """Create a volume, write to it and clone it between garbage collections. Return both volumes' contents by name."""
     volumes = _server(site, "n2").component(RunningVolumes).service
     await site.deployment.at("n2", volumes.operations.create("disk", VOLUME_BYTES, LAYOUT))
     cloned = await _write_blocks(site, bytes(VOLUME_BYTES))
@@ -349,7 +356,11 @@ async def _write_blocks(site: IncidentSite, before: bytes) -> bytes:
 
 @asynccontextmanager
 async def _verified(site: IncidentSite) -> AsyncIterator[list[Checkpoint]]:
-    """Requests overtake each other within. Afterwards, the list has the checkpoint of each state of the origin."""
+    """Record the origin's states during the context, and on exit check that a site can be recovered from each.
+
+    Requests to the origin are delayed at random meanwhile, so that they overtake each other. The yielded list is filled
+    on exit, with the checkpoint of each recorded state.
+    """
     origin, states, checkpoints = site.origin, list[Objects](), list[Checkpoint]()
 
     def keep() -> None:
@@ -368,7 +379,7 @@ async def _verified(site: IncidentSite) -> AsyncIterator[list[Checkpoint]]:
 
 
 def _archive(objects: Objects) -> OriginBucket:
-    """An origin that stays as it was."""
+    """Return a client of a new simulated origin that holds a snapshot of these objects."""
     loop, rng = cast(SimLoop, asyncio.get_running_loop()), random.Random(0)
     bucket = SimBucket(loop, rng)
     for key, stored in objects.items():

@@ -13,7 +13,7 @@ DAY_MS: Final = 86_400_000
 
 
 async def clock_jumps(site: IncidentSite) -> None:
-    """A clock that jumps ends no retention, not even before the next ping. Its node tells clients to use another."""
+    """A jump of one node's clock never ends a retention period early, and that node reports that it is not ready."""
     version = await _locked(site)
     site.cluster.set_skew_ms("n2", 2 * DAY_MS)
     await site.client.must(403, "DELETE", version, at="n2")
@@ -29,7 +29,7 @@ async def clock_jumps(site: IncidentSite) -> None:
 
 
 async def most_clocks_are_unknown(site: IncidentSite) -> None:
-    """Nodes that hold a quorum of replicas, but not of clocks, neither start nor end a retention."""
+    """Nodes that reach a quorum of replicas, but not a majority of clocks, neither start nor end a retention period."""
     version, left = await _locked(site), site.deployment.runtime("n1").node.locate("locked/a")[1].nodes[:2]
     await site.operator.stop(*(others := [node for node in site.cluster.nodes if node not in left]))
     await asyncio.sleep(READING_LIFETIME_S + 1)
@@ -43,7 +43,7 @@ async def most_clocks_are_unknown(site: IncidentSite) -> None:
 
 
 async def _locked(site: IncidentSite) -> str:
-    """The target of a new version that is retained for a day."""
+    """Write a version that Object Lock retains for a day, and return its URL path with the version id."""
     await site.client.must(200, "PUT", "/locked", x_amz_bucket_object_lock_enabled="true")
     default = xml(ObjectLockEnabled="Enabled", Rule=xml(DefaultRetention=xml(Mode="COMPLIANCE", Days=1)))
     await site.client.must(200, "PUT", "/locked?object-lock", xml(ObjectLockConfiguration=default).encode())

@@ -1,6 +1,7 @@
 """Incidents in which an operator adds, drains and replaces disks, while disks fail and the node crashes.
 
-All are one random walk, on different clusters. A client writes, deletes, reads and lists throughout.
+All of these incidents run the same random walk, each on a different cluster. A client writes, deletes, reads and lists
+throughout.
 """
 
 import asyncio
@@ -24,19 +25,24 @@ PATHS: Final = tuple(f"key-{number}" for number in range(12))
 STEPS: Final = 5
 CRASH_SHARE: Final = 0.6
 CRASH_AFTER_S: Final = (0.01, 0.05, 0.1, 0.3, 1.0)
-"""The crash comes at a random time up to one of these after a change was asked for."""
+"""The choices for the upper bound of the random delay between requesting a change of disks and crashing the node."""
 WAIT_S: Final = 120.0
 HEALED_S: Final = 3.0
-"""By then, a node has found the writes that it missed while it was down."""
+"""The time that a restarted node is given to find the writes that it missed while it was down."""
 BUSY_S: Final = 0.02
 IDLE_STEPS: Final = 12
-"""The client pauses for up to BUSY_S between requests while slots move, and otherwise this many times as long."""
+"""The number of extra pauses of `BUSY_S` that the client makes between requests while no slots are moving."""
 INLINE_BYTES: Final = 16_000
-"""At the simulator's rate of repair, several requests arrive while such a row is copied."""
+"""The size of an inline body. At the simulator's rate of repair, several requests arrive while its row is copied."""
 
 
 class _Walk:
-    """The node keeps at least `least` disks. All data must survive the loss of `tolerance` of them."""
+    """A random sequence of added, drained and lost disks on one node, with crashes and a concurrent client.
+
+    Args:
+        least: The minimum number of disks that the node keeps.
+        tolerance: The number of disks that are lost together. All data must survive such a loss.
+    """
 
     def __init__(self, site: IncidentSite, least: int, tolerance: int) -> None:
         self._site = site
@@ -94,7 +100,7 @@ class _Walk:
 
     @property
     def _used(self) -> dict[Path, int]:
-        """The number of the disk in each directory."""
+        """The numbers of the disks that the node uses, by directory."""
         return {each.path: number for number, each in self._running.context.directories.by_number.items()}
 
     async def _drain(self) -> None:
@@ -109,7 +115,10 @@ class _Walk:
         await self._change(lambda: self._once.add_disk(NODE, str(path), self._rng.choice((1.0, 3.0))))
 
     async def _change(self, operation: Callable[[], Coroutine[Any, Any, object]]) -> None:
-        """After a crash, a disk may be missing for one start."""
+        """Run an operator's change of disks, perhaps crash the node meanwhile, and wait for the rebalancing.
+
+        After a crash, the node may be started once with a disk missing.
+        """
         before = list(self._used)
         asked = asyncio.ensure_future(operation())
         if self._rng.random() < CRASH_SHARE:
@@ -125,7 +134,11 @@ class _Walk:
         await self._until_whole()
 
     async def _start_without(self, path: Path) -> None:
-        """Whatever the node answers meanwhile must be right, and still hold when the disk is back."""
+        """Start the node with one disk unplugged, let it serve for a second, and crash it again.
+
+        The node's responses in that time must be correct, and must still hold when the disk is back. The node may
+        refuse to start only if it has no disk left.
+        """
         site = self._site
         with self._unplugged(path):
             try:
@@ -137,7 +150,10 @@ class _Walk:
             await self._crash()
 
     async def _lose(self) -> None:
-        """While the node serves, or is down; at once, or one after the other."""
+        """Fail as many disks as must be tolerated, check the data, replace the disks, and wait for the recovery.
+
+        The disks fail while the node is serving or while it is down, and either together or one after the other.
+        """
         site, lost = self._site, dict(self._rng.sample(list(self._used.items()), self._tolerance))
         is_live, rows = (
             self._rng.random() < 0.5,
@@ -199,7 +215,7 @@ class _Walk:
         await self._check_all()
 
     async def _check_writes(self) -> None:
-        """The node takes each write at its first attempt, whichever disk its slot is on."""
+        """Check that the node accepts each write at the first attempt, whichever disk the path's slot is on."""
         site = self._site
         async with self._client_may_run:
             for path in 2 * PATHS:
@@ -217,17 +233,17 @@ class _Walk:
 
 
 async def slots_move(site: IncidentSite) -> None:
-    """Slots move between the disks of a node that has the only copy. No crash loses a write, or brings one back."""
+    """While slots move between the disks of a single node, no crash loses a write or brings back old data."""
     await _Walk(site, least=1, tolerance=0).run()
 
 
 async def two_disks_are_lost(site: IncidentSite) -> None:
-    """One node with six disks or more and a code of 4+2 loses any two, again and again, and no data."""
+    """A single node with six or more disks and a 4+2 erasure code loses no data when any two disks fail, repeatedly."""
     await _Walk(site, least=6, tolerance=2).run()
 
 
 async def disks_change_in_a_cluster(site: IncidentSite) -> None:
-    """One of three nodes gains, drains and loses disks. It takes all writes, and a replacement is recovered in full."""
+    """A node in a cluster accepts all writes as disks are added, drained and lost, and refills a replaced disk."""
     await _Walk(site, least=2, tolerance=1).run()
 
 

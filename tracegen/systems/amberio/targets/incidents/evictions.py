@@ -1,4 +1,4 @@
-"""Incidents with bodies that only the origin has, or that a node is about to leave to it (docs/operate/origins.md)."""
+"""Incidents with bodies that are evicted to the origin, or are about to be (docs/operate/origins.md)."""
 
 import asyncio
 from contextlib import suppress
@@ -31,7 +31,7 @@ async def eviction_is_not_confirmed(site: IncidentSite) -> None:
 
 
 async def small_bodies_are_evicted(site: IncidentSite) -> None:
-    """Inline bodies leave all rows. They are back before a new version replaces them."""
+    """Inline bodies are evicted from all replicas, and are fetched back before a new version supersedes them."""
     await site.client.create("bucket")
     await site.put(*(paths := [f"bucket/{number}" for number in range(12)]), size_bytes=1000)
     await until("all are evicted", lambda: not _inline(site))
@@ -45,7 +45,7 @@ async def small_bodies_are_evicted(site: IncidentSite) -> None:
 
 
 async def small_body_is_not_confirmed(site: IncidentSite) -> None:
-    """An inline body stays if the origin has lost it, or has other bytes."""
+    """An inline body is not evicted if the origin has lost the object, or holds different bytes for it."""
     await site.put("deleted", "intact", "replaced", size_bytes=100)
     await site.until_shipped()
     site.origin.fake_bucket.delete_object(f"{KEY_PREFIX}deleted", None)
@@ -61,7 +61,7 @@ async def small_body_is_not_confirmed(site: IncidentSite) -> None:
 
 
 async def tombstones_are_evicted(site: IncidentSite) -> None:
-    """Under pressure finalized deletions do not wait for their grace period, and their objects stay deleted."""
+    """A full cache drops finalized tombstones before their grace period ends, and their objects stay deleted."""
     await site.client.create("bucket")
     await site.put(*(paths := [f"bucket/{number:03}-{'x' * 950}" for number in range(85)]), size_bytes=10)
     for path in paths:
@@ -76,7 +76,7 @@ async def tombstones_are_evicted(site: IncidentSite) -> None:
 
 
 async def slot_has_no_quorum(site: IncidentSite) -> None:
-    """While one slot has no quorum, the others evict small and large bodies, but no part that an upload needs."""
+    """While one slot has no quorum, other slots still evict bodies, but never a part that an open upload needs."""
     await site.client.create("bucket")
     locate, names = site.deployment.runtime("n1").node.locate, [f"bucket/{number}" for number in range(60)]
 
@@ -102,13 +102,13 @@ async def slot_has_no_quorum(site: IncidentSite) -> None:
 
 
 async def replaced_parts_are_evicted(site: IncidentSite) -> None:
-    """The parts of overwritten objects do not wait for the garbage collector while the cache is full."""
+    """A full cache evicts the parts of overwritten objects without waiting for the garbage collector."""
     await site.put("a", "a", "a")
     await until("no part is left", lambda: not site.cluster.sim_node("n1").parts())
 
 
 async def import_is_read_in_ranges(site: IncidentSite) -> None:
-    """Concurrent readers of an imported object get their own ranges."""
+    """Concurrent range reads of an object that is imported from the origin each get the bytes that they requested."""
     await site.put("a", size_bytes=3 * LARGE)
     await site.deployment.lose_site()
     await site.operator.start("n1")
@@ -121,7 +121,7 @@ async def import_is_read_in_ranges(site: IncidentSite) -> None:
 
 
 async def unshipped_version_is_lost(site: IncidentSite) -> None:
-    """A node that loses a version which the origin lacks fetches it from a replica. Once shipped, it is evicted."""
+    """A node that loses an unshipped version fetches it from another replica, and evicts it once it is shipped."""
     await site.client.create("bucket", versioning=versioning("Enabled"))
     await site.until_shipped()
     site.origin.faults.outage = "refuses"
@@ -141,7 +141,7 @@ async def unshipped_version_is_lost(site: IncidentSite) -> None:
 
 
 async def older_version_shares_a_part(site: IncidentSite) -> None:
-    """A shipped object is not evicted while an older version that is not shipped has the same bytes."""
+    """A shipped object's body is not evicted while an unshipped, noncurrent version has the same bytes."""
     await site.client.create("bucket")
     await site.client.create("local", versioning=versioning("Enabled"))
     site.bodies["bucket/a"] = body = site.rng.randbytes(LARGE)
@@ -155,7 +155,7 @@ async def older_version_shares_a_part(site: IncidentSite) -> None:
 
 
 async def reader_hangs_up(site: IncidentSite) -> None:
-    """A reader that gives up does not cancel a fetch that others wait for."""
+    """A reader that gives up does not cancel a fetch from the origin for which other readers are waiting."""
 
     async def give_up() -> bool:
         with suppress(TimeoutError):
@@ -172,7 +172,7 @@ async def reader_hangs_up(site: IncidentSite) -> None:
 
 
 async def part_occurs_twice(site: IncidentSite) -> None:
-    """An evicted body can be read though two of its parts are equal."""
+    """An evicted body can be read and restored even if two of its parts are identical."""
     await site.client.create("bucket")
     upload, parts = await begin_upload(site, "bucket/a"), {1: b"again", 2: b"again", 3: b"last"}
     sent = {at: await site.client.must(200, "PUT", f"{upload}&partNumber={at}", part) for at, part in parts.items()}
@@ -184,7 +184,7 @@ async def part_occurs_twice(site: IncidentSite) -> None:
 
 
 async def evicted_body_is_tagged(site: IncidentSite) -> None:
-    """An evicted body does not count as lost while its new tags wait for the origin, unless the origin loses it."""
+    """An evicted object whose new tags are not yet shipped counts as lost only if the origin loses its body."""
     await site.client.create("bucket")
     await site.put("bucket/a")
     await until("it is evicted", lambda: not site.holders("bucket/a"))
@@ -200,7 +200,7 @@ async def evicted_body_is_tagged(site: IncidentSite) -> None:
 
 
 async def import_is_corrupt(site: IncidentSite) -> None:
-    """A new cluster does not serve an object that is corrupt in the origin of the old one."""
+    """A new cluster that takes over a lost cluster's origin does not serve an object that is corrupt there."""
     await site.put("a")
     await site.deployment.lose_site()
     site.origin.flip_bit(f"{KEY_PREFIX}a")
@@ -210,7 +210,7 @@ async def import_is_corrupt(site: IncidentSite) -> None:
 
 
 def _inline(site: IncidentSite) -> set[str]:
-    """The objects whose bodies are in a row of any node that is ready."""
+    """Return the paths of the script's objects whose bodies are stored inline on at least one ready node."""
     rows = (
         row for node in site.deployment.ready() for row in site.deployment.inside(node).rows if row.path in site.bodies
     )

@@ -1,4 +1,4 @@
-"""Incidents in which a recovery takes the origin of a site that still runs (spec/recovery/Fence.tla)."""
+"""Incidents in which a recovery takes over the origin of a site that is still running (spec/recovery/Fence.tla)."""
 
 import asyncio
 import itertools
@@ -18,11 +18,11 @@ from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident,
 
 LEASE_S: Final = 1.5
 LATE_S: Final = 4.0
-"""Longer than a recovery takes."""
+"""The delay of slow requests to the origin, chosen to be longer than a recovery takes."""
 
 
 async def replaced_site_stops(site: IncidentSite) -> None:
-    """Of two recoveries, one wins. It finds all that is ever acknowledged, however slow the former site's links are."""
+    """Exactly one of two competing recoveries wins, and it finds every write that the old site ever acknowledges."""
     cluster, origin, acknowledged = site.cluster, site.origin, set[str]()
     await _claim_origin(site)
 
@@ -55,7 +55,7 @@ async def replaced_site_stops(site: IncidentSite) -> None:
 
 
 async def replaced_site_restarts(site: IncidentSite) -> None:
-    """A site that restarts goes on in an outage, but not if it can read that it was replaced, or has ever read that."""
+    """A restarted site accepts writes during an outage of its origin, unless it has learned that it was replaced."""
     origin = site.origin
 
     async def restart(faults: RouteFaults) -> None:
@@ -96,9 +96,10 @@ async def _claim_origin(site: IncidentSite) -> None:
 
 
 async def _recover(site: IncidentSite, name: str, delay_s: float) -> set[str]:
-    """The keys that a recovery finds; none if it loses. Its writes are delayed, and it may be killed once.
+    """Try to take over the origin's fence as a new site, and return the origin's keys, or an empty set on defeat.
 
-    The recovery has no node of its own. It writes to the trace of n1, so that all sites are in one behaviour.
+    Each write of the recovery is delayed by `delay_s`, and its first attempt may be interrupted. The recovery has no
+    node of its own. It writes to the trace of n1, so that all sites are in one behaviour.
     """
     tracer = site.deployment.inside("n1").running.context.tracer
     clock, origin = SimClock(site.cluster.loop), site.origin

@@ -1,4 +1,7 @@
-"""Incidents with versions that have left their head: flushes that are very late or never end, and lost bodies."""
+"""Incidents with old versions that are flushed from their object's head to registers of their own.
+
+They cover flushes that are very late or never finish, and lost bodies.
+"""
 
 import asyncio
 import re
@@ -20,11 +23,11 @@ from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, In
 
 PATH: Final = "bucket/key"
 VERSIONS: Final = 10
-"""More than a head holds."""
+"""The number of versions that the scripts write in a row, which is more than a head can hold."""
 
 
 async def flush_is_late(site: IncidentSite) -> None:
-    """A flush that resumes after its version was deleted and forgotten does not bring it back."""
+    """A flush that resumes after its version was deleted and garbage-collected does not bring the version back."""
     node, ids = site.deployment.runtime("n1").node, await _begin(site)
     head, doomed = await _head(site), ids.pop()
     ids += await _put(site, VERSIONS)
@@ -36,7 +39,7 @@ async def flush_is_late(site: IncidentSite) -> None:
 
 
 async def flush_stops(site: IncidentSite) -> None:
-    """Nothing stays of a last version whose removal is not flushed, nor of a late flush that stops after one write."""
+    """No register or part is left behind if the flush of the last version's deletion never runs, or stops halfway."""
     node, (first, *others) = site.deployment.runtime("n1").node, await _begin(site)
 
     async def write_once(path: str, change: Change, confirm: Confirm | None) -> Result:
@@ -55,7 +58,7 @@ async def flush_stops(site: IncidentSite) -> None:
 
 
 async def body_of_version_is_lost(site: IncidentSite) -> None:
-    """A version whose body is lost leaves the head like any other, and can be deleted."""
+    """A version whose body is lost still moves from its object's head to its own register, and can be deleted."""
     ids = await _begin(site)
     site.bodies[PATH] = body = site.rng.randbytes(LARGE)
     ids += await _put(site, 1, body)
@@ -69,7 +72,7 @@ async def body_of_version_is_lost(site: IncidentSite) -> None:
 
 
 async def deletes_contend(site: IncidentSite) -> None:
-    """Deletes of old versions through all nodes at once succeed, though each makes the others' loads out of date."""
+    """Concurrent deletes of an object's old versions through all nodes succeed, although they conflict internally."""
     ids, nodes = await _begin(site), site.cluster.nodes  # so few that the head remembers all deletes
 
     async def delete(node: str, own: list[int]) -> list[bytes]:

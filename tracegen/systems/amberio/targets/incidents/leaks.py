@@ -1,4 +1,4 @@
-"""Long-running incidents: a node that has served and failed many requests holds no more than it did before."""
+"""Incidents that look for memory leaks in nodes that have served and failed many requests."""
 
 import asyncio
 from collections import Counter, deque
@@ -13,7 +13,7 @@ from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, In
 
 OBJECTS: Final = 12
 GROWTH_MAX: Final = OBJECTS // 2
-"""Of one attribute on all nodes together. Work in progress accounts for some."""
+"""The number of entries by which one attribute may grow, summed over all nodes. It allows for work in progress."""
 CACHES: Final = frozenset(
     (
         "BlockChecksums._of_parts",
@@ -24,12 +24,12 @@ CACHES: Final = frozenset(
         "Uses._to_evict",
     )
 )
-"""Each has a limit of its own, which these runs need not reach."""
+"""The attributes that are allowed to grow. Each has a limit of its own, which these runs need not reach."""
 UNUSED: Final = "Uses._unused_since_s"
 
 
 async def nothing_leaks(site: IncidentSite) -> None:
-    """Once objects are deleted and forgotten, nodes do not remember most of them, outside their caches."""
+    """Apart from bounded caches, the nodes' memory does not grow with objects that are written and then deleted."""
     await site.client.must(200, "PUT", "/bucket")
     before, after = [await _sizes_after(site, f"bucket/{name}") for name in ("first", "second")]
     grown = {name: more for name, more in (after - before).items() if more > GROWTH_MAX and name not in CACHES}
@@ -37,7 +37,7 @@ async def nothing_leaks(site: IncidentSite) -> None:
 
 
 async def garbage_vanishes(site: IncidentSite) -> None:
-    """A node forgets garbage that is gone before it was collected, as a temporary file is."""
+    """A node stops tracking an unused part whose file disappears before it is collected, as a temporary file does."""
     await site.put(*(paths := [str(number) for number in range(OBJECTS)]))
     await asyncio.gather(*(site.client.must(200, "DELETE", path) for path in paths))
     await until("n1 has seen the garbage", lambda: _sizes(site.deployment.runtime("n1"))[UNUSED])
@@ -65,7 +65,7 @@ async def _use(site: IncidentSite, path: str) -> None:
 
 
 def _sizes(root: object) -> Counter[str]:
-    """The number of entries in the collections of the server's objects, by class and attribute."""
+    """Count the entries in the collections of the server's objects that `root` leads to, by "Class.attribute"."""
     sizes, seen, waiting = Counter[str](), set[int](), [("", root)]
     while waiting:
         name, value = waiting.pop()

@@ -17,7 +17,7 @@ from tracegen.systems.amberio.workload.prefill import STATE
 
 
 async def only_row_is_corrupt(site: IncidentSite) -> None:
-    """An object whose only row is corrupt returns an error, and keeps its body, until it is written or deleted."""
+    """An object whose only database row is corrupt fails reads, but keeps its body, until rewritten or deleted."""
     await site.put("intact", "rewritten", "deleted")
     if site.cluster.origin is not None:
         await site.until_shipped()
@@ -44,7 +44,7 @@ async def only_row_is_corrupt(site: IncidentSite) -> None:
 
 
 async def corruption_after_the_factor_rose(site: IncidentSite) -> None:
-    """Once there are more copies, a list fails rather than leave out a corrupt row."""
+    """After the replication factor is raised above 1, a list fails rather than omit an object whose row is corrupt."""
     await site.membership.follow("factor 3; finalize")
     await site.operator.stop("n3")
     await site.put("a")
@@ -56,7 +56,7 @@ async def corruption_after_the_factor_rose(site: IncidentSite) -> None:
 
 
 async def only_database_is_damaged(site: IncidentSite) -> None:
-    """A node that has no replicas does not discard a damaged database. It starts from a copy."""
+    """A node with the only copy of the data refuses to start on a damaged database, and starts from a backup."""
     await site.put("a")
     await site.operator.stop("n1")
     await site.deployment.back_up("n1")
@@ -67,7 +67,7 @@ async def only_database_is_damaged(site: IncidentSite) -> None:
 
 
 async def body_is_lost(site: IncidentSite) -> None:
-    """A body is called lost only once all nodes have answered. It does not block replacing a disk."""
+    """A body is reported as lost only once all nodes have answered, and does not block the replacement of a disk."""
     await site.put("intact", "rewritten", "deleted")
     await site.operator.stop("n3")
     site.lose_body("rewritten")
@@ -86,7 +86,7 @@ async def body_is_lost(site: IncidentSite) -> None:
 
 
 async def last_copy_is_away(site: IncidentSite) -> None:
-    """What a node that is down may still have is not given up: all copies come back with it."""
+    """A body is not given up while a node that may have it is down, and is fully repaired when that node returns."""
     await site.put("a")
     await site.operator.stop("n3")
     site.lose_body("a", "n1", *(["n2"] if site.deployment.shape.code == "none" else []))
@@ -97,7 +97,7 @@ async def last_copy_is_away(site: IncidentSite) -> None:
 
 
 async def rack_is_lost_after_a_write(site: IncidentSite) -> None:
-    """A coded write that one node has missed survives the loss of any rack, if a whole stripe would."""
+    """An erasure-coded write that one node has missed survives the loss of any rack, if a complete stripe would."""
     for missing, rack in (("n1", ("n2", "n5")), ("n5", ("n3", "n6"))):
         await site.operator.stop(missing)
         await site.put("a")
@@ -111,7 +111,7 @@ async def rack_is_lost_after_a_write(site: IncidentSite) -> None:
 
 
 async def repaired_by_hand(site: IncidentSite) -> None:
-    """Without healing, the ledger counts what is missing, says when it cannot, and repairs only when it is asked to."""
+    """With healing off, a count of copies reports missing copies or a missing quorum, and repairs only on request."""
     await site.put("a", "b")
     site.lose_body("a", "n2")
     await site.operator.stop("n2", "n3")
@@ -126,7 +126,7 @@ async def repaired_by_hand(site: IncidentSite) -> None:
 
 
 async def slot_repaired_by_hand(site: IncidentSite) -> None:
-    """Without healing, a repair of a slot takes over all that a node has missed, however many pages that is."""
+    """With healing off, a manual repair of a slot copies every write that a node has missed, over several batches."""
     await site.operator.reconfigure({"advanced": {"repair_batch": 2}}, "n1")
     await site.operator.stop("n1")
     await site.put(*"abcde", size_bytes=1)
@@ -138,7 +138,7 @@ async def slot_repaired_by_hand(site: IncidentSite) -> None:
 
 
 async def stripes_are_watched(site: IncidentSite) -> None:
-    """The metrics by which an operator waits before replacing the next disk count what is not whole."""
+    """The metrics that an operator checks before replacing the next disk count the damaged and unchecked stripes."""
     await site.put("a", "b", "c")
     await until("all stripes are checked", lambda: not site.deployment.metric("stripes_unchecked"))
     await site.operator.stop("n3")
@@ -156,7 +156,7 @@ async def stripes_are_watched(site: IncidentSite) -> None:
 
 
 async def body_is_altered_on_its_way(site: IncidentSite) -> None:
-    """Bytes that were altered between two nodes are neither stored nor served."""
+    """Bytes that are corrupted on the network between two nodes are neither stored nor served."""
     ways = site.cluster.network.ways
     ways["n1", "n2"].bodies_to_alter = ways["n1", "n3"].bodies_to_alter = 1
     await site.put("a", at="n1")
@@ -176,7 +176,7 @@ async def body_is_altered_on_its_way(site: IncidentSite) -> None:
 
 
 async def shards_are_misplaced(site: IncidentSite) -> None:
-    """Wherever the shards of a stripe have got to, each node ends up with one of them."""
+    """Misplaced and duplicated shards are redistributed until each node holds exactly one shard of each stripe."""
     await site.put(*map(str, range(12)))
     await site.operator.stop(*(nodes := site.cluster.nodes))
     shards = [(node, *file) for node in nodes for file in site.cluster.disk(node).files("/shards/")]

@@ -14,7 +14,7 @@ PATHS: Final = tuple(f"object-{number}" for number in range(8))
 
 
 async def lost_body_stops_a_move(site: IncidentSite) -> None:
-    """A move copies all other objects, names the lost one, and ends once that is deleted."""
+    """A slot move reports an object with a lost body, copies all others, and ends once that object is deleted."""
     await site.put("lost", *PATHS)
     site.lose_body("lost")
     await site.membership.follow("replace n3 n4")
@@ -26,7 +26,7 @@ async def lost_body_stops_a_move(site: IncidentSite) -> None:
 
 
 async def copied_body_is_lost(site: IncidentSite) -> None:
-    """A move ends only if the copies are still there when it verifies them."""
+    """A slot move finishes only if the bodies that it has copied still exist when it verifies them."""
     await site.put(*PATHS)
     await site.membership.follow("limit 200000; replace n3 n4")
     await until("an object is copied", lambda: PATHS[0] in site.deployment.rows("n4"))
@@ -37,7 +37,7 @@ async def copied_body_is_lost(site: IncidentSite) -> None:
 
 
 async def move_is_paused(site: IncidentSite) -> None:
-    """Nothing is copied while a move is paused, or while its sources have no quorum."""
+    """A slot move copies nothing while it is paused, or while its source replicas have no quorum."""
 
     def copied() -> int:
         return sum("n4" in site.holders(path) for path in PATHS)
@@ -61,7 +61,7 @@ async def move_is_paused(site: IncidentSite) -> None:
 
 
 async def source_dies_during_a_move(site: IncidentSite) -> None:
-    """The receiver turns to the other replicas."""
+    """If a source node dies during a slot move, the receiving node completes the move from the other replicas."""
     await site.put(*PATHS)
     await site.membership.follow(f"limit 50000; replace {(old := site.rng.choice(('n1', 'n2', 'n3')))} n4; sleep 1.5")
     await site.cluster.kill(old)
@@ -70,7 +70,7 @@ async def source_dies_during_a_move(site: IncidentSite) -> None:
 
 
 async def leaving_holder_is_down(site: IncidentSite) -> None:
-    """A node that holds shards is not removed while it is down: it may have the last ones of some stripe."""
+    """A node that holds shards is not removed while it is down, because a stripe may depend on those shards."""
     await site.put(*PATHS)
     leaving = site.holders(PATHS[0])[0]
     await site.operator.stop(leaving)
@@ -82,7 +82,7 @@ async def leaving_holder_is_down(site: IncidentSite) -> None:
 
 
 async def disk_fails_before_a_move(site: IncidentSite) -> None:
-    """A node with a failed disk leaves a move to others, and is not mistaken for one that holds nothing there."""
+    """A node with a failed disk leaves a slot move to other nodes, which do not mistake that disk for an empty one."""
     await site.put(*PATHS)
     await _fail_disk(site, "n1", register.PATH)
     await site.membership.follow("limit 50000; replace n3 n4")
@@ -96,7 +96,7 @@ async def disk_fails_before_a_move(site: IncidentSite) -> None:
 
 
 async def node_with_a_failed_disk_is_replaced(site: IncidentSite) -> None:
-    """The first node can be replaced after the disk has failed on which it kept the membership."""
+    """The cluster's first node can be replaced even after the disk with its membership record has failed."""
     await site.put(*PATHS)
     await _fail_disk(site, "n1", register.PATH)
     await site.membership.follow("replace n1 n4; finalize; find copies")
@@ -105,7 +105,7 @@ async def node_with_a_failed_disk_is_replaced(site: IncidentSite) -> None:
 
 
 async def operators_race(site: IncidentSite) -> None:
-    """No change that was confirmed is lost, however soon another follows it at another node."""
+    """No acknowledged change of membership is lost, however soon another change follows it at another node."""
 
     async def raise_weight(node: str) -> None:
         for weight in range(2, 31):
@@ -128,7 +128,7 @@ async def operators_race(site: IncidentSite) -> None:
 
 
 async def moved_row_is_corrupt(site: IncidentSite) -> None:
-    """A corrupt row of a slot that has moved away is dropped, not recovered."""
+    """A node drops a corrupt row of a slot that has moved to other nodes, instead of trying to recover it."""
     await site.put(*PATHS, size_bytes=1)
     await site.operator.stop("n3")
     await site.membership.follow("add n4, weight n3 0.01; finalize")
@@ -139,7 +139,7 @@ async def moved_row_is_corrupt(site: IncidentSite) -> None:
 
 
 async def only_disk_is_lost_as_a_move_ends(site: IncidentSite) -> None:
-    """With a factor of 1, a receiver that may have served alone does not recover from its source. It takes a backup."""
+    """Without replication, a receiver that loses its disk as a move ends needs a backup, as its source may be stale."""
 
     def is_finishing() -> bool:
         found = site.deployment.inside("n1").cached(register.PATH)
@@ -164,7 +164,7 @@ async def only_disk_is_lost_as_a_move_ends(site: IncidentSite) -> None:
 
 
 async def founders_are_replaced(site: IncidentSite) -> None:
-    """Nodes that were added, and have not restarted since, scrub, heal, and notice a rolled-back disk."""
+    """Nodes that were added to a running cluster scrub, heal and detect a rolled-back disk without a restart."""
     await site.membership.follow("add n4 n5 n6, remove n1 n2 n3; finalize")
     await site.operator.stop("n1", "n2", "n3")
     await site.put("a")
@@ -186,7 +186,7 @@ async def founders_are_replaced(site: IncidentSite) -> None:
 
 
 async def write_quorum_is_raised(site: IncidentSite) -> None:
-    """A change of the write quorum alone takes effect."""
+    """A higher write quorum takes effect even if nothing else in the membership changes."""
     await site.membership.follow("factor 3 3; finalize")
     await site.operator.stop("n3")
     await site.client.must(503, "PUT", "a", b"on two nodes")
@@ -195,7 +195,7 @@ async def write_quorum_is_raised(site: IncidentSite) -> None:
 
 
 async def node_dies_during_a_recovery(site: IncidentSite) -> None:
-    """A node with a new disk does not wait for another once that is declared dead."""
+    """A node that is recovering onto a new disk stops waiting for a peer once that peer is declared dead."""
     await site.put("a")
     replicas = site.deployment.runtime("n1").node.locate("a")[1].nodes
     (other,) = set(site.cluster.nodes) - set(replicas)
@@ -208,7 +208,7 @@ async def node_dies_during_a_recovery(site: IncidentSite) -> None:
 
 
 async def clients_never_pause(site: IncidentSite) -> None:
-    """A move ends although a node always has a request in progress."""
+    """A slot move finishes even if a node always has a client's request in progress."""
 
     async def keep_writing(path: str) -> None:
         while not moving.done():
@@ -222,7 +222,7 @@ async def clients_never_pause(site: IncidentSite) -> None:
 
 
 async def _must_wait(site: IncidentSite, reason: str) -> None:
-    """A change of membership must stay unfinished, and its status must eventually contain this text."""
+    """Check that the current change of membership stays unfinished, and that its status comes to contain `reason`."""
     await asyncio.sleep(A_WHILE_S)
     for _ in range(int(TIMEOUT_S / POLL_S)):
         lines = await site.membership.unfinalized()
@@ -233,7 +233,7 @@ async def _must_wait(site: IncidentSite, reason: str) -> None:
 
 
 async def _fail_disk(site: IncidentSite, node: str, path: str) -> None:
-    """The disk that holds this path fails, on a node that has several. Writes make the node notice."""
+    """Fail the one of a node's disks that holds a path, write some objects, and wait until the node has noticed."""
     running = site.deployment.runtime(node)
     site.cluster.numbered_disks(node)[
         site.deployment.inside(node).disk_of(running.node.locate(path)[0])

@@ -25,11 +25,11 @@ from tracegen.systems.amberio.workload.exchange import header
 from tracegen.systems.amberio.workload.prefill import STATE
 
 OLD: Final = {"old/large": bytes(LARGE), "old/small": b"small", "old/empty": b"", "top": b"top"}
-"""What the origin holds from before the cluster."""
+"""The bodies, by path, that the origin holds before the cluster starts."""
 
 
 async def key_is_refused(site: IncidentSite) -> None:
-    """A write-through that the origin refuses, while it takes others, gets a 424. It is kept, and shipped later."""
+    """A write-through of a key that the origin refuses, while accepting others, gets a 424 but is shipped later."""
     site.origin.refused_keys.add(f"{KEY_PREFIX}a")
     site.bodies["a"] = b"refused"
     await site.client.must(424, "PUT", "a", b"refused")
@@ -46,7 +46,7 @@ async def key_is_refused(site: IncidentSite) -> None:
 
 
 async def refusal_is_brief(site: IncidentSite) -> None:
-    """A write-through that the origin refuses for a second gets only errors that clients retry, each time."""
+    """A write-through that the origin refuses for only a second gets only retryable errors, even if that recurs."""
     for _ in range(3):
         site.origin.refused_keys.add(f"{KEY_PREFIX}a")
         asyncio.get_running_loop().call_later(1, site.origin.refused_keys.clear)
@@ -54,7 +54,7 @@ async def refusal_is_brief(site: IncidentSite) -> None:
 
 
 async def trouble_is_reported(site: IncidentSite) -> None:
-    """Health shows a revoked key, and an origin that takes no writes, but not the refusal of one object."""
+    """Health is degraded if the origin refuses the credentials or all writes, but not if it refuses one object."""
 
     async def must_stay(status: str) -> None:
         await asyncio.sleep(2 * A_WHILE_S)
@@ -77,7 +77,7 @@ async def trouble_is_reported(site: IncidentSite) -> None:
 
 
 async def key_keeps_failing(site: IncidentSite) -> None:
-    """What keeps failing while the origin takes the rest is quarantined, and tried again."""
+    """An object whose shipment keeps failing while the origin accepts others is quarantined, and retried later."""
     site.origin.failing_keys.add(f"{KEY_PREFIX}a")
     await site.put("a")
     await until("it is quarantined", lambda: _quarantined(site))
@@ -112,7 +112,7 @@ async def retry_is_refused(site: IncidentSite) -> None:
 
 
 async def key_is_too_long(site: IncidentSite) -> None:
-    """The longest key that S3 takes is shipped. A longer one is refused when it is written."""
+    """An object with the longest key that the origin allows is shipped, and a write of a longer key is refused."""
     longest = "x" * (KEY_BYTES_MAX - len(KEY_PREFIX))
     await site.client.must(404, "GET", f"{longest}x")
     refused = await site.client.must(400, "PUT", f"{longest}x", b"refused")
@@ -123,7 +123,7 @@ async def key_is_too_long(site: IncidentSite) -> None:
 
 
 async def unshipped_body_is_lost(site: IncidentSite) -> None:
-    """A body that is lost before it is shipped is quarantined, and holds up no other."""
+    """An object whose body is lost before it is shipped is quarantined, and does not hold up other shipments."""
     site.origin.faults.outage = "refuses"
     await site.put("a", "b")
     site.lose_body("a")
@@ -135,7 +135,7 @@ async def unshipped_body_is_lost(site: IncidentSite) -> None:
 
 
 async def evicted_body_is_corrupt(site: IncidentSite) -> None:
-    """Bytes that are corrupt in the origin are never served. An outage is not mistaken for that."""
+    """An evicted body that is corrupt at the origin is never served, and an outage is not mistaken for corruption."""
     await site.put("a", "b")
     await until("both are evicted", lambda: not site.holders("a") + site.holders("b"))
     site.origin.flip_bit(f"{KEY_PREFIX}a")
@@ -156,7 +156,7 @@ async def evicted_body_is_corrupt(site: IncidentSite) -> None:
 
 
 async def archived_body_is_lost(site: IncidentSite) -> None:
-    """A new disk takes from the origin what no other node has any more. In an outage, it is not called lost."""
+    """A body that no node has any more is fetched from the origin, and is not reported as lost during an outage."""
     await site.put("a")
     await site.until_shipped()
     await site.operator.stop("n3")
@@ -172,7 +172,7 @@ async def archived_body_is_lost(site: IncidentSite) -> None:
 
 
 async def disks_are_over_their_limit(site: IncidentSite) -> None:
-    """A node evicts what it must and not all that it may, and does not fetch it back unasked."""
+    """A node over its size limit evicts only as much as it needs to, and fetches nothing back without a request."""
     paths = [f"object-{number}" for number in range(8)]
     await site.put(*paths)
     await asyncio.sleep(2 * A_WHILE_S)
@@ -186,7 +186,7 @@ async def disks_are_over_their_limit(site: IncidentSite) -> None:
 
 
 async def imports_are_restored(site: IncidentSite) -> None:
-    """Imported objects that have been restored are served without the origin. Only folders become buckets."""
+    """Imported objects, once restored, are served without the origin, and only the origin's folders become buckets."""
     site.bodies |= OLD
     await site.put("deleted")
     await site.delete("deleted")
@@ -203,7 +203,7 @@ async def imports_are_restored(site: IncidentSite) -> None:
 
 
 async def foreign_object_is_changed(site: IncidentSite) -> None:
-    """Clients see a foreign object's properties, and change its tags in place. What would rewrite it is refused."""
+    """Another writer's object at the origin shows its properties and can be tagged, but is not rewritten in place."""
     site.bodies |= OLD | {"new/k": b"theirs"}
     await site.client.create("new")
     site.origin.hold([ExistingObject(key := f"{KEY_PREFIX}new/k", b"theirs", "text/plain", foreign.PROTECTED)])
@@ -223,7 +223,7 @@ async def foreign_object_is_changed(site: IncidentSite) -> None:
 
 
 async def label_is_forged(site: IncidentSite) -> None:
-    """A label that imitates the cluster's own gives an object no ACL, and no header that a PUT could not store."""
+    """Forged Amberio metadata at the origin gives an object no ACL, and no header that a PUT could not have stored."""
     site.bodies |= OLD | {"new/ours": b"page", "new/forged": b"page"}
     await site.client.create("new")
     await site.client.must(200, "PUT", "/new/ours", b"page", x_amz_acl="public-read")
@@ -239,7 +239,7 @@ async def label_is_forged(site: IncidentSite) -> None:
 
 
 async def stopped_while_it_hangs(site: IncidentSite) -> None:
-    """Nodes stop in time while the origin is silent, and ship what was in progress after their next start."""
+    """Nodes stop within 15 seconds while the origin hangs, and ship the interrupted writes after their next start."""
     site.bodies |= OLD
     expect("the objects", await site.client.listed(), sorted(OLD))
     site.origin.faults.outage = "silent"
@@ -255,7 +255,7 @@ async def stopped_while_it_hangs(site: IncidentSite) -> None:
 
 
 async def origin_asks_for_time(site: IncidentSite) -> None:
-    """A node leaves the origin alone for as long as it asks, and gets through although most writes fail."""
+    """A node obeys the origin's Retry-After, and ships its objects even if most write requests fail."""
     await asyncio.sleep(1)
     site.origin.faults = BucketFaults(throttle=1.0, retry_after_s=4.0)
     await site.put("a", size_bytes=3 * LARGE)
@@ -268,7 +268,7 @@ async def origin_asks_for_time(site: IncidentSite) -> None:
 
 
 async def directory_is_unmounted(site: IncidentSite) -> None:
-    """Nothing is written to an origin's directory that was used and is now empty, not after a restart either."""
+    """Nothing is written to the empty mount point of an unmounted directory origin, even after a restart."""
     assert site.directory is not None
     root, elsewhere = site.directory.root, site.directory.root.with_name("unmounted")
     await site.put("a")
@@ -289,7 +289,7 @@ async def directory_is_unmounted(site: IncidentSite) -> None:
 
 
 async def refusal_comes_late(site: IncidentSite) -> None:
-    """The refusal of one generation does not quarantine the next one."""
+    """The origin's late refusal of an object does not quarantine a newer write of the same key."""
     site.origin.refused_keys.add(f"{KEY_PREFIX}a")
     way = site.origin.route("n1")
     way.faults.slow_s = 0.6
@@ -301,7 +301,7 @@ async def refusal_comes_late(site: IncidentSite) -> None:
 
 
 async def origin_recovers_after_a_refusal(site: IncidentSite) -> None:
-    """Nothing is quarantined if an origin that refuses all requests recovers before the node can find that out."""
+    """No object is quarantined if the origin refuses all requests, but recovers before the node has diagnosed that."""
     site.origin.faults.slow_s = 0.3
 
     def has_refused(requests: int) -> bool:
@@ -316,7 +316,7 @@ async def origin_recovers_after_a_refusal(site: IncidentSite) -> None:
 
 
 async def import_during_an_outage(site: IncidentSite) -> None:
-    """While the origin is unreachable, no path that may be there is called missing, nor its bucket free."""
+    """While the origin is unreachable, no object or bucket that may exist there is treated as absent."""
     site.bodies |= OLD
     await site.client.must(503, "GET", "unknown")
     await site.client.must(503, "PUT", "/new")
@@ -326,7 +326,7 @@ async def import_during_an_outage(site: IncidentSite) -> None:
 
 
 async def lookup_comes_late(site: IncidentSite) -> None:
-    """Nor does it bring back an object whose deletion has been shipped, and forgotten by all replicas."""
+    """A late response from the origin does not bring back a deleted object whose tombstone is already collected."""
     site.bodies |= OLD
     async with _late_lookup(site, "old/small"):
         await site.delete("old/small", at="n2")
@@ -349,7 +349,7 @@ async def deletion_is_not_shipped(site: IncidentSite) -> None:
 
 @asynccontextmanager
 async def _late_lookup(site: IncidentSite, path: str) -> AsyncIterator[None]:
-    """n1 has asked the origin for a path, and gets the response at the end of this context."""
+    """Make n1 look up a path at the origin, and hold back the origin's response until the context ends."""
     origin = site.deployment.inside("n1").server.tiering.resolver.tiers()[0].origin_bucket
     head, is_asked, is_due = origin.head, asyncio.Event(), asyncio.Event()
 
@@ -368,7 +368,7 @@ async def _late_lookup(site: IncidentSite, path: str) -> AsyncIterator[None]:
 
 
 async def first_replica_is_behind(site: IncidentSite) -> None:
-    """A head is shipped although the replica that should ship it has missed it, and nothing heals."""
+    """A write is shipped even if the replica that should ship it has missed the write, and healing is off."""
     first = site.deployment.runtime("n1").node.locate("a")[1].nodes[0]
     site.origin.faults.outage = "refuses"
     await site.operator.stop(first)
@@ -379,7 +379,7 @@ async def first_replica_is_behind(site: IncidentSite) -> None:
 
 
 async def shipment_takes_too_long(site: IncidentSite) -> None:
-    """A write-through to an origin that is too slow may be tried again. It is not quarantined as refused."""
+    """A write-through that times out at a slow origin gets a retryable error, and its object is not quarantined."""
     await site.put("a", size_bytes=1)
     site.origin.route("n1").faults.slow_s = 0.3
     site.bodies["a"] = b"slow"
@@ -389,7 +389,7 @@ async def shipment_takes_too_long(site: IncidentSite) -> None:
 
 
 async def index_has_gaps(site: IncidentSite) -> None:
-    """The origin's index has every object, also beyond pages of rows that it leaves out."""
+    """The index of the origin's objects lists every object, even if it must skip whole pages of other rows."""
     for bucket in ("one", "two", "three", "four"):
         await site.client.create(bucket)
     await site.put("!", "a", "b", "c", size_bytes=1)
@@ -397,7 +397,7 @@ async def index_has_gaps(site: IncidentSite) -> None:
 
 
 async def directory_is_changed(site: IncidentSite) -> None:
-    """Another directory in the configuration is a new origin, and not a missing mount."""
+    """A newly configured, empty origin directory is used as a new origin, and is not mistaken for a missing mount."""
     assert site.directory is not None
     await asyncio.sleep(1)
     shutil.rmtree(site.directory.root)

@@ -1,4 +1,4 @@
-"""Requests that no load sends: overtaken attempts, reused ids, limits, and forgeries.
+"""Incidents with requests that no workload sends: overtaken attempts, reused ids, extreme values and forgeries.
 
 See docs/reference/s3.md.
 """
@@ -23,7 +23,7 @@ ENCRYPTION: Final = "x-amz-server-side-encryption"
 
 
 async def attempt_is_overtaken(site: IncidentSite) -> None:
-    """An attempt that arrives after its retry has left the path's recent writes is not applied again."""
+    """A late duplicate of a write is not applied again, even once its id has left the object's recent write ids."""
     await site.client.create("bucket")
     await site.put(path := "bucket/a", source := "bucket/source", size_bytes=9)
     attempts = (
@@ -44,7 +44,7 @@ async def attempt_is_overtaken(site: IncidentSite) -> None:
 
 
 async def invocation_id_is_reused(site: IncidentSite) -> None:
-    """A put under a used invocation id is a new write if it asks for anything else."""
+    """A PUT that reuses an SDK invocation id with different headers is applied as a new write, not as a retry."""
     await site.client.create("bucket")
     site.bodies["bucket/a"] = b"a"
     put = partial(site.client.must, 200, "PUT", "/bucket/a", b"a", amz_sdk_invocation_id="used")
@@ -56,7 +56,7 @@ async def invocation_id_is_reused(site: IncidentSite) -> None:
 
 
 async def limits_are_reached(site: IncidentSite) -> None:
-    """What is just within one of S3's limits is taken, and what is just beyond is refused."""
+    """Part numbers, keys and tags that are just within S3's limits are accepted, and those just beyond are refused."""
     await site.client.create("bucket")
     upload = await begin_upload(site, "bucket/a")
     for status, more in ((200, 0), (400, 1)):

@@ -11,7 +11,7 @@ from tracegen.systems.amberio.workload.native import WRITE_ID
 
 
 async def cluster_is_restored(site: IncidentSite) -> None:
-    """With --restored on all nodes, a cluster has all from before the first copy, and nothing after the last."""
+    """With --restored on all nodes, a cluster has every write from before the first backup, and none after the last."""
     await site.put("before", "overwritten")
     for node in site.cluster.nodes:
         await site.deployment.back_up(node)
@@ -25,7 +25,7 @@ async def cluster_is_restored(site: IncidentSite) -> None:
 
 
 async def one_node_is_restored(site: IncidentSite) -> None:
-    """With --restored on one node alone, it refuses to start and names the others. An empty disk is the remedy."""
+    """A node that alone is given --restored refuses to start and names the other nodes, but starts on an empty disk."""
     await site.put("a")
     await site.deployment.back_up("n1")
     await site.put("a", "b")
@@ -39,7 +39,7 @@ async def one_node_is_restored(site: IncidentSite) -> None:
 
 
 async def cluster_is_founded_again(site: IncidentSite) -> None:
-    """With --init, a majority serves before the last node has ever started. A second --init changes nothing."""
+    """With --init, a majority of nodes serves before the last node has started, and a second --init is harmless."""
     await site.deployment.lose_site()
     for path in ("a", "b"):
         for node in ("n1", "n2"):
@@ -51,7 +51,7 @@ async def cluster_is_founded_again(site: IncidentSite) -> None:
 
 
 async def empty_nodes_bootstrap(site: IncidentSite) -> None:
-    """Without --init, empty nodes wait for each other, and then serve."""
+    """Without --init, nodes with empty disks begin to serve only once all of them have connected."""
     await site.deployment.lose_site()
     *first, last = site.cluster.nodes
     starting = asyncio.create_task(site.operator.start(*first))
@@ -76,7 +76,7 @@ async def non_member_is_emptied(site: IncidentSite) -> None:
 
 
 async def response_is_lost_in_a_power_cut(site: IncidentSite) -> None:
-    """After a power cut of all nodes, a retry gets its first outcome, also if its condition no longer holds."""
+    """After a power cut of all nodes, a retried write gets its first outcome, even if its condition no longer holds."""
     site.bodies["a"], same_id = b"once", {WRITE_ID: "w"}
     await site.client.must(201, "PUT", "a", b"once", **same_id)
     await site.client.must(200, "PUT", "/bucket")

@@ -67,7 +67,11 @@ SIMULATED_S_MAX: Final = 600.0
 
 
 def simulate(case: Case, run_paths: RunPaths) -> RunResult:
-    """The seed draws timings, the nodes that get requests, and small limits if it is even."""
+    """Run the incident that the case's scenario names, write the run directory, and return the checked result.
+
+    The seed determines the timings, and the nodes that get the requests. An even seed also makes the server's internal
+    limits small.
+    """
     incident, seed = INCIDENTS[str(case.scenario)], case.seed
     advanced = ADVANCED_DEFAULTS if seed % 2 else draw_advanced(seed, is_small=True, has_few_keys=True)
     run_paths.make()

@@ -1,4 +1,4 @@
-"""Promises of lifecycle rules and IAM that generated sequences put to the test too rarely."""
+"""Incidents for the promises of lifecycle rules and IAM that generated sequences test too rarely."""
 
 import asyncio
 import json
@@ -19,7 +19,7 @@ _POLICY: Final = json.dumps({"Statement": _ASSUME | {"Resource": "*"}})
 
 
 async def write_races_with_expiry(site: IncidentSite) -> None:
-    """An object that is due is replaced by the same bytes, which no rule selects. They stay."""
+    """A lifecycle rule spares an object that was just overwritten with the same bytes and no longer matches it."""
     await site.operator.reconfigure({"s3": {"rules": {"lifecycle_every_s": 0.01}}}, "n1")
     rule = xml(Status="Enabled", Filter=xml(Tag=xml(Key="a", Value="b")), Expiration=xml(Date="2020-01-01T00:00:00Z"))
     await site.client.create("bucket", lifecycle=xml(LifecycleConfiguration=xml(Rule=rule)))
@@ -32,7 +32,7 @@ async def write_races_with_expiry(site: IncidentSite) -> None:
 
 
 async def role_of_a_guest_is_deleted(site: IncidentSite) -> None:
-    """A session ends with its role, though the account of the user who assumed it does not change."""
+    """Deleting a role ends its sessions, even if the user who assumed it belongs to another, unchanged account."""
     user = (await _call(site, AS_GUEST, "CreateUser", UserName="a"))["User"]
     await _call(site, AS_GUEST, "PutUserPolicy", UserName="a", PolicyName="a", PolicyDocument=_POLICY)
     key = _headers((await _call(site, AS_GUEST, "CreateAccessKey", UserName="a"))["AccessKey"])
@@ -45,7 +45,7 @@ async def role_of_a_guest_is_deleted(site: IncidentSite) -> None:
 
 
 async def account_is_large(site: IncidentSite) -> None:
-    """An account that is stored in parts outlasts garbage collection."""
+    """An IAM account whose record is large enough to be stored in parts survives garbage collection."""
     for name in "abcde":
         await _call(site, AS_HOST, "CreatePolicy", PolicyName=name, PolicyDocument=_POLICY.ljust(20_000))
     await asyncio.sleep(A_WHILE_S)

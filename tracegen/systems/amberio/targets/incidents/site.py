@@ -1,4 +1,4 @@
-"""What the script of an incident gets: a deployment with its client and operator, and the bodies that must exist."""
+"""The definition of an incident, and the interface through which its script controls a simulated cluster."""
 
 import asyncio
 import hashlib
@@ -19,17 +19,24 @@ from tracegen.systems.amberio.scenario import KEY_PREFIX, NO_ORIGIN, ClusterShap
 from tracegen.systems.amberio.scripting import POLL_S, BrokenPromise, expect, until
 
 LARGE: Final = INLINE_BODY_BYTES_MAX + 1
-"""The size of a body of one part."""
+"""The smallest size, in bytes, of a body that is stored as a part instead of inline."""
 A_WHILE_S: Final = 8.0
-"""Several passes of every background task: long enough for what must not happen."""
+"""The time to wait before concluding that something does not happen: several passes of every background task."""
 FAST_POLL_S: Final = 0.002
 RETRY_FOR_S: Final = 20.0
 LINKED_S: Final = 1.0
-"""By then, a node that has started has links to all others, and not only to a quorum."""
+"""The time that a started node is given to connect to all other nodes, and not only to a quorum."""
 
 
 class IncidentSite:
-    """Its methods raise BrokenPromise. `bodies` has what each path must hold by now; None if it is deleted."""
+    """The simulated cluster, origin, client and operator with which the script of an incident works.
+
+    The methods raise BrokenPromise if the cluster does not behave as expected.
+
+    Attributes:
+        bodies: The body that each path must currently hold, or None if the object is deleted. `put` and `delete`
+            maintain it, and a script that writes in other ways must update it. It is checked when the script ends.
+    """
 
     def __init__(self, deployment: SimDeployment, name: str, seed: int) -> None:
         self.bodies: dict[str, bytes | None] = {}
@@ -43,19 +50,26 @@ class IncidentSite:
         self.membership = AuditedScript(deployment, seed)
 
     async def put(self, *paths: str, size_bytes: int = LARGE, at: str = "") -> None:
-        """Write new bytes to each path, and leave all replicas the time to take them."""
+        """Write a new random body to each path, note it in `bodies`, and pause so that all replicas can store it.
+
+        Args:
+            at: The node that gets the requests, or "" for any ready node.
+        """
         for path in paths:
             self.bodies[path] = body = self.rng.randbytes(size_bytes)
             await self.client.must(201, "PUT", path, body, at=at)
         await asyncio.sleep(POLL_S)
 
     async def delete(self, path: str, at: str = "") -> None:
-        """A path whose row is lost may count as never written."""
+        """Delete an object through the node `at`, or any ready node, and note the deletion in `bodies`.
+
+        A 404 is accepted, because a path whose row is lost may count as never written.
+        """
         self.bodies[path] = None
         await self.client.must((200, 404), "DELETE", path, at=at)
 
     async def read(self, *paths: str) -> None:
-        """Each path must hold what it should."""
+        """Read each path, and raise BrokenPromise unless the response matches `bodies`."""
         for path in paths:
             if (body := self.bodies[path]) is None:
                 await self.client.must((404, 410), "GET", path)
@@ -63,7 +77,7 @@ class IncidentSite:
                 expect(f"the body of {path}", (await self.client.must(200, "GET", path)).body, body)
 
     async def must_not_start(self, node: str, reason: str) -> None:
-        """The node must refuse to start, with this message."""
+        """Try to start a node, and raise BrokenPromise unless it fails with a message that contains `reason`."""
         try:
             await self.cluster.start_node(node)
         except HarnessError as error:
@@ -72,30 +86,37 @@ class IncidentSite:
             raise BrokenPromise(f"{node} starts, and should say `{reason}`")
 
     def archived(self) -> dict[str, tuple[OriginObject, bytes]]:
-        """The objects in the origin, by path."""
+        """Return the metadata and the body of each object at the origin, by path, without Amberio's reserved keys."""
         held = (self.directory or self.origin).objects().items()
         return {key.removeprefix(KEY_PREFIX): each for key, each in held if not is_reserved(key)}
 
     async def until_shipped(self) -> None:
-        """The origin must eventually hold every object, and no other."""
+        """Wait until the origin holds exactly the live objects of `bodies`. Raises BrokenPromise on a timeout."""
         there = {path: body for path, body in self.bodies.items() if body is not None}
         await until("all is archived", lambda: {path: body for path, (_, body) in self.archived().items()} == there)
 
     def holders(self, path: str) -> list[str]:
-        """A node for each copy or shard of a LARGE body."""
+        """Return the id of the node that has each copy or shard of a path's body, which must have only one part."""
         return self.deployment.holders(self.digest(path))
 
     def lose_body(self, path: str, *nodes: str) -> None:
-        """These nodes, or all, lose their copies or shards of a LARGE body."""
+        """Delete the copies or shards of a path's single-part body from the given nodes, or by default from all."""
         self.deployment.lose_part(self.digest(path), *nodes)
 
     def digest(self, path: str) -> str:
-        """What the files of a LARGE body have in their names."""
+        """Return the hex SHA-256 of a path's expected body, which is in the file names of a single-part body."""
         return hashlib.sha256(self.bodies[path] or b"").hexdigest()
 
 
 class Incident(NamedTuple):
-    """A script, whose docstring is the promise, and the cluster that it begins with. `existing` is in the origin."""
+    """A scripted test, with the cluster and the origin on which it begins.
+
+    Attributes:
+        script: The test. Its docstring states the promise that it checks, and is shown to users as one line.
+        existing: The objects that the origin holds before the cluster starts.
+        seeds: The seeds with which the incident runs by default.
+        begins_in_outage: Whether the origin is unreachable when the cluster starts.
+    """
 
     script: Callable[[IncidentSite], Awaitable[None]]
     shape: ClusterShape

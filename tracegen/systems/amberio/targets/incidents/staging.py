@@ -40,7 +40,7 @@ async def objects_are_renamed(site: IncidentSite) -> None:
 
 
 async def objects_are_replaced(site: IncidentSite) -> None:
-    """A copy onto a used key leaves the old object or the new one, while requests are late and uploads are lost."""
+    """A copy onto an existing key leaves the old or the new object, despite late requests and lost uploads."""
 
     async def replace_often(path: str) -> None:
         for _ in range(REPLACEMENTS):
@@ -83,7 +83,7 @@ async def deletion_is_late(site: IncidentSite) -> None:
 
 
 async def _note_copy(site: IncidentSite, source: str, target: str, response: Response) -> None:
-    """If its outcome is unknown, a read shows it."""
+    """Update the target's expected body if a copy took effect. If the outcome is unknown, read the target to decide."""
     expect(f"whether {response.status} is the status of a copy", response.status in (200, 503), True)
     if response.status == 200 or (await site.client.must((200, 404), "GET", f"/{target}")).body == site.bodies[source]:
         site.bodies[target] = site.bodies[source]
@@ -137,7 +137,7 @@ async def _complete(site: IncidentSite, upload: str, etag: str) -> Response:
 
 
 async def _twice(site: IncidentSite, method: str, target: str, body: bytes = b"", /, **headers: str) -> Response:
-    """A request, and its retry unless it has succeeded."""
+    """Send a request, retry it once unless its status is 200, and return the last response."""
     first = await site.client.ask(method, target, body, **headers)
     return first if first.status == 200 else await site.client.ask(method, target, body, **headers)
 
@@ -147,7 +147,10 @@ async def _disturbed(site: IncidentSite, *, kills: bool = True) -> AsyncIterator
     origin, is_over = site.origin, asyncio.Event()
 
     async def lose_uploads() -> None:
-        """Spare the uploads for half of the time for which a client retries: a write-through needs one to survive."""
+        """Discard the origin's open multipart uploads at random intervals.
+
+        Uploads are spared for half of each client's retry period, because a write-through needs one upload to survive.
+        """
         clock = asyncio.get_running_loop().time
         began_s = clock()
         while not is_over.is_set():

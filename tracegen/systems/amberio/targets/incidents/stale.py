@@ -1,6 +1,7 @@
 """Incidents in which a node has missed writes, and something else goes wrong before it has caught up.
 
-Of three replicas, only one then has the current state, so a mistake is not outvoted. A node may ask to try again.
+Of three replicas, only one then has the current state, so a mistake is not outvoted. A node may answer with a retryable
+error, but never with stale data.
 """
 
 import asyncio
@@ -17,18 +18,21 @@ from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident,
 
 BUCKET: Final = "stale"
 MISSED: Final = ("created", "replaced", "deleted", "revived")
-"""What n3 has missed of the keys below each prefix. A list of only one shows a mistake that the others would repair."""
+"""The key prefixes, each named after the kind of change that n3 misses for the keys below it.
+
+Each prefix is listed on its own, because the keys of the other prefixes could mask a mistake.
+"""
 KEYS: Final = 4
 
 
 async def stale_node_is_asked(site: IncidentSite) -> None:
-    """Lists at a node that has missed writes show them."""
+    """A list at a node that has missed writes still reflects those writes."""
     await _miss_writes(site)
     await _ask_stale_node(site)
 
 
 async def stale_node_among_five(site: IncidentSite) -> None:
-    """Lists show missed writes where no node holds every slot, and another replica of some paths is down."""
+    """A list reflects the writes that its node has missed, even if no node has every slot and another node is down."""
     await _miss_writes(site)
     await site.operator.stop("n5")
     await _ask_stale_node(site)
@@ -36,7 +40,7 @@ async def stale_node_among_five(site: IncidentSite) -> None:
 
 
 async def stale_beside_a_new_disk(site: IncidentSite) -> None:
-    """A node that is catching up after a lost disk does not confirm what a stale one lacks."""
+    """A list at a stale node stays correct while another replica is still catching up after the loss of its disk."""
     await _miss_writes(site)
     await site.operator.stop("n1")
     await site.deployment.lose_disk("n1")
@@ -51,7 +55,7 @@ async def stale_beside_a_new_disk(site: IncidentSite) -> None:
 
 
 async def stale_node_is_left_alone(site: IncidentSite) -> None:
-    """A node catches up without any read, also if it had nothing at all."""
+    """A node catches up on missed writes without any read to trigger that, even if it had no data at all."""
     await site.operator.stop("n3")
     await site.put("a", "b")
     await site.operator.start("n3")
@@ -59,7 +63,7 @@ async def stale_node_is_left_alone(site: IncidentSite) -> None:
 
 
 async def last_copy_is_slow(site: IncidentSite) -> None:
-    """A body that only a slow replica has is waited for, and not called lost."""
+    """A read waits for a slow replica that has the only copy of a body, instead of reporting the body as lost."""
     for slow, quick in (("n2", "n3"), ("n3", "n2")):
         await site.put("a")
         site.lose_body("a", "n1", quick)
@@ -71,7 +75,7 @@ async def last_copy_is_slow(site: IncidentSite) -> None:
 
 
 async def stale_node_has_promised(site: IncidentSite) -> None:
-    """A node that has only made promises for some paths takes over their versions, also those below a marker."""
+    """A node that holds only a promise for an object catches up on its versions, even those behind a delete marker."""
     await site.client.create(BUCKET, versioning=versioning("Enabled"))
     await site.operator.stop("n3")
     await site.put(f"{BUCKET}/live", f"{BUCKET}/marked")
@@ -85,7 +89,10 @@ async def stale_node_has_promised(site: IncidentSite) -> None:
 
 
 async def _fail_to_read(site: IncidentSite, path: str) -> bool:
-    """A request would not get past its bucket."""
+    """Attempt a read inside n3 without a quorum, which leaves a promise for the path there. Always return True.
+
+    A client's request would not do, because it would fail earlier, at the lookup of its bucket.
+    """
     with suppress(NoQuorum):
         await site.deployment.runtime("n3").node.head(path)
     return True

@@ -15,7 +15,10 @@ from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, In
 BUCKET: Final = "edge"
 MODES: Final = ("write_through", "write_back")
 KEYS: Final = [f"k{number}" for number in range(12)]
-"""The origin has the first half from the start, and the bucket the second. Clients write every second one."""
+"""The keys of the test objects.
+
+At the start, the origin has the first half and the cluster has the second. Clients write every second key.
+"""
 
 
 async def origin_is_moved(site: IncidentSite) -> None:
@@ -34,7 +37,7 @@ async def origin_is_moved(site: IncidentSite) -> None:
 
 
 async def objects_are_left(site: IncidentSite) -> None:
-    """Objects that a detached bucket leaves to its origin are all there, even those that waited in an outage."""
+    """A detach that leaves a bucket's objects at the origin first ships all changes, even across an outage."""
     await prepare(site)
     await site.operator.attach(BUCKET, "s3://cloud/first/", mode="write_back")
     await site.operator.await_transfer(BUCKET)
@@ -55,7 +58,11 @@ async def objects_are_left(site: IncidentSite) -> None:
 
 
 async def prepare(site: IncidentSite) -> None:
-    """A cluster that evicts all that it may, soon."""
+    """Configure the cluster to evict as much and as soon as it can, and create `BUCKET` and the objects in `KEYS`.
+
+    The first half of the objects is placed at the origin under "first/", and the second half is written to the bucket.
+    The bucket is not yet attached to the origin.
+    """
     await site.operator.reconfigure({"archive": {"request_lifetime_s": 3}, "cache": {"size_bytes": 1}})
     await site.client.create(BUCKET)
     for number, key in enumerate(KEYS):
@@ -69,7 +76,10 @@ async def prepare(site: IncidentSite) -> None:
 
 @asynccontextmanager
 async def _disturbed(site: IncidentSite) -> AsyncIterator[None]:
-    """Each client reads, writes and deletes a key of its own through n1, and another node is killed once."""
+    """Run background clients for the duration of the context, and kill and restart n2 or n3 once.
+
+    Each client reads a key of its own, and writes and deletes it through n1.
+    """
     is_over = asyncio.Event()
 
     async def use(path: str) -> None:
@@ -94,13 +104,13 @@ async def _disturbed(site: IncidentSite) -> AsyncIterator[None]:
 
 
 def held(site: IncidentSite, prefix: str) -> dict[str, int]:
-    """The checksums of the origin's objects, by key."""
+    """Return the CRC-32 of each ordinary object under a prefix at the origin, by its key without the prefix."""
     objects = [pair for pair in site.origin.objects().items() if not is_reserved(pair[0])]
     return {key.removeprefix(prefix): crc32(body) for key, (_, body) in sorted(objects) if key.startswith(prefix)}
 
 
 def live(site: IncidentSite) -> dict[str, int]:
-    """The same for what the bucket must hold."""
+    """Return the CRC-32 of each object that the bucket must currently hold, by key, for comparison with `held`."""
     return {path.partition("/")[2]: crc32(body) for path, body in sorted(site.bodies.items()) if body is not None}
 
 

@@ -12,12 +12,12 @@ KEYS: Final = ("a", "a/b", "c")
 
 
 async def begin_upload(site: IncidentSite, path: str) -> str:
-    """The target of a new multipart upload."""
+    """Create a multipart upload, and return the URL path for requests to it, as "/bucket/key?uploadId=ID"."""
     return f"/{path}?uploadId={texts(await site.client.must(200, 'POST', f'/{path}?uploads'), 'UploadId')[0]}"
 
 
 async def upload_is_left_open(site: IncidentSite) -> None:
-    """All replicas keep the part of an open upload, also those that hold no record of any upload."""
+    """All replicas keep the part of an open multipart upload, even replicas that hold no record of any upload."""
     await site.client.must(200, "PUT", f"/{NAME}")
     for path in (f"{NAME}/{key}" for key in KEYS):
         upload = await begin_upload(site, path)
@@ -30,7 +30,7 @@ async def upload_is_left_open(site: IncidentSite) -> None:
 
 
 async def uploads_outlive_a_disk(site: IncidentSite) -> None:
-    """A new disk gets the parts of all open uploads, in however many slots."""
+    """A replacement disk receives the parts of all open multipart uploads, however many slots they are in."""
     await site.client.create(NAME)
     for path in (f"{NAME}/{number}" for number in range(8)):
         site.bodies[path] = body = site.rng.randbytes(LARGE)

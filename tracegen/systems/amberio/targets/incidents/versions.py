@@ -18,7 +18,11 @@ _TAGS: Final = xml(Tagging=xml(TagSet=xml(Tag=xml(Key="k", Value="v")))).encode(
 
 
 class VersionedClient:
-    """`versions` has the bodies of each path by version id, oldest first; b"" for a delete marker."""
+    """A client that changes the versions of a few objects, and tracks which versions must exist.
+
+    Attributes:
+        versions: For each path, the bodies by version id, oldest first. A delete marker has the body b"".
+    """
 
     def __init__(self, site: IncidentSite) -> None:
         self._site = site
@@ -29,7 +33,7 @@ class VersionedClient:
         await self._site.client.must(200, "PUT", f"/{BUCKET}?versioning", document)
 
     async def write(self, path: str, size_bytes: int) -> None:
-        """Make a version; of 0 bytes, a delete marker."""
+        """Write a new version with a random body, or a delete marker if `size_bytes` is 0."""
         body = self._site.rng.randbytes(size_bytes)
         response = await self._site.client.must((200, 204), "PUT" if body else "DELETE", f"/{path}", body)
         self.versions[path].pop(version := response.headers.get(b"x-amz-version-id", b"null").decode(), None)
@@ -41,7 +45,10 @@ class VersionedClient:
         self._site.bodies[path] = [b"", *self.versions[path].values()][-1] or None
 
     async def change(self, count: int) -> None:
-        """Make, tag or remove random versions. Each path keeps some, and so has records."""
+        """Make `count` random changes, each of which creates, tags or removes a version.
+
+        No path loses its last two versions, so the origin keeps version records for it.
+        """
         rng = self._site.rng
         for _ in range(count):
             version = rng.choice(list(own := self.versions[path := rng.choice(PATHS)]))
@@ -53,13 +60,14 @@ class VersionedClient:
                 await self.remove(path, version)
 
     async def read(self) -> None:
+        """Read every tracked version, and raise BrokenPromise if one is missing or has the wrong body."""
         for path, own in self.versions.items():
             for version, body in own.items():
                 found = await self._site.client.must(200 if body else 405, "GET", f"/{path}?versionId={version}")
                 expect(f"whether {path} has the body of {version}", not body or found.body == body, True)
 
     def check(self, prefix: str) -> None:
-        """The origin must have exactly these versions."""
+        """Raise BrokenPromise unless the origin holds exactly the expected versions and objects under a prefix."""
         wanted = {path: sorted(map(crc32, own.values())) for path, own in self.versions.items()}
         found = recoverable(self._site, prefix)
         expect(f"the versions in {prefix}", {path: sorted(found[path]) for path in PATHS}, wanted)
@@ -67,7 +75,7 @@ class VersionedClient:
 
 
 async def versions_follow_their_bucket(site: IncidentSite) -> None:
-    """Each new origin gets all versions, also while they change, and they can be evicted. A detach fetches them."""
+    """Each new origin gets all of a bucket's versions, even as they change, and a detach fetches evicted ones back."""
     await prepare(site)
     client = VersionedClient(site)
     await client.set_versioning("Enabled")
@@ -90,9 +98,7 @@ async def versions_follow_their_bucket(site: IncidentSite) -> None:
 
 
 async def versions_arrive_in_order(site: IncidentSite) -> None:
-    """If the site were lost after any request, each key would come back with its old version, or the successor that
-    replaces it. With write-through, every acknowledged change is there. In the end, no body is left over.
-    """
+    """The origin always has a key's old versions or their successor, and with write-through all acknowledged ones."""
     await prepare(site)
     await site.operator.attach(BUCKET, "s3://cloud/first/", mode="write_back")
     await site.operator.await_transfer(BUCKET)
@@ -126,9 +132,7 @@ async def versions_arrive_in_order(site: IncidentSite) -> None:
 
 
 async def site_is_lost_midway(site: IncidentSite) -> None:
-    """With write-through, a site that is lost between any two requests, even during a move, loses no version that was
-    acknowledged. Its successor serves them, brings the ordinary objects up to date, and goes on.
-    """
+    """With write-through, a site lost at any moment, even during a change of origin, loses no acknowledged version."""
     origin = site.origin
     site.operator.configure({"recovery": {"enabled": True, "lease_s": 1}})
     await prepare(site)
@@ -178,7 +182,10 @@ async def site_is_lost_midway(site: IncidentSite) -> None:
 
 
 def recoverable(site: IncidentSite, prefix: str) -> defaultdict[str, list[int]]:
-    """By path, the checksums of the bodies that a new site would find; -1 for one that is missing."""
+    """Return, by path, the CRC-32 of each version that a recovery would find under a prefix at the origin.
+
+    A version whose body is missing has the value -1.
+    """
     contents = {key: body for key, (_, body) in site.origin.objects().items() if key.startswith(prefix)}
     found = defaultdict[str, list[int]](list)
     for version in versions_in(contents):

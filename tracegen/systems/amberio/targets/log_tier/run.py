@@ -1,7 +1,8 @@
-"""One run: clients write, read the present and the past, list and restore, while three series of faults continue.
+"""Runs the target `log-tier`, in which clients use the tier while the nodes, the log and the origin suffer faults.
 
-At the end all faults are healed. The lag must then end, the restore drill must pass, and after the loss of all disks,
-each node must read everything as it was.
+The clients write, read current and past states, list and restore. At the end, all faults are healed. The whole log must
+then be shipped and trimmed, and the restore drill must pass. After the loss of all disks, each node must still read
+every object correctly.
 """
 
 import asyncio
@@ -39,7 +40,7 @@ Work = Callable[[LogService], Awaitable[None]]
 
 
 def simulate(case: Case, run_paths: RunPaths) -> RunResult:
-    """Try the crash points of a short workload. Unless they show something, execute a run, and check it."""
+    """Run the log tier's crash tests and then, if they pass, simulate a cluster under faults and check its traces."""
     states, found = try_crashes(case.seed)
     if found:
         return RunResult.of(found)
@@ -98,7 +99,7 @@ class _Run:
             await fault(self._rng.choice(NODES))
 
     async def _orchestrate(self) -> None:
-        """Hold the LWM somewhere behind the clients, unless the shippers raise it."""
+        """Keep raising the low-water mark to just behind the applied entries, unless the shippers raise it."""
         while not self._world.settings.releases and await self._goes_on(self._rng.random()):
             applied = max(service.tier.hot.state.applied for _, service in self._world.nodes.values())
             await self._world.release(max(0, applied - self._rng.randrange(5)))
@@ -118,7 +119,10 @@ class _Run:
                 self._world.counts[name] += 1
 
     async def _at(self, name: str, work: Work, timeout_s: float = TIMEOUT_S) -> bool:
-        """Do this on a node; False if it fails in a permitted way."""
+        """Run `work` on the named node, and return whether it succeeded.
+
+        An unexpected error is recorded as a problem.
+        """
         if name not in self._world.nodes:
             return False
         owner, service = self._world.nodes[name]
@@ -212,7 +216,7 @@ class _Run:
         await self._compare(service, at)
 
     async def _restore(self, service: LogService) -> None:
-        """One path; if nobody has written concurrently, it must be as it was."""
+        """Restore a random path to a past state, and check that it had that state at some point during the call."""
         model, path = self._model, self._rng.choice(PATHS[2:])
         at, before = self._rng.randint(min(model.manifest.floor, model.acknowledged), model.acknowledged), model.last
         try:
@@ -235,7 +239,10 @@ class _Run:
         await self._compare(service, await service.tier.now(), PATHS)
 
     async def _compare(self, service: LogService, at: int, paths: Sequence[str] = ()) -> None:
-        """Read and list at a sequence number. Only what the floor has passed may be refused."""
+        """Read and list at the sequence number `at`, and compare the results with the model.
+
+        Data may be gone only if `at` is below the log's floor. Without `paths`, one random path is read.
+        """
         objects, expected = service.objects, self._model.objects(at)
         try:
             for path in paths or (self._rng.choice(PATHS),):

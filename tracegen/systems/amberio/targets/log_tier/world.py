@@ -1,4 +1,4 @@
-"""Three nodes, a log behind an unreliable network, an origin, and the faults of them all."""
+"""The simulated world of the log tier: three nodes, a log behind an unreliable network, an origin, and their faults."""
 
 import asyncio
 import random
@@ -28,9 +28,14 @@ from tracegen.systems.amberio.sim.transport import open_bucket
 
 
 class LogModel:
-    """What the log really took, and the invariants of LogTieringMC.tla for the many runs that TLC does not replay.
+    """A record of the entries that the shared log has accepted, against which clients' results are checked.
 
-    `acknowledged` is the highest sequence number that a client has seen. `manifest` is the origin's.
+    The model also checks the invariants of LogTieringMC.tla, for the many runs that TLC does not replay.
+
+    Attributes:
+        problems: A description of each violation that was found.
+        acknowledged: The highest sequence number that a client has seen.
+        manifest: The manifest that the origin currently holds.
     """
 
     def __init__(self) -> None:
@@ -40,11 +45,12 @@ class LogModel:
         self._history: dict[str, list[tuple[int, Head]]] = {}
 
     def require(self, holds: bool, otherwise: str) -> None:
+        """Record the problem `otherwise` unless the condition holds. Nothing is raised."""
         if not holds:
             self.problems.append(otherwise)
 
     def appended(self, seq: int, payload: bytes) -> None:
-        """The log holds this entry, which may be known already."""
+        """Record an entry of the log, and check it for a lost update or a reused generation. Repeats are ignored."""
         if seq <= self.last:
             return
         self.last, entry = seq, msgspec.msgpack.decode(payload, type=LogEntry)
@@ -56,11 +62,12 @@ class LogModel:
             history.append((seq, head))
 
     def objects(self, at: int) -> dict[str, Head]:
-        """The heads with versions at a sequence number, in order."""
+        """Return the heads of the objects that have any version at a sequence number, by path and sorted by path."""
         newest = {path: [head for seq, head in history if seq <= at][-1:] for path, history in self._history.items()}
         return {path: head for path in sorted(newest) for head in newest[path] if head.version_ids}
 
     def has(self, write_id: str) -> bool:
+        """Return whether the write with this id is in the log."""
         return any(head.last_write_id == write_id for history in self._history.values() for _, head in history)
 
     def check_marks(self, marks: LogWatermarks) -> None:
@@ -71,7 +78,10 @@ class LogModel:
         )
 
     def check_origin_contents(self, manifest: LogManifest, stored: Collection[str]) -> None:
-        """The origin has changed."""
+        """Record the origin's current manifest, and check it against the previous one and the origin's keys, `stored`.
+
+        Call this method after each change at the origin. Violations are added to `problems`.
+        """
         before, self.manifest = self.manifest, manifest
         if manifest != before:
             self.require(manifest.version == before.version + 1, f"version {before.version} was overwritten unseen")
@@ -86,12 +96,16 @@ class LogModel:
 
 NODES: Final = ("n1", "n2", "n3")
 RETENTION_S: Final = 14.0
-"""Longer than any write can take here, as the tier requires."""
+"""The time for which most runs retain history. As the tier requires, it is longer than any write can take here."""
 HOLD_S_MAX: Final = 4.0
 
 
 class LogTierCluster:
-    """Each fault is a method that hits a node, if it needs one, holds, and heals."""
+    """A simulated cluster of three log tier nodes, with their shared log, their origin, and random settings.
+
+    Each fault is a method that injects the fault, waits for a random time, and heals it. All such methods take a node's
+    name, which some ignore.
+    """
 
     def __init__(self, loop: SimLoop, seed: int) -> None:
         self.loop = loop
@@ -165,7 +179,7 @@ class LogTierCluster:
             self._disks[name] = MemoryFiles()
 
     async def release(self, seq: int) -> None:
-        """Raise the LWM as an orchestrator would, to an entry that a node has applied."""
+        """Raise the log's low-water mark to `seq`, as an orchestrator would. A node must have applied that entry."""
         SharedTrace(self.events.append, NODES[0]).emit("Release", seq=seq)
         await self.shared.outside(self.shared.log.release(seq))
 
@@ -190,7 +204,10 @@ class LogTierCluster:
         self._disks[name].is_full = False
 
     async def pause(self, name: str) -> None:
-        """The shipper, if there is one: it comes back with an old term, in the middle of its work."""
+        """Pause the node that is shipping the log for a while, or the named node if none is shipping.
+
+        A paused shipper may resume in the middle of its work with an outdated term.
+        """
         shippers = [each for each, (_, service) in self.nodes.items() if service.shipper.writer is not None]
         owner = self.nodes[(*shippers, name)[0]][0]
         self.loop.pause(owner)
@@ -198,7 +215,11 @@ class LogTierCluster:
         self.loop.resume(owner)
 
     async def log_trimmed_early(self, name: str) -> None:
-        """The others must ship what only they have now, and this node must refuse the gap until they have."""
+        """Erase the named node, and trim entries from the log before they are shipped.
+
+        The other nodes must ship the entries that only they now have. Until they do, the erased node must refuse to
+        skip the gap.
+        """
         for each in NODES:  # what a node holds must be durable, and so free of corruption
             self.stop(each, erase=each == name)
             if each != name:

@@ -24,11 +24,18 @@ from tracegen.systems.amberio.targets.store.machine import StoreProcess
 from tracegen.systems.amberio.targets.store.model import PATHS, FloorModel
 
 SHORT_LOG_PAGES: Final = TOTAL_BYTES // 32 // PAGE_BYTES
-"""A quarter of the reserve, which is an eighth of the disk."""
+"""The most pages that SQLite's log may have on a nearly full disk: a quarter of the reserve (an eighth of the disk)."""
 
 
 async def audit(process: StoreProcess, cache_bytes: int, rng: random.Random) -> None:
-    """No row may be corrupt. Disks that are out of service must refuse, and the others continue."""
+    """Compare an idle store's queries, totals, floors and health with the model, and record any mismatch there.
+
+    No row may be corrupt at the time of the call. Disks that are out of service must refuse requests, and the other
+    disks must still answer.
+
+    Args:
+        cache_bytes: The configured size of the store's register cache.
+    """
     model, is_whole = process.model, len(process.serving) == len(process.each)
     rows = {path: row for path, row in model.rows.items() if process.directory_of(path) in process.serving}
     queries = _queries(process, rows, rng)
@@ -51,7 +58,11 @@ async def audit(process: StoreProcess, cache_bytes: int, rng: random.Random) -> 
 
 
 async def audit_while_corrupt(process: StoreProcess, rng: random.Random) -> None:
-    """A page that lacks a path says that there is none, so it is complete or refused. The only copy lists the rest."""
+    """Check the scans and lookups of a store that has corrupt rows, and record any mismatch in the model.
+
+    Each result must be complete or be refused, because omitting a path would claim that the path does not exist. As an
+    exception, a store with the only copy must list its intact rows.
+    """
     model, is_only_copy = process.model, process.each[process.serving[0]]._options.is_only_copy()
     queries = _queries(process, model.rows, rng)
     fresh = await queries.fresh_deletions()
@@ -66,7 +77,14 @@ async def audit_while_corrupt(process: StoreProcess, rng: random.Random) -> None
 
 
 def audit_log(process: StoreProcess, disk: SimDisk, directory: Path, *, is_short: bool) -> None:
-    """Call it when the store has been idle for a while."""
+    """Check that the write-ahead log of a disk has been checkpointed, and record a failure in the model.
+
+    The store must have been idle for a while. SQLite's log must be within its limit, and the journal of the engine
+    `files` must be empty.
+
+    Args:
+        is_short: Whether the disk is short of space, in which case the limit is at most `SHORT_LOG_PAGES`.
+    """
     engine = process.each[directory].engine
     if isinstance(engine, Sqlite):
         pages, copied = engine.connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_NOOP)
@@ -109,7 +127,7 @@ def _audit_totals(process: StoreProcess, rows: dict[str, Register], cache_bytes:
 
 
 def _audit_memory(process: StoreProcess) -> None:
-    """The budget of the engine `memory` counts what is kept and what is reserved, and nothing else."""
+    """Check that the budget of the engine `memory` counts exactly the bytes that are stored or reserved."""
     if not isinstance(process.bodies, MemoryDisk):
         return
     sizes = [len(content) for files in process.bodies._directories.values() for content in files.values()]
@@ -150,7 +168,7 @@ async def _audit_health(process: StoreProcess) -> None:
 
 
 async def expect_refused(process: StoreProcess, call: Awaitable[object], what: str) -> None:
-    """The call needs a disk that is out of service."""
+    """Await a call that needs a failed disk, and record an anomaly about `what` unless it raises DiskFailed."""
     try:
         with suppress(DiskFailed):
             await call

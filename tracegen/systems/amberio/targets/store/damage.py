@@ -1,4 +1,4 @@
-"""Corruption in the rows of a running store, and disks on which a store must refuse to start."""
+"""Corrupts the rows and pages of a running store, and checks that a store refuses wrong or damaged disks."""
 
 import random
 from collections.abc import Iterator, Mapping
@@ -21,13 +21,13 @@ from tracegen.systems.amberio.targets.store.model import PATHS, StoreModel
 
 COLUMNS: Final = ("head", "body", "checksum", "path_checksum", "body_checksum", "promised_round")
 COPIES: Final = ("summary", "summary_checksum", "entry_checksum")
-"""Columns that only save work: nothing is lost with them."""
+"""The columns that hold only derived data, so that their corruption loses no register."""
 INDEXES: Final = ("objects", "fresh_deletions", "agreed", "markers", "unshipped", "unfinalized", "quarantined")
 SMALL_TABLES: Final = ("node", "floors", "disk_generations", "behind", "disks", "events")
 
 
 def corrupt_table_rows(machine: StoreMachine, process: StoreProcess, rng: random.Random) -> None:
-    """Flip a bit in a few rows that are intact. Call it when idle."""
+    """Flip a bit in up to three intact rows, and note the lost registers in the model. The store must be idle."""
     model = process.model
     intact = [path for path in model.rows if path not in model.corrupt]
     for path in rng.sample(intact, min(len(intact), 3)):
@@ -45,7 +45,7 @@ def corrupt_table_rows(machine: StoreMachine, process: StoreProcess, rng: random
 
 
 def _corrupt_column(engine: Sqlite, path: str, rng: random.Random) -> bool:
-    """Is the register lost with it?"""
+    """Flip a bit in a random column of a path's row, and return whether the register is lost as a result."""
     column = rng.choice(COLUMNS + COPIES)
     ((found,),) = engine.connection.execute(f"SELECT {column} FROM registers WHERE path = ?", (path,))
     if found:
@@ -55,7 +55,11 @@ def _corrupt_column(engine: Sqlite, path: str, rng: random.Random) -> bool:
 
 
 def corrupt_page(machine: StoreMachine, process: StoreProcess, rng: random.Random) -> None:
-    """The first page of an index is corrupted, which loses nothing, or that of the registers. Call it when idle."""
+    """Corrupt the first page of an index, or of the table of registers, on a random disk of an idle store.
+
+    A corrupt index loses nothing. For the table, the model counts all registers on the disk as corrupt. Nothing happens
+    unless the engine is SQLite.
+    """
     model, directory = process.model, rng.choice(list(process.each))
     if not isinstance(engine := process.each[directory].engine, Sqlite):
         return
@@ -70,7 +74,10 @@ def corrupt_page(machine: StoreMachine, process: StoreProcess, rng: random.Rando
 
 
 def try_wrong_disks(machine: StoreMachine, model: StoreModel, rng: random.Random) -> None:
-    """With any of these configurations, slots would move, or go back in time. Call it between two incarnations."""
+    """Check that the store refuses to open with a random wrong set of disks, and record a failure in the model.
+
+    Each wrong configuration would move slots, or take them back in time. The store must not be running.
+    """
     what, setup = rng.choice(list(_wrong_setups(machine)))
     with suppress(ConfigError), ExitStack() as undo:
         machine.join(setup, machine.open(setup, MemoryQuota(0), undo))
@@ -97,7 +104,10 @@ def _wrong_setups(machine: StoreMachine) -> Iterator[tuple[str, StoreSetup]]:
 
 
 def try_damaged_table(machine: StoreMachine, model: StoreModel, rng: random.Random) -> None:
-    """A page of one of SQLite's small tables is corrupted, on a copy of a disk. Nobody knows then what is missing."""
+    """Corrupt one of SQLite's small metadata tables on a copy of a disk, and check that the store refuses to open.
+
+    The store must refuse because it cannot tell what is missing. A failure is recorded in the model.
+    """
     directory, table = machine.new_disk(like=rng.choice(list(machine.setup.weights))), rng.choice(SMALL_TABLES)
     setup, disk = StoreSetup("sqlite", {directory: 1.0}), machine.disks[directory]
     with closing(Sqlite(directory / DATABASE, vfs=disk.vfs)) as engine:
@@ -110,7 +120,7 @@ def try_damaged_table(machine: StoreMachine, model: StoreModel, rng: random.Rand
 
 
 def _quarantined(machine: StoreMachine, model: StoreModel, setup: StoreSetup) -> None:
-    """What a node does with a damaged disk; it then begins as on an empty one."""
+    """Quarantine a damaged disk's data as a node would, and check that the data is kept and the disk opens as empty."""
     (directory,) = setup.weights
     kept = quarantine(setup.engine, directory, "damaged", machine.disks[directory])
     model.expect(any(machine.disks[directory].files(str(kept))), f"nothing is kept in {kept}")
@@ -123,9 +133,13 @@ def _quarantined(machine: StoreMachine, model: StoreModel, setup: StoreSetup) ->
 def try_damaged_files(
     machine: StoreMachine, model: StoreModel, earlier: Mapping[str, bytes], rng: random.Random
 ) -> None:
-    """A file of the engine `files` is corrupted, vanishes, or goes back to its `earlier` content, on a copy of a disk.
+    """Corrupt, delete or roll back one file of the engine `files` on a copy of a disk, and check the result.
 
-    The engine must then refuse to open, or have what it had, except for rows that it knows to be lost.
+    The engine must refuse to open, or have its former contents except for at most one row that it reports as lost. A
+    failure is recorded in the model.
+
+    Args:
+        earlier: The contents of the files at an earlier time, by name, to which a file may be rolled back.
     """
     directory = rng.choice(list(machine.setup.weights))
     files = dict(machine.disks[directory].files("/files/"))

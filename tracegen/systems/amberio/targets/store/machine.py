@@ -1,4 +1,4 @@
-"""The disks of one node, and how its store is started on them, as in `impl/node/startup/opening.py`."""
+"""The simulated disks of one node, and the start of a store on them, which mirrors `impl/node/startup/opening.py`."""
 
 import asyncio
 import random
@@ -33,12 +33,12 @@ CACHE_BYTES: Final = (1, 8000, 1 << 20)
 
 
 class Killed(BaseException):
-    """The process ends between two commits of its start."""
+    """The simulated death of the store's process between two commits during its start."""
 
 
 @dataclass(frozen=True)
 class StoreSetup:
-    """What a node is configured with; `weights` has that of each data directory."""
+    """The configuration of a store: its engine, the weight of each data directory, and its node's id."""
 
     engine: str
     weights: Mapping[Path, float]
@@ -47,7 +47,14 @@ class StoreSetup:
 
 @dataclass
 class StoreProcess:
-    """A started store. `directories` has that of each slot; the sets have the disks that a fault has hit."""
+    """A running incarnation of the store under test, with its model and the faults that currently affect it.
+
+    Attributes:
+        each: The store's disks, by data directory.
+        directories: The data directory of each slot, indexed by slot.
+        full: The directories whose disks a fault has filled.
+        failing: The directories whose disks a fault has caused to fail.
+    """
 
     store: Store
     each: dict[Path, DataDisk]
@@ -69,15 +76,22 @@ class StoreProcess:
         return self.directories[self.model.slot_of(path)]
 
     def expect_kept(self, what: str, holds: Callable[[DiskState], bool]) -> None:
-        """Something was acknowledged just now, so all disks have it. Those with faults are not asked."""
+        """Check that a change that was just acknowledged is on every disk, except for full and failing disks.
+
+        Args:
+            what: A description of the change, for the anomaly that is recorded if a disk lacks it.
+            holds: A function that returns whether a disk's state has the change.
+        """
         for directory in (at for at in self.each if at not in self.full | self.failing):
             self.model.expect(holds(self.each[directory].engine.state()), f"{what} is acknowledged, and not on a disk")
 
     def explain(self, error: AmberioError, path: str | None = None, *, had_corrupt_rows: bool = False) -> None:
-        """An error must come from a fault, and for a call about one path, from a fault of that path.
+        """Record an anomaly in the model unless an injected fault explains an error of the store.
 
-        `had_corrupt_rows` tells whether any row was corrupt when the call began. A query over many paths is not ordered
-        with the steps of each, so it may read a corrupt row that a step replaces before the query returns.
+        Args:
+            path: The only path that the failed call was about, if any. The fault must then affect that path.
+            had_corrupt_rows: Whether any row was corrupt when the call began. A query over many paths is not ordered
+                with the steps on each path, so it may read a corrupt row that a step replaces before the query returns.
         """
         disks = set(self.each) if path is None else {self.directory_of(path)}
         causes: dict[type[AmberioError], object] = {
@@ -93,7 +107,7 @@ class StoreProcess:
 
     @asynccontextmanager
     async def may_fail(self, path: str | None = None) -> AsyncIterator[None]:
-        """Swallows an error, which a fault must explain."""
+        """Suppress an AmberioError in the context, and record an anomaly unless a fault explains it (see `explain`)."""
         had_corrupt_rows = bool(self.model.corrupt)
         try:
             yield
@@ -102,12 +116,16 @@ class StoreProcess:
 
     @property
     def may_shed(self) -> bool:
-        """May it refuse work as overloaded? Only with small limits."""
+        """Whether the store may refuse work as overloaded, which is allowed only in runs with small limits."""
         return self.advanced != ADVANCED_DEFAULTS
 
 
 class StoreMachine:
-    """The hardware, which outlives its processes. `retired` has the disk that was replaced last, and its successor."""
+    """The simulated hardware of one node, which outlives the store processes that are started on it.
+
+    Attributes:
+        retired: The directories of the disk that was replaced last and of its successor, if any.
+    """
 
     def __init__(self, rng: random.Random, model: StoreModel, advanced: AdvancedSettings) -> None:
         self.disks: dict[Path, SimDisk] = {}
@@ -128,7 +146,7 @@ class StoreMachine:
         self.setup = StoreSetup(engine, {self.new_disk(): rng.choice((1.0, 2.0)) for _ in range(disks)})
 
     def new_disk(self, like: Path | None = None) -> Path:
-        """The directory of a further disk, which is empty, or has a copy of another."""
+        """Create a simulated disk, and return its directory. The disk is empty, or a copy of the disk at `like`."""
         directory = Path(f"/simulated/disk-{next(self._names)}")
         disk = self.disks[directory] = SimDisk(directory.name, self._rng)
         disk.reuses_space = True
@@ -138,7 +156,7 @@ class StoreMachine:
         return directory
 
     def replace(self, old: Collection[Path]) -> None:
-        """Put empty disks in the place of these."""
+        """Replace the disks at these directories with empty ones, and note the loss of their slots in the model."""
         new = {directory: self.new_disk() for directory in old}
         for directory in old:
             self._model.lose(directory, self._slots.pop(directory))
@@ -149,14 +167,18 @@ class StoreMachine:
         )
 
     def shuffle(self) -> None:
-        """List the disks in another order."""
+        """Shuffle the order in which the store's configuration lists the disks."""
         weights = list(self.setup.weights.items())
         self.setup = StoreSetup(self.setup.engine, dict(self._rng.sample(weights, len(weights))))
 
     def open(
         self, setup: StoreSetup, budget: MemoryQuota, undo: ExitStack, reserves: Mapping[Path, Reserve] = {}
     ) -> dict[Path, DataDisk]:
-        """Open each disk; `undo` abandons them. Raises AmberioError."""
+        """Open each disk of a configuration, and return the disks by directory. Closing `undo` abandons them.
+
+        Raises:
+            AmberioError: A disk cannot be opened.
+        """
         each = {}
         for directory, weight in setup.weights.items():
             engine = open_engine(
@@ -167,6 +189,7 @@ class StoreMachine:
         return each
 
     def join(self, setup: StoreSetup, each: Mapping[Path, DataDisk]) -> Store:
+        """Return a store, not yet started, that consists of the opened disks."""
         return Store(list(each.values()), self._options(setup))
 
     def _options(self, setup: StoreSetup) -> StoreOptions:
@@ -179,7 +202,7 @@ class StoreMachine:
         )
 
     def restore(self) -> None:
-        """Declare the disks restored, as `--restored` does."""
+        """Declare that the disks were restored from a backup, as `--restored` does, and update the model."""
         with ExitStack() as undo:
             store = self.join(self.setup, self.open(self.setup, MemoryQuota(0), undo))
             self._disk_generation = self._restored = store.records.disk_generation + 1
@@ -194,7 +217,12 @@ class StoreMachine:
         self._model.numbers.acknowledge(self.setup.weights, "mark", first_watermark(self._disk_generation))
 
     async def start(self, commits_max: int | None = None) -> StoreProcess:
-        """Raises AmberioError; Killed if the start needs more commits than this."""
+        """Start a new incarnation of the store on the machine's disks, check its start, and return it.
+
+        Raises:
+            AmberioError: The store cannot start.
+            Killed: The start needed more than `commits_max` commits, which simulates a crash. None means no limit.
+        """
         budget, is_durable = MemoryQuota(MEMORY_BYTES), self.setup.engine != "memory"
         if not is_durable and self._slots:
             self._empty = set(self._slots)
@@ -265,7 +293,11 @@ class StoreMachine:
 
 @contextmanager
 def _killed_after(commits: int | None, engines: Sequence[Engine]) -> Iterator[None]:
-    """The crash tests cut single commits short. Here a start ends between two, which may be on different disks."""
+    """Within the context, raise Killed at the next commit once the engines have made `commits` commits in total.
+
+    None disables the kill. The crash tests interrupt single commits, whereas this interrupts a start between two
+    commits, which may be on different disks.
+    """
     made = count()
 
     def dying(commit: Callable[[Batch], float]) -> Callable[[Batch], float]:

@@ -1,4 +1,7 @@
-"""What a store must hold, given the calls that it has received and completed. Disks are named by their directories."""
+"""The model of the contents that a store must have, given the calls that it has received and completed.
+
+Disks are identified by their directories.
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable, Sequence
@@ -15,11 +18,11 @@ PATHS: Final = (
     *(f"{start}{name}" for start in ("a", "a/", "tiered/") for name in ("1", "10", 'é"%', "z.rec", "\U0001f600")),
     *("a/" + "é" * 210, "a/" * 20, "a//../.tmp"),
 )
-"""Some continue others, and some need escaping in JSON, or are not valid file names."""
+"""The paths that the workload uses. Some are prefixes of others, need escaping in JSON, or are invalid file names."""
 
 
 class FloorModel(NamedTuple):
-    """What is known of a path without a row."""
+    """A floor: the lower bounds on the ballot round and the generation that apply to a path without a row."""
 
     round: int = 0
     generation: int = 0
@@ -29,15 +32,23 @@ class FloorModel(NamedTuple):
         return cls(register.promised.round, register.head.generation if register.head else 0)
 
     def covers(self, other: "FloorModel") -> bool:
+        """Return whether this floor is at least as high as `other` in both round and generation."""
         return self.round >= other.round and self.generation >= other.generation
 
     def raised(self, other: "FloorModel") -> "FloorModel":
+        """Return the lowest floor that covers both this floor and `other`."""
         return FloorModel(max(self.round, other.round), max(self.generation, other.generation))
 
 
 @dataclass(eq=False)
 class PendingStep:
-    """A call of `apply`. It has a `step` once that is decided; `found` is None then if it recovers a lost row."""
+    """A call of the store's `apply` that has not been answered yet.
+
+    Attributes:
+        found: The register on which the step was decided. It is None before the decision, and if the step recovers a
+            lost row.
+        step: The decided step, or None before the decision.
+    """
 
     path: str
     directory: Path
@@ -46,13 +57,17 @@ class PendingStep:
 
 
 class CounterModel:
-    """Numbers that never fall. Each is at least what a disk has acknowledged, and at most what was asked for."""
+    """A model of the store's counters, which never decrease.
+
+    A counter must be at least the highest value that a disk has acknowledged, and at most the highest requested value.
+    """
 
     def __init__(self) -> None:
         self.asked: Counter[Hashable] = Counter()
         self.acknowledged: defaultdict[Path, Counter[Hashable]] = defaultdict(Counter)
 
     def ask(self, key: Hashable, value: int) -> None:
+        """Record that the store was asked to raise a counter to `value`."""
         self.asked[key] = max(self.asked[key], value)
 
     def acknowledge(self, directories: Iterable[Path], key: Hashable, value: int) -> None:
@@ -60,9 +75,11 @@ class CounterModel:
             kept[key] = max(kept[key], value)
 
     def least(self, directories: Iterable[Path], key: Hashable) -> int:
+        """Return the highest value of a counter that any of these disks has acknowledged, or 0 if there is none."""
         return max((self.acknowledged[directory][key] for directory in directories), default=0)
 
     def possible(self, directories: Iterable[Path], key: Hashable) -> range:
+        """Return the values that a store on these disks may correctly report for a counter."""
         return range(self.least(directories, key), self.asked[key] + 1)
 
     def forget(self, key: Hashable) -> None:
@@ -71,18 +88,25 @@ class CounterModel:
 
 
 class StoreModel:
-    """`found` has a line for each broken promise."""
+    """The expected state of a store's registers, floors and counters, across all its incarnations.
+
+    The checks raise nothing. Each failed check appends a description of the anomaly to `found`.
+    """
 
     def __init__(self, total_slots: int) -> None:
         self.found: list[str] = []
         self.counts: Counter[str] = Counter()
         self.total_slots = total_slots
         self.history: dict[str, list[Register | None]] = {path: [None] for path in PATHS}
-        """The acknowledged rows of each path; None while it has none."""
+        """The acknowledged states of each path's row, oldest first. None means that the path had no row."""
         self.least_floors: defaultdict[int, FloorModel] = defaultdict(FloorModel)
         self.most_floors: defaultdict[int, FloorModel] = defaultdict(FloorModel)
         self.path_floors: defaultdict[str, FloorModel] = defaultdict(FloorModel)
-        """Until the next start, the cache may still have a path as it was before its neighbours were forgotten."""
+        """The lowest floor that the store may report for each path without a row.
+
+        This floor can be lower than the slot's. Until the next start, the cache may still have a path as it was before
+        other paths of its slot were forgotten.
+        """
         self.behind: set[int] = set()
         self.numbers = CounterModel()
         self.agreed: set[tuple[str, Ballot]] = set()
@@ -91,12 +115,20 @@ class StoreModel:
         """The paths whose rows were damaged, and not written since."""
         self.has_corrupt_page = False
         self.in_doubt: dict[bytes, PendingStep | dict[int, Register]] = {}
-        """By its event, each step and each catching up that may be on a disk, though it is not acknowledged."""
+        """The unacknowledged changes that may be on a disk, keyed by their encoded trace event.
+
+        Each value is either a register's step, or the new floors (by slot) of slots that are catching up.
+        """
         self._forgotten: set[str] = set()
-        """In this incarnation. The store may still know what these have promised themselves, and need no floor."""
+        """The paths whose rows were removed in this incarnation.
+
+        The store may still know the promises of these paths themselves, and then need not apply the slot's floor to
+        them.
+        """
         self._round = 0
 
     def expect(self, holds: object, otherwise: str) -> None:
+        """Record the anomaly `otherwise` in `found` unless the condition holds."""
         if not holds:
             self.found.append(otherwise)
 
@@ -108,7 +140,7 @@ class StoreModel:
         return slot_of(path, self.total_slots)
 
     def new_ballot(self) -> Ballot:
-        """One above all earlier ones."""
+        """Return a ballot that is higher than all that this model has issued before."""
         self._round += 1
         return Ballot(self._round, f"n{1 + self._round % 3}")
 
@@ -117,14 +149,22 @@ class StoreModel:
         return {path: row for path in sorted(PATHS) if (row := self.history[path][-1]) is not None}
 
     def is_state(self, path: str, seen: Register, rows: Iterable[Register | None], least: FloorModel) -> bool:
-        """Is it one of these rows? Where there was none, it is a floor from `least` up."""
+        """Return whether a register that the store has shown equals one of the allowed `rows`.
+
+        None in `rows` stands for a missing row. It matches a register that holds only a floor, if that floor is at
+        least `least` or the path's own floor, and at most the highest floor requested for the slot.
+        """
         floor, most = FloorModel.of(seen), self.most_floors[self.slot_of(path)]
         is_bare = seen == Register(seen.promised, head=seen.head) and (seen.head is None or seen.head.is_vacant)
         is_floor = is_bare and most.covers(floor) and (floor.covers(least) or floor.covers(self.path_floors[path]))
         return any(is_floor if row is None else seen == row for row in rows)
 
     def commit(self, job: PendingStep, least: FloorModel) -> None:
-        """A step is on the disk, and must have been decided on the state that the one before it has left."""
+        """Apply a committed step to the model, and check that it was decided on the state of the previous step.
+
+        Args:
+            least: The lowest floor that the step may have found if the path had no row.
+        """
         assert job.step is not None
         path, step, rows = job.path, job.step, self.history[job.path]
         if job.found is not None and not self.is_state(path, job.found, rows[-1:], least):
@@ -141,10 +181,12 @@ class StoreModel:
             self.least_floors[slot] = self.least_floors[slot].raised(self.path_floors[path])
 
     def ask_floors(self, floors: dict[int, Register]) -> None:
+        """Record that the store was asked to raise these floors, by slot, so that it may now report them."""
         for slot, floor in floors.items():
             self.most_floors[slot] = self.most_floors[slot].raised(FloorModel.of(floor))
 
     def raise_floors(self, floors: dict[int, Register]) -> None:
+        """Record that these floors, by slot, are durable, so that the slots' floors may no longer be lower."""
         for slot, floor in floors.items():
             self.least_floors[slot] = self.least_floors[slot].raised(FloorModel.of(floor))
         for path in PATHS:
@@ -152,7 +194,12 @@ class StoreModel:
                 self.path_floors[path] = self.path_floors[path].raised(FloorModel.of(floors[self.slot_of(path)]))
 
     def take_effect(self, event: bytes) -> PendingStep | None:
-        """An event is on a disk, and so is what was committed with it. If that is a step, it is returned."""
+        """Record that an encoded trace event, and so the change that was committed with it, has reached a disk.
+
+        Returns:
+            The event's step, which the caller must pass to `commit`. The result is None for slots that have caught up,
+            which are updated at once, and for an unexpected event, which is an anomaly.
+        """
         match self.in_doubt.pop(event, None):
             case None:
                 self.found.append(f"a disk has the event {event!r} of a step that was refused, or has it twice")
@@ -164,7 +211,11 @@ class StoreModel:
         return None
 
     def restart(self, committed: Iterable[bytes]) -> None:
-        """The disks have these events beyond those of the trace."""
+        """Update the model for a restart, and apply the unacknowledged changes that turn out to be durable.
+
+        Args:
+            committed: The encoded events that the disks hold, but that the previous incarnation did not trace.
+        """
         for event in committed:
             if (job := self.take_effect(event)) is not None:
                 self.commit(job, FloorModel())
@@ -173,7 +224,7 @@ class StoreModel:
         self.path_floors.update({path: self.least_floors[self.slot_of(path)] for path in PATHS})
 
     def lose(self, directory: Path, slots: Iterable[int]) -> None:
-        """A disk with these slots is replaced by an empty one."""
+        """Record that the disk with these slots was replaced by an empty one, which loses their rows and floors."""
         self.numbers.acknowledged.pop(directory, None)
         for slot in slots:
             self.behind.add(slot)
@@ -184,7 +235,11 @@ class StoreModel:
 
 
 class CheckedTrace:
-    """A `Tracer` that checks the order of one incarnation's events. `durable` has those of each disk, by number."""
+    """A `Tracer` that checks the order of one incarnation's events, and reports them to the model.
+
+    Attributes:
+        durable: The encoded events that each disk has committed, by the disk's number.
+    """
 
     enabled = is_complete = True
 
@@ -218,7 +273,7 @@ class CheckedTrace:
         return ""
 
     def touch_without_disk(self, path: str) -> None:
-        """No event of that disk can follow."""
+        """Do nothing, because no event of the path's disk can follow."""
 
     def flush(self) -> None:
         self.flushed_paths |= self.touched
@@ -233,7 +288,13 @@ class CheckedTrace:
         return None
 
     def complete(self, disk: int, left: Sequence[tuple[int, bytes]]) -> list[bytes]:
-        """Take the events that a disk has kept; returns those that are new. It must have all that were not flushed."""
+        """Add the events that a disk still holds after a restart, and return those that the trace lacked.
+
+        An anomaly is recorded unless the disk has every event that the trace had not flushed.
+
+        Args:
+            left: The events on the disk, as pairs of a commit number and the encoded event.
+        """
         known, kept = self.durable[disk], dict(left)
         first = min(*kept, self._flushed[disk] + 1, len(known) + 1)
         new = [event for number, event in left if number > len(known)]

@@ -1,4 +1,4 @@
-"""Calls for the parts of bodies, one at a time: which are stored, which are served, and which may be deleted."""
+"""Makes random calls to the part store, one at a time, and checks which parts it stores, serves and deletes."""
 
 import random
 from collections import Counter
@@ -21,7 +21,11 @@ ERRORS: Final[dict[State, type[AmberioError]]] = {"missing": NeverWritten, "corr
 
 
 class PartModel:
-    """The parts of a run, and the state of each on the disks; `last` is the part that a kill may have left open."""
+    """The parts that a run uses, with the expected state of each on the disks.
+
+    Attributes:
+        last: The part of the call in progress, if any. After a kill, its state is unknown and is read from the disk.
+    """
 
     def __init__(self, rng: random.Random) -> None:
         contents = [rng.randbytes(size_bytes) for size_bytes in SIZES]
@@ -30,11 +34,15 @@ class PartModel:
         self.last: Part | None = None
 
     def lose(self, is_lost: Callable[[int], bool]) -> None:
+        """Mark as missing the parts of each slot for which `is_lost` returns true."""
         self.states |= {part: "missing" for part in self.states if is_lost(part[0])}
 
 
 class _Shared:
-    """A disk on which another thread acts `meanwhile`, after the next read of a file, and `before_removal`."""
+    """A wrapper of a disk with hooks that imitate another thread.
+
+    The hook `meanwhile` runs once, after the next read of a file. The hook `before_removal` runs before each removal.
+    """
 
     def __init__(self, disk: Disk) -> None:
         self.meanwhile: Callable[[], object] | None = None
@@ -57,7 +65,7 @@ class _Shared:
 
 
 class PartCalls:
-    """The calls of one incarnation."""
+    """A generator of random calls to the part store of one incarnation, which checks the results against the model."""
 
     def __init__(self, machine: StoreMachine, process: StoreProcess, bodies: PartModel, rng: random.Random) -> None:
         self._machine = machine
@@ -83,7 +91,7 @@ class PartCalls:
         self._unused_since_s: dict[Part, float] = {}
         self._candidates: set[Part] = set()
         self._invalidated: set[Part] = set()
-        """After a put has failed, the store may consider a part missing until the next one."""
+        """The parts whose last put failed. The store may treat them as missing until they are put again."""
         self._last_used: Part | None = None
         self._now_s = 0.0
         if bodies.last is not None:
@@ -106,7 +114,7 @@ class PartCalls:
         self._model.counts["calls for parts"] += 1
 
     async def audit(self) -> None:
-        """Call it when idle."""
+        """Compare the stored parts, their sizes and their holds with the model. The store must be idle."""
         contents, expect_equal = self._bodies.contents, self._model.expect_equal
         expect_equal("its parts", {part: self._on_disk(part) for part in contents}, self._states)
         stored = {part: len(contents[part]) for part, state in self._states.items() if state != "missing"}
@@ -169,7 +177,10 @@ class PartCalls:
             await self._is_read(part, self.store.check(*part), len(self._bodies.contents[part]))
 
     async def _is_read(self, part: Part, read: Awaitable[object], expected: object) -> bool:
-        """Does the read succeed? Then it must return what is `expected`. A corrupt part is gone afterwards."""
+        """Await a read of a part, check its result or error against the model, and return whether it succeeded.
+
+        A part that the read finds corrupt counts as missing afterwards.
+        """
         try:
             found = await read
         except (NeverWritten, ChecksumMismatch) as error:
@@ -203,7 +214,7 @@ class PartCalls:
             self._holds[part] -= 1
 
     async def _see(self, named: Part) -> None:
-        """A pass of the garbage collector and one of the evictor find all parts unused but one."""
+        """Imitate passes of the garbage collector and of the evictor that find all parts unused except `named`."""
         self._now_s += 1
         unused = [part for part in self._states if part != named]
         free = [part for part in unused if not self._holds[part]]

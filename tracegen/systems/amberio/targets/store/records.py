@@ -1,4 +1,4 @@
-"""Calls for what a store keeps besides registers: floors, disk generations, counters, agreed deletions."""
+"""Tests the records that a store keeps besides registers: floors, disk generations, counters, agreed deletions."""
 
 import random
 from collections.abc import AsyncIterator, Hashable, Sequence
@@ -21,7 +21,7 @@ COUNTER: Final = "a counter"
 
 
 class RecordCalls:
-    """The calls of one incarnation."""
+    """A generator of calls that change a running store's floors and counters, which it checks against the model."""
 
     def __init__(self, process: StoreProcess, registers: RegisterCalls, rng: random.Random) -> None:
         self._process = process
@@ -42,7 +42,7 @@ class RecordCalls:
             )
 
     async def catch_up(self) -> None:
-        """Each disk commits its own event, for its own slots."""
+        """Declare up to two lagging slots as caught up, and check that each disk commits an event for its own slots."""
         floors = self._floors(sorted(self._model.behind - self._catching_up))
         if not floors:
             return
@@ -66,13 +66,14 @@ class RecordCalls:
                 del self._model.in_doubt[event]
 
     async def remember(self) -> None:
+        """Increment a named counter in the store, and check that all healthy disks have the new value."""
         value = self._model.numbers.asked[COUNTER] + 1
         async with self._keeping(COUNTER, value):
             await self._store.records.set_counter(COUNTER, value)
             self._process.expect_kept("a counter", lambda state: state.number(COUNTER) == value)
 
     async def learn(self) -> None:
-        """Sometimes of a disk generation that is over."""
+        """Report another node's disk generation to the store, sometimes an outdated one, and check that it is kept."""
         node = self._rng.choice(OTHERS)
         disk_generation = self._rng.randint(1, self._model.numbers.asked["disk_generation", node] + 2)
         async with self._keeping(("disk_generation", node), disk_generation):
@@ -82,7 +83,7 @@ class RecordCalls:
             )
 
     async def reserve_rounds(self) -> None:
-        """Disks that a fault has hit need not have recorded them."""
+        """Reserve a few ballot rounds, and check that they are new and are recorded on all disks without faults."""
         numbers, process, count = self._model.numbers, self._process, self._rng.randint(1, 3)
         least = numbers.least(process.each, "rounds")
         try:
@@ -99,7 +100,10 @@ class RecordCalls:
         numbers.acknowledge(process.each if len(process.each) == 1 else sound, "rounds", rounds[-1])
 
     async def agree(self) -> None:
-        """On what is accepted, be it a deletion or not, or on something before it."""
+        """Report to the store that a quorum has agreed on deletions of some random paths.
+
+        Each reported ballot is the path's current one, whether or not that is a deletion, or the ballot before it.
+        """
         model, agreed = self._model, []
         for path in self._rng.sample(PATHS, len(PATHS) // 2):
             if (row := self._rng.choice(model.history[path][-2:] + model.history[path][-1:])) is not None:
@@ -111,7 +115,7 @@ class RecordCalls:
             model.agreed.update(each for each in intact if self._process.directory_of(each[0]) in self._process.serving)
 
     async def audit(self) -> None:
-        """Call it when idle."""
+        """Check the store's counter, and the disk generations that it knows, against the model. It must be idle."""
         store, model, serving = self._store, self._model, self._process.serving
         found: dict[Hashable, int] = {
             ("disk_generation", node): store.records.disk_generations.get(node, 0) for node in OTHERS
@@ -129,7 +133,7 @@ class RecordCalls:
             self._model.numbers.acknowledge(self._process.serving, key, value)
 
     def _floors(self, slots: Sequence[int]) -> dict[int, Register]:
-        """For some of these slots; the promise or the generation may be below the present one."""
+        """Draw new floors for up to two of these slots, and return them by slot. They may be below the current ones."""
         floors = {}
         for slot in self._rng.sample(slots, min(len(slots), 2)):
             ballot = self._model.new_ballot()

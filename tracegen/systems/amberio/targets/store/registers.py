@@ -1,4 +1,4 @@
-"""Steps and reads of single registers, many at a time, and what the store promises about their order."""
+"""Makes concurrent changes and reads of single registers, and checks the store's guarantees about their order."""
 
 import asyncio
 import random
@@ -46,15 +46,15 @@ KINDS: Final[dict[StepKind, int]] = {
     "forget": 4,
     "refuse": 2,
 }
-"""How often each is drawn."""
+"""The relative weight with which each kind of step is drawn."""
 BODY_BYTES: Final = (0, 10, 10, 3000, 9000)
 TYPE_BYTES: Final = (0,) * 20 + (5000, 9000)
-"""Lists read long heads in other ways."""
+"""The lengths to which content types are padded. A few are long, because lists read long heads differently."""
 OLDER_MAX: Final = 4
 
 
 def changed(kind: StepKind, found: Register, ballot: Ballot, rng: random.Random) -> Register | None:
-    """The register after a step at this ballot; None if the step does not apply to it."""
+    """Return the register that a step of the given kind makes of `found`, or None if the step does not apply to it."""
     has_head = bool(found.accepted) and present(found.head) is not None
     match kind:
         case "put" | "version" | "marker" | "delete":
@@ -93,7 +93,12 @@ def _written(kind: StepKind, found: Register, ballot: Ballot, rng: random.Random
 
 
 class RegisterCalls:
-    """The calls of one incarnation. `pending` has the steps without a response, in the order in which they began."""
+    """A generator of random changes and reads of a running store's registers, which it checks against the model.
+
+    Attributes:
+        pending: The steps that have no response yet, in the order in which they began.
+        reported: The paths that the store has reported as lost.
+    """
 
     def __init__(self, process: StoreProcess, marks: WatermarkCalls, rng: random.Random) -> None:
         self.pending: dict[PendingStep, None] = {}
@@ -107,13 +112,16 @@ class RegisterCalls:
         self._store.registers.report_lost(self.reported.add)
 
     def draw_path(self) -> str:
-        """Half of all calls are about a few paths, so that they overlap."""
+        """Return a random path. Half of the draws are among three busy paths, so that calls often overlap."""
         return self._rng.choice(self._rng.choice((PATHS, self._busy)))
 
     def begin(
         self, path: str | None = None, kind: StepKind | None = None, *, recovers: bool = False
     ) -> "asyncio.Future[AmberioError | None]":
-        """Begin a step; the future gets its error."""
+        """Start a step on a register, and return a future of its error, or of None if it succeeds.
+
+        The path and the kind are random by default. If `recovers` is true, the step may also replace a lost row.
+        """
         path = path or self.draw_path()
         kind = kind or self._rng.choices(list(KINDS), list(KINDS.values()))[0]
         job, future = PendingStep(path, self._process.directory_of(path)), asyncio.get_running_loop().create_future()
@@ -141,11 +149,11 @@ class RegisterCalls:
         await self.begin(recovers=self._rng.random() < 0.2)
 
     async def burst(self) -> None:
-        """Steps that share a commit."""
+        """Run two to eight random steps at once, so that they share a commit."""
         await asyncio.gather(*(self.begin() for _ in range(self._rng.randint(2, 8))))
 
     async def fail_to_decide(self) -> None:
-        """The error of a caller's function is that caller's alone."""
+        """Submit a step whose decision function raises, and check that the error reaches only this caller."""
 
         def decide(found: Register) -> Step:
             raise InvalidArgument("no step")
@@ -159,7 +167,7 @@ class RegisterCalls:
             self._model.found.append(f"a step of {path!r} succeeds without a decision")
 
     async def read(self, path: str | None = None) -> None:
-        """A read gets a state that was the newest durable one at some time during the call."""
+        """Read a path (by default a random one), and check that the result was current at some time during the call."""
         path, model = path or self.draw_path(), self._model
         first, least = len(model.history[path]) - 1, model.path_floors[path]
         if (cached := self._store.registers.cached(path)) is not None:
@@ -173,7 +181,10 @@ class RegisterCalls:
             model.counts["reads"] += 1
 
     async def query(self) -> None:
-        """The queries of lists show only steps that are answered: a later read could miss any other."""
+        """Run one of the queries that lists use, and check that it shows only acknowledged steps.
+
+        A later read could miss a step that is not acknowledged.
+        """
         model, queries = self._model, self._store.queries
         firsts = {path: len(rows) - 1 for path, rows in model.history.items()}
         async with self._process.may_fail():
@@ -196,7 +207,7 @@ class RegisterCalls:
             self.expect_completed(before, "await_steps")
 
     def expect_completed(self, jobs: list[PendingStep], call: str) -> None:
-        """None of these steps is still on its way to a disk in service."""
+        """Record an anomaly of the named call if any of these earlier steps is still pending on a disk in service."""
         late = [job.path for job in jobs if job in self.pending and job.directory in self._process.serving]
         self._model.expect(not late, f"{call} returns before earlier steps of {late} are answered")
 

@@ -1,4 +1,4 @@
-"""One run of a store: several incarnations on the same disks, each ended by a stop, a kill or a power cut."""
+"""Runs the target `store`: several incarnations on the same disks, each ended by a stop, a kill or a power cut."""
 
 import asyncio
 import contextvars
@@ -20,13 +20,13 @@ from tracegen.systems.amberio.targets.store.workload import ROUND_S, StoreWorklo
 
 INCARNATIONS: Final = 5
 WORK_S: Final = 0.002
-"""The longest that work on a thread takes, and that its result is late."""
+"""The maximum simulated duration of work on a thread, and also the maximum delay of its result."""
 END_S: Final = 600.0
 STEPS_MAX: Final = 500_000
 
 
 def simulate(case: Case, run_paths: RunPaths) -> RunResult:
-    """Execute a run. It leaves no directory."""
+    """Test one node's store against the model, with the calls and faults of the case's seed. No files are written."""
     with simulation(seed := case.seed, END_S, STEPS_MAX) as sim:
         rng = sim.rng("store")
         sim.loop.latency = lambda _: WORK_S * rng.random() ** 2
@@ -69,7 +69,10 @@ class _Run:
             disk.close()
 
     async def _live(self, is_last: bool) -> None:
-        """Returns when the process ends: perhaps in the middle of its calls."""
+        """Start the store and run one incarnation's workload.
+
+        Return when it is to end, perhaps with calls in progress.
+        """
         rng, process = self._rng, None
         while process is None:
             with suppress(Killed):
@@ -91,7 +94,10 @@ class _Run:
                 load.result()
 
     def _end(self, owner: Owner, context: contextvars.Context) -> None:
-        """Work on threads is done, partly done, or not begun; and then the power may fail."""
+        """Kill the store's process, and cut the power half of the time.
+
+        Work that is pending on threads is completed, interrupted or never begun, at random.
+        """
         assert self._session is not None
         disks = [self._machine.disks[directory] for directory in self._session.process.each]
         for work in list(owner.working):
@@ -111,7 +117,7 @@ class _Run:
         self.model.counts["power cuts" if is_power_cut else "kills and stops"] += 1
 
     def _meddle(self) -> None:
-        """What an operator, or time, does to the disks of a node that is down."""
+        """While the store is down, try damaged and misconfigured disks, and perhaps replace or restore its own."""
         assert self._session is not None
         machine, rng, process = self._machine, self._rng, self._session.process
         if machine.setup.engine == "memory":

@@ -1,4 +1,4 @@
-"""When the watermarks of a store's disks must rise (impl/storage/watermarks.py), and when they must not."""
+"""Checks that the watermarks of a store's disks rise when they must, and only then (impl/storage/watermarks.py)."""
 
 from collections import Counter
 from pathlib import Path
@@ -8,7 +8,11 @@ from tracegen.systems.amberio.targets.store.machine import OTHERS, StoreProcess
 
 
 class WatermarkCalls:
-    """Implements `WatermarkSchedule`. `rises` counts those of each disk."""
+    """A `WatermarkSchedule` that makes the watermarks of a store's disks due on demand, and checks how they rise.
+
+    Attributes:
+        rises: The number of times that each disk's watermark has risen, by directory.
+    """
 
     def __init__(self, process: StoreProcess) -> None:
         self.rises: Counter[Path] = Counter()
@@ -20,7 +24,7 @@ class WatermarkCalls:
         process.store.watermarks.follow(self)
 
     def fall_due(self) -> None:
-        """Call it when idle."""
+        """Make the watermark of every disk due to rise. The store must be idle."""
         self._due = {self._directories[disk]: mark for disk, mark in self._process.store.watermarks.own.items()}
 
     def is_due(self, disk: int) -> bool:
@@ -36,13 +40,21 @@ class WatermarkCalls:
         self.rises[directory] += 1
 
     def committed(self, directory: Path, rises_before: int) -> None:
-        """A step is answered that began after this many rises."""
+        """Record that a step on a disk was acknowledged, and check that the disk's watermark rose first if it was due.
+
+        Args:
+            rises_before: The number of times that the disk's watermark had risen when the step began.
+        """
         self._model.expect(directory not in self._due, "a step is answered before a due watermark has risen")
         if rises_before == self.rises[directory]:
             self._unmarked.add(directory)
 
     async def keep(self) -> None:
-        """A commit that no watermark covers would be missing from a rolled-back disk unnoticed."""
+        """Have the store persist new watermarks of other nodes, and check that its own due watermarks rise.
+
+        A due watermark must rise if its disk has committed since the last rise. Otherwise, a rolled-back disk could
+        lack that commit unnoticed.
+        """
         numbers, process = self._model.numbers, self._process
         expected = self._unmarked & self._due.keys()
         known = {f"{node}/1": numbers.asked["mark", node] + 1 for node in OTHERS}
@@ -59,7 +71,7 @@ class WatermarkCalls:
             )
 
     async def stay_when_idle(self) -> None:
-        """Call it when idle: the watermarks rise at most once more."""
+        """Check that the watermarks of an idle store rise at most once more, however often they fall due."""
         marks = []
         for _ in range(2):
             self.fall_due()

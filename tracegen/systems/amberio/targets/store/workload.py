@@ -1,4 +1,4 @@
-"""What is done to a store in one incarnation: rounds of concurrent calls, each with one kind of fault, and audits."""
+"""The workload of a store's incarnation: rounds of concurrent calls, each with one kind of fault and an audit."""
 
 import asyncio
 import random
@@ -20,24 +20,24 @@ from tracegen.systems.amberio.targets.store.watermarks import WatermarkCalls
 
 CALLERS: Final = 4
 CALLS: Final = 10
-"""Of each caller, in a round."""
+"""The number of calls that each caller makes in a round."""
 PAUSE_S: Final = 0.002
 ROUND_S: Final = 0.04
-"""About how long a round takes."""
+"""The approximate duration of a round."""
 FREE_BYTES: Final = (0, 0, 5000, 40_000)
 DELETES: Final = 30
-"""On a full disk: together they write more than its reserve."""
+"""The number of deletes and similar steps that are tried on a full disk. Together they write more than its reserve."""
 FAILING_TICKS: Final = 200
-"""A failing disk is polled this many times in a round, so that it may work again after a single error."""
+"""The number of times that a failing disk is polled in a round, so that it can be healed after a single error."""
 TAKEN_WHEN_FULL: Final[tuple[StepKind, ...]] = ("delete", "delete", "forget", "refuse", "promise")
 SHORT_BYTES: Final = 3 * 1024 * 1024
-"""Enough for a round, if the engine's log stays short."""
+"""The free space of a disk that is short of space. It suffices for a round only if the engine's log stays short."""
 SCRUB_ROWS: Final = 5
 SCRUB_PAGES: Final = 16
 
 
 class StoreWorkload:
-    """The callers of one started store."""
+    """The driver that subjects one started store to concurrent calls and faults, and records anomalies in the model."""
 
     def __init__(self, machine: StoreMachine, process: StoreProcess, bodies: PartModel, rng: random.Random) -> None:
         self.process = process
@@ -56,7 +56,7 @@ class StoreWorkload:
         }
 
     async def begin(self) -> None:
-        """Check what the last incarnation has left."""
+        """Resolve any full disk or corruption that the previous incarnation has left, and audit the store."""
         if self.process.full:
             await self._free_space()
         if self._model.corrupt or self._model.has_corrupt_page:
@@ -64,7 +64,11 @@ class StoreWorkload:
         await self._audit()
 
     async def play(self) -> bool:
-        """One round. False if a disk has failed, so that the node must restart."""
+        """Run one round of calls under a random fault, and audit the store.
+
+        Returns:
+            Whether another round can follow. False means that a disk has failed, so that the store must restart.
+        """
         rounds = (self._keep_logs_short, self._delete_when_full, self._bit_rot, *[self._fill, self._fail] * 2)
         if self._rng.random() < 0.5:
             self._marks.fall_due()
@@ -79,7 +83,10 @@ class StoreWorkload:
         return not self.process.failing
 
     async def load(self) -> None:
-        """Concurrent calls of all kinds. A node has one task for watermarks, and none writes another's counter."""
+        """Run one round's concurrent calls of all kinds, and wait for them.
+
+        As in a real node, only one task persists the watermarks, and only one task writes the counter.
+        """
         calls, weights = list(self._calls), list(self._calls.values())
         await asyncio.gather(
             *(self._keep_calling(lambda: self._rng.choices(calls, weights)[0](), CALLS) for _ in range(CALLERS)),
@@ -89,7 +96,7 @@ class StoreWorkload:
         )
 
     async def close(self) -> None:
-        """A store finishes the steps that it has."""
+        """Start a few steps, close the store, and check that it answered all of them before it closed."""
         for _ in range(self._rng.randrange(6)):
             self._registers.begin()
         await self._parts.store.close()
@@ -117,7 +124,7 @@ class StoreWorkload:
     # -- disks that are short of space, or full
 
     async def _keep_logs_short(self) -> None:
-        """An engine's log is bounded, and more tightly when space is short."""
+        """Run a round, and check that each engine's log stays within its bound, which is lower when space is short."""
         process, is_short = self.process, self._rng.random() < 0.5
         for directory in process.each if is_short else ():
             self._machine.disks[directory].leave_free_space(SHORT_BYTES)
@@ -139,7 +146,7 @@ class StoreWorkload:
         await self._free_space()
 
     async def _delete_when_full(self) -> None:
-        """Full disks are reported, and accept deletes, even while they refuse puts."""
+        """Fill all disks, and check that they are reported as full but accept deletes, even while they refuse puts."""
         process = self.process
         for directory in process.each:
             self.leave_free_space(directory, 0)
@@ -160,7 +167,7 @@ class StoreWorkload:
         await self._free_space()
 
     def leave_free_space(self, directory: Path, free_bytes: int) -> None:
-        """Other programs take the free space of a disk, except for this much."""
+        """Fill a disk, as another program might, until only `free_bytes` are free."""
         self.process.full.add(directory)
         if self._machine.setup.engine == "memory":
             taken_bytes = self.process.budget.free_bytes() - free_bytes
@@ -209,7 +216,7 @@ class StoreWorkload:
             self._model.expect(directory not in self.process.serving, "a disk is in service after a failed sync")
 
     def corrupt(self) -> None:
-        """Call it when idle."""
+        """Corrupt a few random rows or one database page. The store must be idle."""
         self._rng.choice((corrupt_table_rows, corrupt_table_rows, corrupt_page))(self._machine, self.process, self._rng)
 
     async def _bit_rot(self) -> None:
@@ -217,7 +224,7 @@ class StoreWorkload:
         await self._while_corrupt()
 
     async def _walk_while_corrupt(self) -> None:
-        """Any scan that finds a corrupt row has it written again, or reported."""
+        """Check that each corrupt row that a scan finds is then either rewritten or reported as lost."""
         store = self.process.store
         walk = self._rng.choice((store.queries.registers_with_parts, store.queries.tombstones))
         detected = {row.path for row in (await walk("", len(PATHS))).corrupt}
@@ -228,7 +235,10 @@ class StoreWorkload:
         self._model.expect(not left or self.process.may_shed, f"a scan has found the corrupt rows {left}, to no effect")
 
     async def _while_corrupt(self) -> None:
-        """After a scrub, each corrupt row is written again from memory, or is reported; then it can be recovered."""
+        """Audit and scrub a store with corrupt rows, and recover the rows that it reports as lost.
+
+        After the scrub, each corrupt row must have been either rewritten from memory or reported.
+        """
         await audit_while_corrupt(self.process, self._rng)
         await self._walk_while_corrupt()
         if self._rng.random() < 0.5:

@@ -1,1 +1,1 @@
-"""IAM and STS (IAM and STS API References; docs/operate/iam.md). Start at `calls.py`."""
+"""The model's rules for IAM and STS (IAM and STS API References; docs/operate/iam.md). Read `calls.py` first."""

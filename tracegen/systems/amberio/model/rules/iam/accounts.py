@@ -1,4 +1,4 @@
-"""Tenants, access keys, reports about an account, and the policy simulator."""
+"""The model's rules for tenants, access keys, reports about an account, and the policy simulator."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -31,7 +31,10 @@ from tracegen.systems.amberio.model.state import REGION, State
 from tracegen.systems.amberio.model.steps import ACCOUNTS, ROOT, Chosen, Document, Step
 
 SIMULATED_BYTES_MAX: Final = 1_000_000
-"""A little below the limit of docs/operate/iam.md, as the model only estimates the size of policies."""
+"""The number of policy bytes to evaluate above which the server may refuse a policy simulation.
+
+The value is a little below the limit in docs/operate/iam.md, as the model only estimates the size of policies.
+"""
 NEVER_HELD: Final = ("MFADevices", "SSHPublicKeys", "ServiceSpecificCredentials", "SigningCertificates")
 
 
@@ -67,7 +70,7 @@ def list_tenants(request: Request) -> Document:
 
 
 def tenants(state: State) -> list[str]:
-    """The names of those that exist."""
+    """Return the sorted names of all tenants that have not been deleted."""
     return sorted(name for name, each in state.tenants.items() if each.status != "Deleted")
 
 
@@ -77,7 +80,12 @@ def _tenant(state: State, name: str) -> Document:
 
 
 def restore(state: State, saved: State, account: str, *, may_replace: bool) -> str:
-    """Restore an account from a backup of the configuration. Returns the result, as ImportConfiguration names it."""
+    """Restore an account's IAM records into `state` from the configuration backup `saved`.
+
+    Returns:
+        The result as ImportConfiguration reports it: "same", "created", "replaced", or "different" if the account
+            differs and is left unchanged because `may_replace` is false.
+    """
     if _records(state, account) == _records(saved, account):
         return "same"
     if account in state.accounts and not may_replace:
@@ -121,7 +129,7 @@ def list_keys(request: Request) -> Document:
 
 
 def keys_of(state: State, account: str, user: Entity | None) -> dict[Chosen, Document]:
-    """The keys of a user, or of a tenant itself, as lists show them."""
+    """Return the entries of ListAccessKeys by key id, for a user or, if `user` is None, for the tenant itself."""
     return {
         key_id: {"UserName": user and user.name, "AccessKeyId": key_id, "Status": key.status, "CreateDate": key.created}
         for key_id, key in state.access_keys.items()
@@ -207,7 +215,7 @@ def _result(request: Request, principal: Principal, action: str, resource: str) 
 
 
 def read_back(state: State) -> Iterator[Step]:
-    """The records of each account that has any, and whether each key and session is accepted."""
+    """Yield reads of all IAM records, and a call with each issued key and session to see if it is accepted."""
     if state.tenants:
         yield read("iam:ListTenants")
     for account in dict.fromkeys(each.account for each in state.entities.values()):

@@ -1,4 +1,4 @@
-"""What all calls of IAM and STS share: who may make them, the entity that they name, and how entities are shown."""
+"""The common parts of the rules for IAM and STS: authorization, and the lookup and display of entities."""
 
 import re
 from collections.abc import Iterable
@@ -49,18 +49,24 @@ _LEFT_TO_SESSIONS: Final = {
 
 
 def for_each(kinds: Iterable[str], *names: str) -> list[str]:
-    """The operations with each kind of entity in the place of `{}`."""
+    """Return the IAM operations that result from putting each kind of entity into each name template.
+
+    For example, `for_each(("User", "Role"), "Tag{}")` returns `["iam:TagUser", "iam:TagRole"]`.
+    """
     return [f"iam:{name.format(kind)}" for kind in kinds for name in names]
 
 
 def kind_of(operation: str) -> str:
-    """The kind of entity that is an operation's resource."""
+    """Return the kind of IAM entity that an operation acts on, such as "Role" for "AttachRolePolicy"."""
     named = [kind for kind in (PROVIDER, "Group", "User", "Role", "Policy") if kind in operation]
     return named[0] if named and "ForUser" not in operation else "User"
 
 
 def check_parameters(request: Request) -> None:
-    """Steps give a valid policy as a document, and a malformed one as a text."""
+    """Record an error for malformed parameters, duplicate tags or a malformed policy in an IAM or STS call.
+
+    By convention, a step gives a valid policy as a document, and a malformed policy as a string.
+    """
     request.check(
         all(re.fullmatch(_FORMS[name], str(each)) for name, each in request.given(*_FORMS).items()), VALIDATION
     )
@@ -69,7 +75,13 @@ def check_parameters(request: Request) -> None:
 
 
 def caller_of(request: Request) -> Principal:
-    """Admit a call. With our parameter Tenant, an operator acts as that tenant."""
+    """Authenticate an IAM or STS call, validate its parameters, and return the principal as which it acts.
+
+    An operator who passes Amberio's extra parameter `Tenant` acts as that tenant.
+
+    Raises:
+        Refusal: The caller is not authenticated or may not make this kind of call, or the tenant does not exist.
+    """
     caller, name = principal_of(request), request.step.name
     request.require(caller.account != ANONYMOUS, "403 MissingAuthenticationToken")
     if session := request.state.sessions.get(request.step.caller):
@@ -86,14 +98,22 @@ def caller_of(request: Request) -> Principal:
 
 
 def authorize(request: Request, resource: str = "*", entity: Entity | None = None, action: str = "") -> str:
-    """Require the right of the operation's name, or another. Returns the caller's account."""
+    """Authorize an IAM or STS call on the ARN `resource`, and return the name of the caller's account.
+
+    Args:
+        entity: The entity whose tags and permissions boundary supply condition keys.
+        action: The IAM action to check. The default is the request's operation.
+
+    Raises:
+        Refusal: The call is denied.
+    """
     caller, keys = caller_of(request), keys_of(request, entity)
     request.require(caller.may(action or request.step.operation, resource, caller.account, keys), DENIED)
     return caller.account
 
 
 def keys_of(request: Request, entity: Entity | None) -> Document:
-    """The condition keys of a call about an entity."""
+    """Return the IAM condition keys that follow from a call's parameters and from the entity that it acts on."""
     return {
         **tag_keys("aws:ResourceTag", entity.tags if entity else {}),
         **tag_keys("aws:RequestTag", tags_of(request)),
@@ -104,7 +124,11 @@ def keys_of(request: Request, entity: Entity | None) -> Document:
 
 
 def target(request: Request, name: str = "") -> Entity:
-    """The entity that a call is about. Only a caller with the right learns whether it exists."""
+    """Authorize an IAM call, and return the entity that it acts on. `name` overrides the name in the call.
+
+    Raises:
+        Refusal: The call is denied, or the entity is missing. Only an authorized caller learns that it is missing.
+    """
     account, kind = caller_of(request).account, kind_of(request.step.name)
     if arn := request["PolicySourceArn"] or request[f"{kind}Arn"]:
         entity = entity_at(request.state, arn, account)
@@ -118,7 +142,10 @@ def target(request: Request, name: str = "") -> Entity:
 
 
 def user_or_self(request: Request) -> tuple[str, Entity | None]:
-    """The account, and the user that a call names: by default the caller, which may be the account itself."""
+    """Authorize an IAM call with an optional `UserName`, and return the account and the user that it acts on.
+
+    The default user is the caller. If that is the account itself, None is returned for the user.
+    """
     caller = caller_of(request)
     if not (request["UserName"] or caller.arns):
         return authorize(request, iam_arn(caller.account)), None
@@ -128,45 +155,49 @@ def user_or_self(request: Request) -> tuple[str, Entity | None]:
 
 
 def tenant_of(request: Request, name: str) -> Tenant:
-    """The tenant of this name, which may be suspended."""
+    """Return the named tenant, even if suspended. End the rule with NoSuchEntity if it is missing or deleted."""
     tenant = request.state.tenants.get(name)
     return tenant if tenant and tenant.status != "Deleted" else request.fail(ABSENT)
 
 
 def tags_of(request: Request) -> dict[str, str]:
-    """The tags that a call sets."""
+    """Return the tags in a call's parameter `Tags`, as values by tag name."""
     return {tag["Key"]: tag["Value"] for tag in request["Tags"] or ()}
 
 
 def arn_of(account: str, kind: str, name: str, path: str = "/") -> str:
-    """The ARN of an entity that need not exist."""
+    """Return the ARN that an IAM entity of this kind, name and path has, whether or not it exists."""
     return iam_arn(account, f"{'oidc-provider' if kind == PROVIDER else kind.lower()}{path}{name}")
 
 
 def every(state: State, account: str, *kinds: str) -> list[Entity]:
-    """An account's entities: all, or those of these kinds."""
+    """Return an account's IAM entities of the given kinds, or all its entities if no kind is given."""
     return [each for each in state.entities.values() if each.account == account and (each.kind in kinds or not kinds)]
 
 
 def find(state: State, account: str, kind: str, name: str) -> Entity | None:
-    """The entity of this name, in any case."""
+    """Return the account's IAM entity with this kind and name, ignoring the name's case, or None."""
     return next((each for each in every(state, account, kind) if each.name.lower() == name.lower()), None)
 
 
 def change(request: Request, entity: Entity, **changes: Any) -> Entity:
-    """Store an entity with these changes."""
+    """Store a copy of an IAM entity with the given fields changed in the request's state, and return the copy."""
     changed = request.state.entities[entity.id] = replace(entity, **changes)
     return changed
 
 
 def in_order(request: Request, entities: Iterable[Entity]) -> list[Entity]:
-    """Those that a list shows."""
+    """Return the entities under the request's `PathPrefix`, sorted by name without regard to case."""
     below = (each for each in entities if each.path.startswith(request["PathPrefix"] or "/"))
     return sorted(below, key=lambda each: each.name.lower())
 
 
 def holders(state: State, account: str, policy: Entity, usage: str | None = None) -> list[Entity]:
-    """The entities that use a policy: as PermissionsPolicy, as PermissionsBoundary, or as either."""
+    """Return the account's users, groups and roles that use a managed policy.
+
+    Args:
+        usage: "PermissionsPolicy" for attachments only, "PermissionsBoundary" for boundaries only, or None for both.
+    """
     return [
         each
         for each in every(state, account)
@@ -176,7 +207,10 @@ def holders(state: State, account: str, policy: Entity, usage: str | None = None
 
 
 def shown(request: Request, entity: Entity, *, is_whole: bool = False) -> dict[str, Any]:
-    """An entity in a response. Lists leave out its tags and its boundary."""
+    """Return the predicted description of an IAM entity in a response.
+
+    Tags and the permissions boundary are included only if `is_whole` is true, since lists leave them out.
+    """
     document = {f"{entity.kind}Name": entity.name, f"{entity.kind}Id": entity.id, **entity.fields}
     document |= {"Arn": entity.arn, "Path": entity.path, "CreateDate": entity.created}
     if entity.versions:

@@ -1,4 +1,4 @@
-"""Users, groups, roles, managed policies and OpenID Connect providers, and the policies that each has."""
+"""The model's rules for IAM users, groups, roles, their policies, and OpenID Connect providers."""
 
 import json
 from collections.abc import Iterable

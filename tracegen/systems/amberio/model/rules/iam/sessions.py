@@ -1,4 +1,7 @@
-"""STS. A session whose response was lost cannot be used, so issuing one counts as idempotent."""
+"""The model's rules for STS, which issues sessions (temporary credentials).
+
+Issuing a session counts as idempotent, because a session whose response was lost cannot be used.
+"""
 
 from dataclasses import replace
 from typing import Final
@@ -36,7 +39,7 @@ def get_caller_identity(request: Request) -> Document:
 
 
 def identity_of(request: Request, caller: Principal) -> Document:
-    """The account, ARN and unique id of a request's caller."""
+    """Return the predicted response of GetCallerIdentity: the caller's account id, ARN and unique id."""
     session = request.state.sessions.get(request.step.caller)
     arn, user_id = caller.keys["aws:PrincipalArn"], [caller.keys["aws:userid"]]
     if session and session.name:
@@ -53,7 +56,11 @@ def get_key_info(request: Request) -> Document:
 
 @rule("sts:DecodeAuthorizationMessage")
 def decode(request: Request) -> Document:
-    """The client gets the message by calling ListTenants with the key of the account `DeniedTo`."""
+    """Predict the response of STS's DecodeAuthorizationMessage.
+
+    The client obtains the message from a denied call of ListTenants, with the key of the account in the step's
+    parameter `DeniedTo`.
+    """
     account = authorize(request)
     denied = request.require(request["DeniedTo"], "400 InvalidAuthorizationMessageException")
     if denied != account:
@@ -92,7 +99,11 @@ def assume_role(request: Request) -> Document:
 
 @rule("sts:AssumeRoleWithWebIdentity", is_idempotent=True)
 def assume_role_with_web_identity(request: Request) -> Document:
-    """The client signs the `Claims`: as the issuer does, unless there is a `Forgery`."""
+    """Model AssumeRoleWithWebIdentity: validate the token, create a session, and return the predicted response.
+
+    The client builds the token from the step's parameter `Claims`. It signs the token as the issuer would, unless the
+    step has the parameter `Forgery`.
+    """
     calls.check_parameters(request)
     claims = request["Claims"]
     issuer = claims["iss"].removeprefix("https://")
@@ -151,7 +162,11 @@ def _limit(request: Request, account: str) -> tuple[Document | str, ...]:
 
 
 def _issue(request: Request, session: Session, duration_s: int) -> Document:
-    """A run takes less than an hour, apart from the days that pass. The client gives Expiration in hours from now."""
+    """Add a session to the state, and return its predicted `Credentials`.
+
+    The client converts `Expiration` to hours from now. Expiry is tracked in days, because a run takes less than an hour
+    apart from the days that it skips.
+    """
     hours = duration_s // HOUR_S
     session = replace(session, issued_by=request.step.name, last_day=request.state.day + (hours - 1) // 24)
     request.state.sessions[request.chosen("AccessKeyId")] = session
@@ -160,7 +175,7 @@ def _issue(request: Request, session: Session, duration_s: int) -> Document:
 
 
 def _names(state: State, session: Session) -> tuple[str, list[object]]:
-    """Its ARN, and its unique id, which the client splits at the colon."""
+    """Return a session's ARN and unique id. The id is a list, because the client splits it at the colon."""
     account, role = account_id(session.account), state.entities[session.roles[-1]] if session.roles else None
     kind = f"assumed-role/{role.name}" if role else "federated-user"
     return f"arn:aws:sts::{account}:{kind}/{session.name}", [role.id if role else account, session.name]
