@@ -227,8 +227,9 @@ class Tiering(Job):
     async def through(self, path: str, change: Write, chosen: Chosen, began_s: float) -> None:
         """Wait until the origin has a committed write or something newer, if the path is in write-through mode.
 
-        In any mode, the head is first reassigned if its bucket's origin has changed. `began_s` is the monotonic time at
-        which the write began. The write stays committed in the cluster after each of the errors.
+        `chosen` is the result of committing `change`, and `began_s` is the monotonic time at which the write began. If
+        the bucket has got another origin meanwhile, the head is first queued for that origin, in any mode. The write
+        stays committed in the cluster after each of the errors.
 
         Raises:
             OutcomeUnknown: The origin has failed or takes too long. The write is shipped later.

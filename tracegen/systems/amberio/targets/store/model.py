@@ -273,7 +273,7 @@ class CheckedTrace:
         return ""
 
     def touch_without_disk(self, path: str) -> None:
-        """Do nothing, because no event of the path's disk can follow."""
+        """Ignore the notice that a path was used while its disk was out of service. Such a disk logs no events."""
 
     def flush(self) -> None:
         self.flushed_paths |= self.touched
