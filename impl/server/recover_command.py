@@ -102,8 +102,10 @@ def recover(
     """Bring a lost site back from its origin, and serve it.
 
     You need the origin's credentials, which are found as the AWS CLI finds them, and the lost site's master key, given
-    with --key or AMBERIO_MASTER_KEY. The master key is the first of the site's encryption.keys, or its
-    auth.cluster_secret if it had none. THE FORMER SITE CAN THEN NO LONGER WRITE TO ITS ORIGINS.
+    with --key or AMBERIO_MASTER_KEY. `amberio cache` writes that key to the file master.key. For any other site, it is
+    the first of its encryption.keys, or its auth.cluster_secret if it had none.
+
+    THE FORMER SITE CAN THEN NO LONGER WRITE TO ITS ORIGINS.
 
     Without --conf, the command writes a configuration and runs all nodes on this machine, as quickstart does. With
     --conf, run the command on each machine. It adds the section `site` to the file, and also `archive` and `log` if
