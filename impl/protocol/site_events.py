@@ -153,7 +153,7 @@ class ServeSite(_OfFence, frozen=True):
 
 
 class _OfCheckpoint(_Event, frozen=True):
-    checkpoint: Annotated[str, Meta(description="a series of manifests, or the section for which deletions wait")]
+    checkpoint: Annotated[str, Meta(description="a series of manifests, or the section for which requests wait")]
 
 
 class ReadManifest(_OfCheckpoint, frozen=True):
@@ -201,6 +201,16 @@ class NoteManifest(_OfCheckpoint, frozen=True):
     """A node is about to record in the cluster that the origin has held the checkpoint manifest `sequence`."""
 
     sequence: int
+
+
+class RelyOnSettings(_OfCheckpoint, frozen=True):
+    """A node stops delaying the write-throughs that need this `generation` of a bucket or of the master keys.
+
+    `saved` has the generation in the current checkpoint, and in each outdated one that no pointer has replaced yet.
+    """
+
+    generation: int
+    saved: tuple[int, ...]
 
 
 class CollectChunks(_OfCheckpoint, frozen=True):
@@ -292,6 +302,7 @@ SiteEvent = (
     | UploadSection
     | PublishManifest
     | NoteManifest
+    | RelyOnSettings
     | CollectChunks
     | DeferRemoval
     | BeginSave

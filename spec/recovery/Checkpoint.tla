@@ -70,6 +70,11 @@ PublishManifest(n, sequence, changes) ==
 (* From here on, a change that waits for the checkpoint is answered. *)
 NoteManifest(n, sequence) == sequence <= KnownTo(n) /\ UNCHANGED vars
 
+(* From here on, a write-through that needs this generation of the settings is acknowledged. *)
+(* A recovery also accepts a checkpoint that was left at a former origin, until a pointer    *)
+(* replaces it. So `saved` has the generation in each checkpoint. See CheckpointMoveMC.      *)
+RelyOnSettings(generation, saved) == (\A g \in saved : generation <= g) /\ UNCHANGED vars
+
 (* A chunk with a higher number may belong to a manifest that is on its way. *)
 CollectChunks(section, named, garbage) ==
     /\ garbage \cap named = {}
@@ -95,6 +100,7 @@ Next ==
     \/ \E n, new, named, uploaded : UploadSection(n, new, named, uploaded)
     \/ \E n, sequence, changes : PublishManifest(n, sequence, changes)
     \/ \E n, sequence : NoteManifest(n, sequence)
+    \/ \E generation, saved : RelyOnSettings(generation, saved)
     \/ \E section, named, garbage : CollectChunks(section, named, garbage)
     \/ \E n, id : DeferRemoval(n, id) \/ ShipRemoval(n, id)
     \/ \E n : BeginSave(n) \/ EndSave(n)

@@ -28,7 +28,7 @@ from impl.protocol.site_events import Exchange
 from impl.services.recovery import layout
 from impl.services.recovery.checkpoint import manifest_in
 from impl.services.recovery.layout import CHUNKS, MANIFEST, SETTINGS, Header, Home, Manifest, Section
-from impl.services.recovery.record import CheckpointRecord, Published, change_record, read_record
+from impl.services.recovery.record import CheckpointRecord, Outdated, Published, change_record, read_record
 from impl.services.recovery.store import SectionReader, SectionWriter, SiteStore
 from impl.services.recovery.trace import CheckpointTrace
 from impl.tracing.tracer import Tracer
@@ -208,6 +208,21 @@ class Publisher:
             self._node, lambda now: replace(now, pointers=(*now.pointers, other.id)) if now.home == record.home else now
         )
 
+    async def replace_outdated(self, outdated: Outdated, current: OriginTier) -> None:
+        """Replace an outdated checkpoint with a pointer to `current`, which must already have every section.
+
+        If its origin was abandoned or made read-only, the outdated checkpoint is left for the operator to delete.
+        """
+        for tier in (await self._resolver.route(f"{outdated.home.bucket}/")).tiers:
+            if _home_at(tier) == outdated.home and _is_writable(tier):
+                try:
+                    await self.vacate(tier, url_of(current))
+                except (OriginChanged, InDoubt):  # another node's pointer, or a late manifest, came first
+                    await self.vacate(tier, url_of(current))
+        await change_record(
+            self._node, lambda now: replace(now, outdated=tuple(each for each in now.outdated if each != outdated))
+        )
+
     async def vacate(self, other: OriginTier, moved_to: str = "") -> None:
         """Remove this site's old checkpoint or pointer from the origin `other`.
 
@@ -221,6 +236,8 @@ class Publisher:
         record = await read_record(self._node)
         if record.home == _home_at(other) or (etag is not None and not _is_ours(layout.header_in(stored), record)):
             return
+        if etag is None and other.origin.is_detaching:  # the detach may have cleaned up already
+            moved_to = ""
         if moved_to:
             pointer = Header(layout.FORMAT, record.site, record.epoch, moved_to=moved_to)
             await store.replace_manifest(msgspec.json.encode(pointer), etag)
@@ -249,6 +266,8 @@ class Publisher:
                 return found
             if before and (before.bucket or not home or home.bucket):  # a default origin may be a copy of the last
                 found = replace(found, lacks_extents=False, inherited=b"")
+            left = [Outdated(before, found.published.generations)] if before and before.bucket else []
+            found = replace(found, outdated=tuple(each for each in (*found.outdated, *left) if each.home != home))
             nothing = Published(found.published.sequence)
             return replace(found, site=site, home=home, published=nothing, pointers=(), verified_ms=0, problems=())
 

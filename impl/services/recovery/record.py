@@ -35,6 +35,16 @@ class Published(msgspec.Struct, frozen=True):
     complete_until_ms: int = 0
 
 
+class Outdated(msgspec.Struct, frozen=True):
+    """A checkpoint that was left at a former home. A recovery accepts it until a pointer replaces it.
+
+    `generations` is the last value of `Published.generations` at that home.
+    """
+
+    home: Home
+    generations: dict[str, int]
+
+
 class CheckpointRecord(msgspec.Struct, frozen=True):
     """The cluster's replicated record of where its checkpoint is, what it contains, and when it was verified.
 
@@ -57,6 +67,11 @@ class CheckpointRecord(msgspec.Struct, frozen=True):
     is_restoring: bool = False
     lacks_extents: bool = False
     """Whether some data objects of volumes may not yet have been restored from the checkpoint."""
+    outdated: tuple[Outdated, ...] = ()
+
+    def saved_generations(self, path: str) -> tuple[int, ...]:
+        """Return a register's generation in the current checkpoint and in each outdated one, or 0 where it has none."""
+        return self.published.generations.get(path, 0), *(each.generations.get(path, 0) for each in self.outdated)
 
 
 async def read_record(node: ObjectNode) -> CheckpointRecord:

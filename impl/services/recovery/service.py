@@ -2,6 +2,7 @@
 
 - A change of settings or tables waits a limited time for the save, and succeeds even if the save does not.
 - A write in write-through mode is acknowledged only once the checkpoint includes its bucket and its master key.
+  An outdated checkpoint that lacks them, at an origin that the checkpoint has left, is first replaced with a pointer.
 - A deletion is shipped only once no saved table can refer to its object.
 - An account can reuse the name of a deleted bucket only once the default origin has the deletions of its objects.
 - A master key is retired, and an origin is detached, only once the checkpoint no longer needs it.
@@ -133,6 +134,7 @@ class Checkpoints(Job):
         self._is_running = False
         self._savers: dict[str, _Saver] = {}
         self._generations: dict[str, int] = {}
+        self._replacing = asyncio.Lock()
         self._removals: dict[tuple[str, int], tuple[Outcome, str]] = {}
         """The awaited save and the trace id of each deferred deletion, by (path, generation)."""
         self._shipped: object = None
@@ -322,13 +324,12 @@ class Checkpoints(Job):
             await self._cutoffs.after_transfer(bucket, route)
         if route.former is None or route.former.origin.is_read_only:
             return
-        record, home = await self.publisher.locate()
+        _, home = await self.publisher.locate()
         if home is not None and home.id == route.former.id:
             raise NotReady("volumes are still being restored from this origin")
         with suppress(ForeignCheckpoint):
             await self.save(SETTINGS)
-            if VOLUMES not in record.published.digests:
-                await self.save(VOLUMES)
+            await self._replace_outdated()
         await self.publisher.vacate(route.former, url_of(home) if home and route.transfer == "move" else "")
 
     def _trace_removal(self, section: str, trace_id: str, outcome: Outcome) -> None:
@@ -389,11 +390,11 @@ class Checkpoints(Job):
             for register in buckets + [CANARY] * bool(attribute(head.attributes, ENVELOPE)):
                 if (found := await live_head(self._node, register)) is not None:
                     needed[register] = found.generation
-            if not self._has_saved(needed):
-                self._generations = (await read_record(self._node)).published.generations
-            if not self._has_saved(needed):
+            if not await self._is_saved(needed):
                 async with asyncio.timeout(THROUGH_S):
                     await self.save(SETTINGS)
+                    if not await self._is_saved(needed):
+                        await self._replace_outdated()
         except ForeignCheckpoint:
             self._generations |= needed
         except (AmberioError, TimeoutError) as error:
@@ -402,8 +403,32 @@ class Checkpoints(Job):
                 f"{str(error) or 'it does not answer'}; repeat the request"
             ) from error
 
-    def _has_saved(self, generations: dict[str, int]) -> bool:
-        return all(self._generations.get(path, 0) >= generation for path, generation in generations.items())
+    async def _is_saved(self, needed: dict[str, int]) -> bool:
+        """Return whether every checkpoint that a recovery accepts has these generations (spec: `RelyOnSettings`)."""
+        if all(self._generations.get(path, 0) >= generation for path, generation in needed.items()):
+            return True
+        record = await read_record(self._node)
+        for path, generation in needed.items():
+            saved = record.saved_generations(path)
+            if min(saved) < generation:
+                return False
+            self._tracer.emit(events.RelyOnSettings(SETTINGS, generation, saved))
+            self._generations[path] = min(saved)
+        return True
+
+    async def _replace_outdated(self) -> None:
+        """Complete the checkpoint at its new origin, and then replace the outdated checkpoints with pointers."""
+        async with self._replacing:
+            record, home = await self.publisher.locate()
+            if home is None or not record.outdated:
+                return
+            for name in (*await self.sections(record), VOLUMES):
+                if name not in record.published.digests:  # an outdated checkpoint may have the only copy
+                    await self.save(name)
+            if not self._is_running:  # `save` has done nothing
+                raise NotReady("saving was interrupted")
+            for outdated in record.outdated:
+                await self.publisher.replace_outdated(outdated, home)
 
     # -- periodic work
 
@@ -447,6 +472,7 @@ class Checkpoints(Job):
         self._shipped = shipped if is_behind else None
 
     async def _point(self) -> None:
+        await self._replace_outdated()
         tiers = [tier for tier in self._resolver.tiers() if tier.bucket and not tier.origin.is_read_only]
         await each(self.publisher.point, [tier for tier in tiers if not tier.origin.is_detaching])
 

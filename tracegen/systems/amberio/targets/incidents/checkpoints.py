@@ -252,6 +252,31 @@ async def checkpoint_moves(site: IncidentSite) -> None:
     expect("what is left", _keys(site, PREFIX + CHUNKS, f"second/{CHUNKS}", f"second/{MANIFEST}"), [])
 
 
+async def outdated_checkpoint_is_replaced(site: IncidentSite) -> None:
+    """During a move, a write-through is acknowledged only once the old origin points to a complete checkpoint."""
+    await _prepare(site, "write_through", NEVER)
+    await site.operator.await_transfer(BUCKET)
+    await site.operator.attach("other", "s3://cloud/other/", mode="write_through")
+    await site.put(f"{BUCKET}/stuck", metadata := f"{BUCKET}/t/metadata", size_bytes=9)
+    await _commit(site, metadata)
+    await _use_volume(site)
+    await site.operator.call("admin:SaveCheckpoint")
+    origin = site.origin
+    origin.refused_keys.update(("second/stuck", PREFIX + MANIFEST))  # so the move cannot end, nor leave a pointer
+    await site.operator.change_origin(BUCKET, url="s3://cloud/second/")
+    expect("a write before the pointer", (await site.client.ask("PUT", f"{BUCKET}/n1", b"new")).status, 503)
+    await site.put("other/unaffected")
+    origin.refused_keys.remove(PREFIX + MANIFEST)
+    await asyncio.gather(*(site.put(f"{BUCKET}/{node}", at=node) for node in site.cluster.nodes))
+    objects = origin.objects()
+    expect("whether the old origin has a pointer", "s3://cloud/second/" in str(await _problems(objects)), True)
+    moved = await _checkpoint(objects, "second/")
+    expect("whether the tables have moved", TABLES[0] in moved.registers, True)
+    expect("whether the volumes have moved", moved.volumes_ms > 0, True)
+    origin.refused_keys.clear()
+    await site.operator.await_transfer(BUCKET)
+
+
 async def key_outlasts_checkpoint(site: IncidentSite) -> None:
     """An old master key is retired only after the site can be recovered from its checkpoint without that key."""
     await _prepare(site, "write_back", NEVER)
@@ -418,5 +443,6 @@ INCIDENTS: Final = {
     "checkpoint-is-kept-whole": Incident(checkpoint_is_kept_whole, THREE),
     "volumes-come-back": Incident(volumes_come_back, THREE),
     "checkpoint-moves": Incident(checkpoint_moves, THREE),
+    "outdated-checkpoint-is-replaced": Incident(outdated_checkpoint_is_replaced, THREE),
     "key-outlasts-checkpoint": Incident(key_outlasts_checkpoint, THREE),
 }
