@@ -62,6 +62,7 @@ ON_PROCESSES: Final[Mapping[str, tuple[Callable[[Path], Any], Mapping[str, str]]
 
 These runs cover the code that the simulator replaces: sockets, files, commands, worker processes and each registry.
 """
+CLUSTER_NODES: Final = 3
 MEASURED_ROUNDS: Final = 2
 """The number of directed sequences on one node that also count statements, which triples their time."""
 SHARE_MIN: Final = 0.8
@@ -98,9 +99,12 @@ def main(jobs: int = 2, max_runs: int = 120) -> None:
             tally, runs = tally.plus(result), runs + 1
             progress.notify(f"{runs} runs, {len(wanted - tally.reached)} goals left, {len(tally.failures)} failures")
 
-    def next_round(*groups: Set[Goal]) -> list[Callable[[], Tally]]:
-        missing = filter(None, (group - tally.reached for group in groups))
-        return [partial(_directed, goals, seed) for seed, goals in enumerate(missing, runs)]
+    def next_round() -> list[Callable[[], Tally]]:
+        """Direct one sequence on a cluster, and one on a single node if that has goals left."""
+        missing = wanted - tally.reached
+        # The cluster helps with the other goals in the end. Some need traces, which a single node may not write.
+        on_cluster = partial(_directed, missing - on_one_node or missing, runs, CLUSTER_NODES)
+        return [on_cluster, partial(_directed, own, runs + 1)] if (own := missing & on_one_node) else [on_cluster]
 
     with Progress("reach") as progress:
         with statements.measuring(OUTPUT), ProcessPoolExecutor(jobs, get_context("spawn")) as pool:
@@ -108,10 +112,10 @@ def main(jobs: int = 2, max_runs: int = 120) -> None:
             run_all(pool, [partial(_simulated, case) for case in cases])
             run_all(pool, [partial(_every_operation, setup) for setup in OTHER_APIS])
             for _ in range(MEASURED_ROUNDS):
-                run_all(pool, next_round(on_one_node))
+                run_all(pool, [partial(_directed, on_one_node - tally.reached, runs)])
         with ProcessPoolExecutor(jobs, get_context("spawn")) as pool:
             while wanted - tally.reached and runs < max_runs:
-                run_all(pool, next_round(wanted - on_one_node, on_one_node))
+                run_all(pool, next_round())
     are_met = [_report_goals(tally.reached), _report_statements(), not tally.failures]
     print(*tally.failures, f"{runs} runs in {tally.cpu_s / 60:.1f} CPU-minutes; {len(tally.failures)} failed", sep="\n")
     raise typer.Exit(0 if all(are_met) else 1)
@@ -140,8 +144,8 @@ def _simulated(case: Case) -> Tally:
     return Tally(failures=tuple(f"{case.name}: {text}" for text in run_case(case, OUTPUT).found[:1]))
 
 
-def _directed(missing: Set[Goal], seed: int) -> Tally:
-    return _sequence(setup := directed_setup(missing, seed), DirectedGenerator(setup, missing))
+def _directed(missing: Set[Goal], seed: int, nodes_min: int = 1) -> Tally:
+    return _sequence(setup := directed_setup(missing, seed, nodes_min), DirectedGenerator(setup, missing))
 
 
 def _every_operation(setup: Setup) -> Tally:

@@ -23,13 +23,14 @@ DRAWS_FOR_ERRORS: Final = 150
 DRAWS_FOR_FEATURES: Final = 600
 
 
-def directed_setup(missing: Set[Goal], seed: int) -> Setup:
+def directed_setup(missing: Set[Goal], seed: int, nodes_min: int = 1) -> Setup:
     """Return a setup in which a directed sequence is likely to reach many of the missing goals.
 
     A setup that permits a goal may still prevent it. For example, a site cannot be lost before it has an origin.
     Several setups are therefore rehearsed on the model alone, which costs far less than a run.
     """
-    candidates = (_permitting_setup(missing, seed * REHEARSALS + number) for number in range(REHEARSALS))
+    drawn = (_permitting_setup(missing, seed * REHEARSALS + number) for number in range(REHEARSALS))
+    candidates = (replace(setup, nodes=max(setup.nodes, nodes_min)) for setup in drawn)
     return max(candidates, key=lambda setup: (len(_rehearse(setup, missing)), -len(setup.features)))
 
 
