@@ -244,16 +244,22 @@ def _may_all(call: S3Call) -> bool:
 def masked(call: S3Call, error: AmberioError) -> AmberioError:
     """Return the error to send to the client, which is `error` unless that would reveal a missing object.
 
-    NoSuchKey and NoSuchVersion become AccessDenied for a client that may not list the key.
+    NoSuchKey and NoSuchVersion become AccessDenied for a client that may not list the key. A conditional copy can miss
+    either of its two keys. Both are checked unless the error names one of them.
     """
-    if describe(error).code in (NoSuchKey.code, NoSuchVersion.code):
-        try:
-            if call.source is not None:
-                call.source.require_to_see_absence(copy_source(call.headers["x-amz-copy-source"]).key)
-            if call.authorizer is not None and (call.source is None or "if-match" in call.headers):
-                call.authorizer.require_to_see_absence(call.target.key)
-        except AccessDenied as refusal:
-            return refusal
+    if describe(error).code not in (NoSuchKey.code, NoSuchVersion.code):
+        return error
+    candidates = []
+    if call.source is not None:
+        candidates.append((call.source, copy_source(call.headers["x-amz-copy-source"]).key))
+    if call.authorizer is not None and (call.source is None or "if-match" in call.headers):
+        candidates.append((call.authorizer, call.target.key))
+    missing = dict(error.details).get("Key") if isinstance(error, NoSuchKey) else None
+    try:
+        for authorizer, key in [each for each in candidates if each[1] == missing] or candidates:
+            authorizer.require_to_see_absence(key)
+    except AccessDenied as refusal:
+        return refusal
     return error
 
 

@@ -113,3 +113,35 @@ def test_the_retry_of_the_write_that_filled_a_quota_succeeds(put: str) -> None:
         Step(4, "alice", put, Bucket="photos", Key="a", Body=b"12345", is_repeated=True).but(**part),
         Step(5, "alice", "s3:PutObject", Bucket="photos", Key="a", Body=b"12345"),
     )
+
+
+def test_a_conditional_copy_may_learn_only_of_a_missing_key_that_its_caller_may_list() -> None:
+    only_below_a = {
+        **{"Effect": "Deny", "Principal": "*", "Action": "s3:ListBucket", "Resource": ["arn:aws:s3:::photos"]},
+        "Condition": {"StringNotLike": {"s3:prefix": "a/*"}},
+    }
+    copies = [("b", "a/missing"), ("b", "missing"), ("missing", "b")]
+    replay(
+        Setup(1, 1, ("policies", "copies", "conditions")),
+        Step(1, "bob", "s3:CreateBucket", Bucket="photos"),
+        Step(2, "bob", "s3:PutObject", Bucket="photos", Key="b"),
+        Step(
+            3,
+            "bob",
+            "s3:PutBucketPolicy",
+            Bucket="photos",
+            Policy={"Version": "2012-10-17", "Statement": [only_below_a]},
+        ),
+        *(
+            Step(
+                number,
+                "bob",
+                "s3:CopyObject",
+                CopySource={"Bucket": "photos", "Key": source},
+                Bucket="photos",
+                Key=key,
+                IfMatch="*",
+            )
+            for number, (source, key) in enumerate(copies, 4)
+        ),
+    )
