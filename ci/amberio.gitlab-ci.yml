@@ -1,6 +1,7 @@
-# Gates a merge on `checker verify` or `tracegen run`. A job extends .amberio and sets (see docs/verify/gating.md):
+# Gates a merge on `checker verify`, `tracegen run` or `tracegen app`.
+# A job extends .amberio and sets (see docs/verify/gating.md):
 #   AMBERIO_SOURCE    where Amberio comes from: git+URL@COMMIT, a wheel, or a directory
-#   AMBERIO_COMMAND   `checker verify ...` or `tracegen run --system ...`
+#   AMBERIO_COMMAND   `checker verify ...`, `tracegen run --system ...` or `tracegen app ...`
 #   AMBERIO_PACKAGES  optional: further Python packages, separated by spaces
 .amberio:
   image: python:3.11

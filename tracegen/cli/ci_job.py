@@ -27,7 +27,7 @@ _VERDICTS: Final = {ACCEPTED: "accepted", REFUSED: "refused"}
 
 
 def run_job(command: str, reports: Path) -> int:
-    """Run a `checker verify` or `tracegen run` command line, and return the exit code for the CI job.
+    """Run a `checker verify`, `tracegen run` or `tracegen app` command line, and return the exit code for the CI job.
 
     The directory `reports` gets junit.xml and summary.md however the command ends. The exit code is the command's, but
     never 0 without a verdict. Raises OSError if the reports cannot be written.
@@ -60,9 +60,9 @@ def _arguments(command: str, reports: Path) -> list[str]:
     match words := shlex.split(command):
         case ["checker", "verify", *_]:
             return [*words, f"--out={reports}"]
-        case ["tracegen", "run", *_]:
+        case ["tracegen", "run" | "app", *_]:
             return [*words, f"--runs={reports}"]
-    raise ValueError("it must begin with `checker verify` or `tracegen run`")
+    raise ValueError("it must begin with `checker verify`, `tracegen run` or `tracegen app`")
 
 
 def _execute(arguments: list[str]) -> tuple[int, str, str]:

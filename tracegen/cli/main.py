@@ -51,6 +51,11 @@ EXIT_CODES: Final = {
         "some failed: they are kept, and `tracegen replay` runs them again",
         "some could not be executed, or none reached a verdict",
     ),
+    "app": ExitCodes(
+        "no schedule that was tried broke a promise",
+        "a schedule broke one: the output has its requests, and a command that replays it",
+        "no verdict: the description is wrong, fails without faults or never uses the bucket, or the store is not S3",
+    ),
     "s3": ExitCodes(
         "no promise is broken",
         "one is (with --for: one that the application needs): the output has the requests that show it",
@@ -84,6 +89,7 @@ GROUPS: Final[Groups] = {
         "clean": "tracegen.cli.clean:clean_command",
     },
     "Test other systems": {
+        "app": "tracegen.cli.app:app_command",
         "s3": "tracegen.cli.s3:s3_command",
         "block": "tracegen.cli.block:block_command",
         "new-system": "tracegen.cli.run:new_system_command",

@@ -129,7 +129,7 @@ def s3_command(
         )
     limit = Limit(operations or REQUESTS_MAX, seconds or math.inf) if operations or seconds else DEFAULT_LIMIT
     try:
-        target, tool = _target(endpoint or (), bucket, region, keys), tlc.locate() if with_tlc else None
+        target, tool = parse_target(endpoint or (), bucket, region, keys), tlc.locate() if with_tlc else None
         loaded = load(system, parse_options(options)) if system else S3Endpoint(target.urls)
         fault_s = FAULT_S if system else 0.0
         scenario = default_scenario(loaded, parse_faults(faults), 0.0, fault_s, files, overlap, workload="s3")
@@ -145,7 +145,8 @@ def s3_command(
     exit_with(verdict, as_json, is_verbose)
 
 
-def _target(urls: Sequence[str], bucket: str | None, region: str, keys: str | None) -> S3Target:
+def parse_target(urls: Sequence[str], bucket: str | None, region: str, keys: str | None) -> S3Target:
+    """Return the store that --endpoint, --bucket, --region and --keys name. Raises HarnessError if one is invalid."""
     for option, name in (("--bucket", bucket), ("--region", region)):
         if name is not None and not _NAME.fullmatch(name):
             raise HarnessError(f"{option} is {name!r}; use a name of letters, digits, dots and hyphens")

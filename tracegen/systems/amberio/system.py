@@ -206,9 +206,7 @@ class Amberio(System):
         return [*program, "--config", node.home / "config.yaml", "--node", node.name, *workers]
 
     def is_ready(self, node: Node) -> bool:
-        response = _request(node, "GET", HEALTH)
-        if not reports_ready(response):
-            raise HarnessError(f"{response.status} {response.body[:200].decode(errors='replace')}")
+        require_ready(node)
         return True
 
     def client(self, node: Node) -> Client:
@@ -305,6 +303,13 @@ class RegisterClient(Client):
             error = Refused if refused(response).outcome == "failed" else OSError
             raise error(f"{response.status} {response.body.decode(errors='replace')}")
         return response
+
+
+def require_ready(node: Node) -> None:
+    """Ask a node for its health, and raise an exception with the reason unless the node is ready."""
+    response = _request(node, "GET", HEALTH)
+    if not reports_ready(response):
+        raise HarnessError(f"{response.status} {response.body[:200].decode(errors='replace')}")
 
 
 def _request(node: Node, method: str, target: str, body: str | None = None, *headers: tuple[str, str]) -> Response:

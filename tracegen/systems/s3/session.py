@@ -51,6 +51,14 @@ class S3Target:
     urls_in_service: Callable[[], Sequence[str]] = tuple
     """A function that returns the URLs to use now, if nodes can leave and join. An empty result means `urls`."""
 
+    def signed(self, url: str, message: HttpRequest) -> HttpRequest:
+        """Return a request for the store at `url` with its Host header, and with a signature if there are keys."""
+        headers = {"host": urlsplit(url).netloc, **message.headers}
+        if self.credentials is not None:
+            key = AccessKey(*self.credentials.get_frozen_credentials()[:3])
+            _, headers = sign_request(key, message.method, message.target, headers, time.time(), region=self.region)
+        return message._replace(headers=headers)
+
 
 class S3Session:
     """The S3 clients of one conformance run, which record each request with its reply in `calls` and never retry.
@@ -110,7 +118,7 @@ class S3Session:
         cancelled.
         """
         url = self._url(client)
-        message = self._signed(url, wire.encode(request, self.bucket, self.target.region))
+        message = self.target.signed(url, wire.encode(request, self.bucket, self.target.region))
         invoke_us, reply = self._now_us(), Reply(NO_REPLY, "Interrupted")
         try:
             reply = await self._exchange(url, request, message)
@@ -157,15 +165,6 @@ class S3Session:
     def _url(self, client: int) -> str:
         urls = self.target.urls_in_service() or self.target.urls
         return urls[client % len(urls)]
-
-    def _signed(self, url: str, message: HttpRequest) -> HttpRequest:
-        headers = {"host": urlsplit(url).netloc, **message.headers}
-        if self.target.credentials is not None:
-            key = AccessKey(*self.target.credentials.get_frozen_credentials()[:3])
-            _, headers = sign_request(
-                key, message.method, message.target, headers, time.time(), region=self.target.region
-            )
-        return message._replace(headers=headers)
 
     async def _exchange(self, url: str, request: Request, message: HttpRequest) -> Reply:
         idle = self._idle[url]

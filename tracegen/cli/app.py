@@ -1,0 +1,160 @@
+"""`tracegen app`: finds the bugs of an application that keeps its state in S3."""
+
+import math
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Annotated, Final
+
+import typer
+from botocore.exceptions import BotoCoreError, ClientError
+
+from checker.cli.options import Verbose
+from checker.errors import CannotCheck
+from checker.progress import Notify, Progress
+from checker.verdict import Verdict
+from tracegen.cli.options import CORES, AsJson, Runs, parse_faults, parse_options
+from tracegen.cli.run import exit_with
+from tracegen.cli.s3 import parse_target
+from tracegen.core.calling import run_interruptibly
+from tracegen.core.errors import HarnessError, redacted
+from tracegen.core.run_paths import new_run
+from tracegen.systems.amberio.single_node import SingleNode
+from tracegen.systems.application.clients import open_application
+from tracegen.systems.application.faults import FAULTS
+from tracegen.systems.application.run import run_application
+from tracegen.systems.application.schedule import parse_schedule
+from tracegen.systems.application.search import SearchSettings
+from tracegen.systems.s3.conformance import S3Endpoint
+from tracegen.systems.s3.wire import DEFAULT_REGION
+
+RUNS: Final = Path("runs/app")
+JOBS: Final = min(2 * CORES, 16)
+
+
+def app_command(
+    description: Annotated[
+        Path,
+        typer.Argument(help="The application's description: a .py or .toml file, or a folder with app.py or app.toml."),
+    ],
+    options: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--set", metavar="NAME=VALUE", help="Set an option of the description, or a dependency's version."
+        ),
+    ] = None,
+    minutes: Annotated[
+        float, typer.Option("--minutes", min=0, max=1440, metavar="MINUTES", help="Stop searching after this time.")
+    ] = SearchSettings.minutes,
+    schedules: Annotated[
+        int | None, typer.Option(min=1, metavar="N", help="Stop searching after this many schedules.")
+    ] = None,
+    faults: Annotated[
+        str | None,
+        typer.Option(metavar="FAULT,...", help=f"Inject only some of these faults: {', '.join(FAULTS)}."),
+    ] = None,
+    pairs: Annotated[bool, typer.Option(help="Try pairs of faults after the single ones.")] = True,
+    keep_going: Annotated[bool, typer.Option("--keep-going", help="Continue after the first finding.")] = False,
+    replay: Annotated[
+        str | None, typer.Option(metavar="SCHEDULE", help="Try only this schedule, as a finding prints it.")
+    ] = None,
+    jobs: Annotated[
+        int,
+        typer.Option(
+            min=1, max=256, metavar="N", help="Run this many schedules at once.", show_default="two for each core"
+        ),
+    ] = JOBS,
+    python: Annotated[
+        str | None,
+        typer.Option(metavar="FILE", help="Run the description with this Python, and install no dependencies."),
+    ] = None,
+    endpoint: Annotated[
+        str | None,
+        typer.Option(metavar="URL", help="Use temporary buckets of this store.", show_default="a local Amberio node"),
+    ] = None,
+    keys: Annotated[
+        str | None,
+        typer.Option(
+            metavar="ACCESS:SECRET",
+            help="Sign requests to --endpoint with this access key and secret key.",
+            show_default="those of AWS's tools",
+        ),
+    ] = None,
+    region: Annotated[str, typer.Option(metavar="NAME", help="Sign requests for this region.")] = DEFAULT_REGION,
+    runs: Runs = RUNS,
+    as_json: AsJson = False,
+    is_verbose: Verbose = False,
+) -> None:
+    """Find the bugs of an application that keeps its state in S3.
+
+    The application runs against a bucket that tries each fault that S3 may cause at each request, with and without a
+    rival client. A finding has the shortest schedule, the requests that matter, and a command that replays it.
+
+    Example: tracegen app examples/apps/toy --no-pairs
+             tracegen app examples/apps/deltalake --keep-going --minutes 10
+             tracegen app app.toml --endpoint http://127.0.0.1:9000
+    """
+    with Progress(description.stem) as progress:
+        verdict = run_interruptibly(
+            check_application(
+                description,
+                options=parse_options(options),
+                minutes=minutes,
+                schedules=schedules,
+                faults=parse_faults(faults),
+                pairs=pairs,
+                keep_going=keep_going,
+                replay=replay,
+                jobs=jobs,
+                python=python,
+                endpoint=endpoint,
+                keys=keys,
+                region=region,
+                runs=runs,
+                notify=progress.notify,
+            )
+        )
+    exit_with(verdict, as_json, is_verbose)
+
+
+async def check_application(
+    description: Path,
+    *,
+    options: Mapping[str, str] | None = None,
+    minutes: float = SearchSettings.minutes,
+    schedules: int | None = None,
+    faults: Sequence[str] | None = None,
+    pairs: bool = True,
+    keep_going: bool = False,
+    replay: str | None = None,
+    jobs: int = JOBS,
+    python: str | None = None,
+    endpoint: str | None = None,
+    keys: str | None = None,
+    region: str = DEFAULT_REGION,
+    runs: Path = RUNS,
+    notify: Notify = lambda _: None,
+) -> Verdict:
+    """Test an application, and return the verdict. The arguments are the options of `tracegen app`.
+
+    Raises:
+        HarnessError: An argument or the description is wrong, or the application does not work without faults.
+    """
+    options, faults = options or {}, tuple(FAULTS) if faults is None else faults
+    if not faults or not FAULTS.keys() >= set(faults):
+        raise HarnessError(f"--faults is {','.join(faults)!r}; use some of {', '.join(FAULTS)}")
+    other_region = None if region == DEFAULT_REGION else region
+    if (keys or other_region) and not endpoint:
+        raise HarnessError("--keys and --region are for another store; name that store with --endpoint")
+    schedule = None if replay is None else parse_schedule(replay)
+    settings = SearchSettings(minutes, schedules or math.inf, jobs, faults, pairs, keep_going, schedule)
+    given = [("--set", redacted(f"{name}={value}", options)) for name, value in options.items()]
+    others = [("--python", python or ""), ("--endpoint", endpoint or ""), ("--region", other_region or "")]
+    command = ["tracegen", "app", str(description), *(word for pair in given + others if pair[1] for word in pair)]
+    try:
+        target = parse_target([endpoint] if endpoint else [], None, region, keys)
+        store = S3Endpoint(target.urls) if endpoint else SingleNode()
+        async with open_application(description, options, python, notify) as application:
+            run_paths = new_run(runs, application.description.name)
+            return await run_application(application, settings, store, target, run_paths, command, notify)
+    except (HarnessError, CannotCheck, OSError, BotoCoreError, ClientError) as error:
+        raise HarnessError(redacted(str(error), options)) from None

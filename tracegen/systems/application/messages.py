@@ -1,0 +1,115 @@
+"""The HTTP messages that pass the proxy, and the altered ones that faults need. No I/O."""
+
+import base64
+import hashlib
+import io
+from collections.abc import Mapping, Sequence
+from typing import Final, NamedTuple
+from urllib.parse import parse_qsl, unquote
+from xml.sax.saxutils import escape
+
+from checker.bucket.log import Reply, Request
+from checker.bucket.wire import parse_reply
+from tracegen.core.cluster import Response
+
+BUCKET: Final = "bucket"
+"""The name under which every client sees its bucket."""
+_NAMESPACE: Final = "http://s3.amazonaws.com/doc/2006-03-01/"
+_SIGNATURE_PARAMETERS: Final = ("x-amz-", "awsaccesskeyid", "signature", "expires")
+_FORWARDED: Final = ("x-amz-", "content-", "if-", "range", "cache-control", "expires")
+"""The beginnings of the headers that the store gets.
+
+amz-sdk-invocation-id is not among them. Amberio would recognise a retry by that header, which Amazon does not.
+"""
+_OF_TRANSFER: Final = (
+    *("content-length", "x-amz-decoded-content-length", "x-amz-trailer", "x-amz-trailer-signature"),
+    *("x-amz-date", "x-amz-content-sha256", "x-amz-security-token"),
+)
+
+
+class Message(NamedTuple):
+    """An S3 request without its bucket, signature and encodings. The names of headers are in lower case."""
+
+    method: str
+    key: str = ""
+    query: Mapping[str, str] = {}
+    headers: Mapping[str, str] = {}
+    body: bytes = b""
+
+
+def decode(method: str, target: str, headers: Mapping[str, str], body: bytes) -> Message | None:
+    """Return the message of a path-style HTTP request, or None if the request could reach beyond `BUCKET`.
+
+    Raises:
+        ValueError: The body claims to be aws-chunked, but is not.
+    """
+    path, _, query = target.partition("?")
+    fields = {name.lower(): value for name, value in headers.items()}
+    if fields.get("x-amz-content-sha256", "").startswith("STREAMING-"):
+        body, trailers = _unchunked(body)
+        fields |= trailers
+        if encoding := fields.pop("content-encoding", "").replace("aws-chunked", "").strip(", "):
+            fields["content-encoding"] = encoding
+    own, source = (unquote(each).lstrip("/").split("/") for each in (path, fields.get("x-amz-copy-source", BUCKET)))
+    if own[0] != BUCKET or source[0] != BUCKET or ".." in own + source:
+        return None
+    parameters = parse_qsl(query, keep_blank_values=True)
+    return Message(
+        method,
+        "/".join(own[1:]),
+        {name: value for name, value in parameters if not name.lower().startswith(_SIGNATURE_PARAMETERS)},
+        {name: value for name, value in fields.items() if name.startswith(_FORWARDED) and name not in _OF_TRANSFER},
+        body,
+    )
+
+
+def headers_of(response: Response) -> dict[str, str]:
+    """Return the headers of a response as text."""
+    return {name.decode(): value.decode(errors="replace") for name, value in response.headers.items()}
+
+
+def reply_of(request: Request, response: Response) -> Reply:
+    """Return the log's record of a response."""
+    return parse_reply(request, response.status, headers_of(response), response.body)
+
+
+def empty_page(request: Request, token: str) -> Response:
+    """Return a page of ListObjectsV2 that has no entries, and continues with this token."""
+    return _ok(
+        "ListBucketResult",
+        f"<Name>{BUCKET}</Name><Prefix>{escape(request.key)}</Prefix><KeyCount>0</KeyCount>"
+        f"<MaxKeys>{request.limit}</MaxKeys><IsTruncated>true</IsTruncated>"
+        f"<NextContinuationToken>{token}</NextContinuationToken>",
+    )
+
+
+def batch_delete(keys: Sequence[str]) -> Message:
+    """Return a DeleteObjects for these keys."""
+    body = _document("Delete", "".join(f"<Object><Key>{escape(key)}</Key></Object>" for key in keys))
+    digest = base64.b64encode(hashlib.md5(body, usedforsecurity=False).digest()).decode()
+    return Message("POST", "", {"delete": ""}, {"content-md5": digest, "content-type": "application/xml"}, body)
+
+
+def delete_result(message: Message, keys: Sequence[str], failed: Sequence[str]) -> Response:
+    """Return the response to a DeleteObjects that has deleted all `keys` except for those in `failed`."""
+    error = "<Error><Key>{}</Key><Code>InternalError</Code><Message>Please try again.</Message></Error>"
+    deleted = "" if b"<Quiet>true<" in message.body else "<Deleted><Key>{}</Key></Deleted>"
+    return _ok("DeleteResult", "".join((error if key in failed else deleted).format(escape(key)) for key in keys))
+
+
+def _document(root: str, content: str) -> bytes:
+    return f'<?xml version="1.0" encoding="UTF-8"?>\n<{root} xmlns="{_NAMESPACE}">{content}</{root}>'.encode()
+
+
+def _ok(root: str, content: str) -> Response:
+    return Response(200, {b"content-type": b"application/xml"}, _document(root, content))
+
+
+def _unchunked(body: bytes) -> tuple[bytes, dict[str, str]]:
+    """Return the payload and the trailing headers of an aws-chunked body."""
+    stream, chunks = io.BytesIO(body), []
+    while size_bytes := int(stream.readline().partition(b";")[0], 16):
+        chunks.append(stream.read(size_bytes))
+        stream.readline()
+    trailers = (line.decode().partition(":") for line in stream if line.strip())
+    return b"".join(chunks), {name.lower(): value.strip() for name, _, value in trailers}
