@@ -168,6 +168,9 @@ def new_system_command(
         bool,
         typer.Option("--toml", help="Write the plug-in in TOML, for a system with an HTTP or command-line client."),
     ] = False,
+    is_application: Annotated[
+        bool, typer.Option("--app", help="Describe an application that keeps its state in S3, for `tracegen app`.")
+    ] = False,
 ) -> None:
     """Write a plug-in to start from.
 
@@ -178,15 +181,18 @@ def new_system_command(
     """
     if not re.fullmatch(r"[A-Za-z][A-Za-z0-9_-]*", name):
         raise HarnessError(f"{name!r} is not a valid name; use a letter, and then letters, digits and hyphens")
-    file = Path(name, "system.toml" if toml else "system.py")
-    text = (TOY / file.name).read_text(encoding="utf-8").replace("--system toy", f"--system {name}")
+    file = Path(name, "app" if is_application else "system").with_suffix(".toml" if toml else ".py")
+    command = "tracegen app" if is_application else "tracegen run --system"
+    text = re.sub("(--system|tracegen app) toy", rf"\1 {name}", (TOY / file.name).read_text(encoding="utf-8"))
     try:
         file.parent.mkdir()
         file.write_text(text.replace("Toy", re.sub("[-_]", "", name.title())), encoding="utf-8")
-        shutil.copy(TOY / "server.py", file.parent)
+        if not is_application:
+            shutil.copy(TOY / "server.py", file.parent)
     except OSError as error:
         raise HarnessError(f"cannot create {name}: {error.strerror}; choose another name") from None
-    echo(f"Wrote {file}, and a toy server next to it. It runs as it is: tracegen run --system {name}")
+    written = file if is_application else f"{file}, and a toy server next to it"
+    echo(f"Wrote {written}. It runs as it is: {command} {name}")
 
 
 def checked_run(

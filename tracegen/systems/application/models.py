@@ -1,0 +1,124 @@
+"""The calls that an application's clients make under each consistency model, and their records in the history."""
+
+from dataclasses import dataclass
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from checker.history.cycles import Isolation
+from checker.history.model import Model
+from checker.history.models.append import AppendLists
+from checker.history.models.counter import Counter
+from checker.history.models.mutex import Mutex
+from checker.history.models.registers import Register
+from checker.history.models.sets import GrowOnlySet
+from checker.operations import Operation, Outcome
+
+
+class Call(NamedTuple):
+    """A function of a description, with the value that it gets after the bucket's name, or None if it takes none."""
+
+    function: str
+    argument: int | None = None
+
+
+class Reply(msgspec.Struct, frozen=True):
+    """The end of a call. The outcome is "failed" only after an error that the description declares definite."""
+
+    outcome: Outcome
+    result: Any = None
+    error: str = ""
+
+
+@dataclass(frozen=True)
+class ApplicationModel:
+    """A consistency model, with the calls that exercise it.
+
+    A client makes a sequence of calls in order, and stops at the first whose outcome is not "ok".
+
+    Attributes:
+        checker: The model that checks the history.
+        write_function: The description's function that changes the state.
+        state_type: The type that `read` and the views return, or None if the model has no `read`.
+        rival_finish: The calls that a rival makes at the end of a schedule, if its `rival_write` succeeded.
+    """
+
+    checker: Model
+    write_function: str
+    state_type: Any
+    rival_finish: tuple[Call, ...] = ()
+
+    @property
+    def has_read(self) -> bool:
+        return self.state_type is not None
+
+    @property
+    def functions(self) -> tuple[str, ...]:
+        """The names of the functions that a description must have."""
+        return (*(call.function for call in self.write(1)), *(["read"] if self.has_read else []))
+
+    def write(self, number: int) -> tuple[Call, ...]:
+        """Return the calls of one complete write. `number` must be positive, and unique in the history."""
+        return (*self.rival_write(number), *self.rival_finish)
+
+    def rival_write(self, number: int) -> tuple[Call, ...]:
+        """Return the calls that a rival makes while another client's request is held back."""
+        return (Call(self.write_function, number),)
+
+    def agree(self, state: Any, view: Any) -> bool:
+        """Return whether the results of `read` and of a view describe the same state."""
+        return bool(state == view)
+
+    def operation(
+        self, id: int | str, client: str, call: Call, reply: Reply, invoke_us: int, return_us: int
+    ) -> Operation | None:
+        """Return a call's record for the history, or None if the model ignores the call, as it does maintenance."""
+        function, argument, reply = self._recorded(call, reply)
+        if function not in self.checker.functions:
+            return None
+        return Operation(
+            id=id,
+            client=client,
+            function=function,
+            argument=argument,
+            invoke_us=invoke_us,
+            return_us=return_us,
+            **msgspec.structs.asdict(reply),
+        )
+
+    def _recorded(self, call: Call, reply: Reply) -> tuple[str, Any, Reply]:
+        """Return the function, the argument and the reply in the checker's terms."""
+        return call.function, call.argument, reply
+
+
+class _Set(ApplicationModel):
+    def agree(self, state: Any, view: Any) -> bool:
+        return sorted(state) == sorted(view)
+
+
+class _Append(ApplicationModel):
+    def _recorded(self, call: Call, reply: Reply) -> tuple[str, Any, Reply]:
+        if call.function not in self.functions:
+            return "", None, reply
+        if reply.outcome == "ok":
+            reply = Reply("ok", [[call.function, "list", reply.result if call.function == "read" else call.argument]])
+        return "txn", [[call.function, "list", call.argument]], reply
+
+
+class _Mutex(ApplicationModel):
+    def rival_write(self, number: int) -> tuple[Call, ...]:
+        return (Call("acquire"),)  # the rival keeps the lock, so that a second holder shows in the history
+
+    def _recorded(self, call: Call, reply: Reply) -> tuple[str, Any, Reply]:
+        if call.function == "recover":  # frees the lock only if the killed client held it
+            return "release", None, Reply("unknown", error="recovery after a client was killed")
+        return super()._recorded(call, reply)
+
+
+MODELS: Final = {
+    "set": _Set(GrowOnlySet(), "add", list[int]),
+    "register": ApplicationModel(Register(), "write", int | None),
+    "counter": ApplicationModel(Counter(), "add", int),
+    "append": _Append(AppendLists(Isolation.STRICT_SERIALIZABLE), "append", list[int]),
+    "mutex": _Mutex(Mutex(), "acquire", None, (Call("release"),)),
+}
