@@ -104,6 +104,41 @@ class LogLine(msgspec.Struct, frozen=True):
     text: str
 
 
+class DiagramRow(msgspec.Struct, frozen=True):
+    """A row of a sequence diagram of clients and a bucket.
+
+    Attributes:
+        kind: A "request" goes to the bucket, a "response" comes back, and an "exchange" is both. A "lost" response does
+            not arrive. The kinds "client" and "bucket" are events at one side.
+        fault: The name of the fault that was injected here, if any.
+    """
+
+    client: str
+    kind: Literal["request", "response", "exchange", "lost", "client", "bucket"]
+    text: str
+    fault: str = ""
+
+
+class Finding(msgspec.Struct, frozen=True, kw_only=True):
+    """A schedule of faults under which an application breaks a promise, although its bucket behaves as S3 may.
+
+    Attributes:
+        schedule: A sentence for each injected fault.
+        rows: The application's calls and the requests that matter, in order.
+        omitted: The number of requests that `rows` leaves out.
+        reproduced: The number of runs of the schedule that broke the promise, out of `attempts`.
+        replay: The shell command that runs the schedule again.
+    """
+
+    promise: str
+    schedule: tuple[str, ...]
+    rows: tuple[DiagramRow, ...]
+    omitted: int
+    reproduced: int
+    attempts: int
+    replay: str
+
+
 class Anomaly(msgspec.Struct, frozen=True):
     """A violation that a check has found in a history, a trace or a run. Any anomaly makes its check refuse the run.
 
@@ -115,6 +150,7 @@ class Anomaly(msgspec.Struct, frozen=True):
         event: The refused event, which an anomaly of a trace has instead of a witness.
         script: Shell commands that repeat the operations of the witness.
         logs: The lines that each node logged around that time, by the node's name.
+        finding: The schedule that causes the violation, if `tracegen app` has found it.
     """
 
     name: str
@@ -124,6 +160,7 @@ class Anomaly(msgspec.Struct, frozen=True):
     event: RefusedEvent | None = None
     script: tuple[str, ...] = ()
     logs: dict[str, tuple[LogLine, ...]] = {}
+    finding: Finding | None = None
 
 
 class Check(msgspec.Struct, frozen=True):

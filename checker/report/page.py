@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from checker.history.catalog import describe
 from checker.operations import History, Operation, describe_outcomes
 from checker.replay.coverage import ALL
-from checker.report import summary
+from checker.report import sequence, summary
 from checker.report.evidence import Evidence
 from checker.report.timeline import Timeline, draw_refusal, interval
 from checker.terminal import one_line
@@ -59,6 +59,7 @@ def as_html(verdict: Verdict, evidence: Evidence) -> str:
             timeline=timeline,
             overview=timeline.draw_run([each for check in verdict.checks for each in check.anomalies[:SHOWN_MAX]]),
             summary=summary,
+            sequence=sequence,
             describe=in_words,
             draw_refusal=draw_refusal,
             interval=interval,

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from checker.history.catalog import describe
 from checker.operations import Fault, History, Operation, describe_outcomes
 from checker.replay.coverage import ALL
+from checker.report import sequence
 from checker.report.timeline import caller, faults_during, interval
 from checker.run_file import RunFile
 from checker.scope import counted
@@ -252,11 +253,12 @@ def _fault_lines(faults: Sequence[Fault]) -> Iterator[str]:
 def _anomalies(check: Check, faults: Sequence[Fault]) -> str:
     """Return the explanations of a check's anomalies, or "" if it has none.
 
-    Lists of operations are long, so among the anomalies that have one, only the first of each name is shown.
+    Lists of operations are long, so among the anomalies that have one, only the first of each name is shown. Every
+    finding is shown.
     """
     examples: dict[str | int, Anomaly] = {}
     for number, anomaly in enumerate(check.anomalies):
-        examples.setdefault(anomaly.name if anomaly.witness else number, anomaly)
+        examples.setdefault(anomaly.name if anomaly.witness and not anomaly.finding else number, anomaly)
     texts = [_anomaly(each, check.model, faults) for each in list(examples.values())[:LISTED_MAX]]
     if left := len(check.anomalies) - len(texts):
         texts.append(f"(and {left:,} more in {VERDICT_FILE})")
@@ -265,6 +267,9 @@ def _anomalies(check: Check, faults: Sequence[Fault]) -> str:
 
 def _anomaly(anomaly: Anomaly, model: str, faults: Sequence[Fault]) -> str:
     title = anomaly.name + (f" at key {anomaly.key}" if anomaly.key else "")
+    if finding := anomaly.finding:
+        facts = "\n".join(summary_line(label, text) for label, text in sequence.facts(finding).items())
+        return f"{title}: {anomaly.explanation}\n\n{sequence.as_text(finding)}\n\n{facts}"
     if anomaly.event:
         return anomaly.explanation
     if anomaly.script:  # all of it can be pasted into a shell

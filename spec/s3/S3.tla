@@ -5,7 +5,8 @@
 (*                                                                         *)
 (* Part 1 has the data.  Part 2 gives the outcomes of each request on a    *)
 (* store that does nothing else.  Part 3 adds concurrent clients and lost  *)
-(* replies.  S3Promises states what applications may conclude from it.     *)
+(* replies.  S3Promises states what applications may conclude from it, and *)
+(* S3Faults names the ways in which a call can go wrong.                   *)
 (*                                                                         *)
 (* The sources are the Amazon S3 API Reference, whose operation names are  *)
 (* used here, and these sections of the User Guide: "Amazon S3 data        *)
@@ -90,9 +91,11 @@ Write(s, k, body, id) ==
 
 (* A delete marker counts as no object.  To If-Match without an object, Amazon *)
 (* replies 404 and RFC 9110 asks for 412, so clients have to expect both.      *)
+(* Only a read may name an ETag in If-None-Match (GetObject, "IfNoneMatch").   *)
 Provided(r, found, outcomes) ==
     CASE r.condition = "none" -> outcomes
       [] r.condition = "If-None-Match: *" -> IF found = NoBody THEN outcomes ELSE Refuse(412)
+      [] r.condition = "If-None-Match" -> IF found = r.etag THEN Refuse(304) ELSE outcomes
       [] r.condition \in {"If-Match", "If-Match: *"} ->
             IF found = NoBody THEN Refuse(404) \cup Refuse(412)
             ELSE IF r.condition = "If-Match" /\ found # r.etag THEN Refuse(412)
@@ -120,7 +123,7 @@ Serve(r, body) ==
     ELSE IF r.range[1] > Len(body) THEN Refuse(416)
     ELSE Respond([status |-> 206, etag |-> body, body |-> SubSeq(body, r.range[1], last)])
 
-(* Also HeadObject.  The only condition is If-Match. *)
+(* Also HeadObject.  A condition names an ETag. *)
 GetObject(s, r) ==
     LET named == { v \in Range(s.versions[r.key]) : v.id = r.version }
         body == IF r.version = NoId THEN Current(s, r.key) ELSE (CHOOSE v \in named : TRUE).body
@@ -128,12 +131,21 @@ GetObject(s, r) ==
         ELSE IF r.version # NoId /\ body = NoBody THEN Refuse(405)
         ELSE Provided(r, body, IF body = NoBody THEN Refuse(404) ELSE Serve(r, body))
 
+(* CopyObject, "CopySourceIfMatch" and "CopySourceIfNoneMatch".  Both fields are optional. *)
+IsWrongSource(r, body) ==
+    \/ "sourceIs" \in DOMAIN r /\ body # r.sourceIs
+    \/ "sourceIsNot" \in DOMAIN r /\ body = r.sourceIsNot
+
 (* Nothing is atomic across keys: a copy reads its source first, and writes later. *)
 FromSource(seen, r, Copy(_)) ==
-    UNION { IF body = NoBody THEN Refuse(404) ELSE Copy(body)
+    UNION { IF body = NoBody THEN Refuse(404)
+            ELSE IF IsWrongSource(r, body) THEN Refuse(412)
+            ELSE Copy(body)
             : body \in { Current(earlier, r.source) : earlier \in seen } }
 
-CopyObject(s, seen, r, id) == FromSource(seen, r, LAMBDA body : Write(s, r.key, body, id))
+(* r.condition applies to the destination (CopyObject, "IfMatch" and "IfNoneMatch"). *)
+CopyObject(s, seen, r, id) ==
+    FromSource(seen, r, LAMBDA body : Provided(r, Current(s, r.key), Write(s, r.key, body, id)))
 
 -----------------------------------------------------------------------------
 (* Multipart uploads.  Parts belong to the upload, and no read of the key sees them. *)
@@ -190,6 +202,16 @@ Listings(seen, keys) ==
              Entry(body) == IF body = NoBody THEN <<>> ELSE <<[key |-> k, etag |-> body]>>
          IN  { Entry(Current(s, k)) \o rest : s \in seen, rest \in Listings(seen, keys \ {k}) }
 
+(* With a delimiter, r.common maps each key that contains it to its common prefix, which is  *)
+(* numbered like a key.  A common prefix counts as one entry, and is left out unless it      *)
+(* comes after r.after (ListObjectsV2, "CommonPrefixes" and "Delimiter").                    *)
+RolledUp(all, r) ==
+    LET Name(i) == IF all[i].key \in DOMAIN r.common THEN r.common[all[i].key] ELSE all[i].key
+        Entry(i) == IF all[i].key \in DOMAIN r.common THEN [key |-> Name(i), etag |-> NoBody] ELSE all[i]
+        IsShown(i) == Name(i) > r.after /\ (i > 1 => Name(i - 1) # Name(i))
+        shown == SelectSeq([i \in 1..Len(all) |-> i], IsShown)
+    IN  IF "common" \in DOMAIN r THEN [n \in 1..Len(shown) |-> Entry(shown[n])] ELSE all
+
 (* Also ListObjectsV2: a marker and a continuation token both stand for r.after, the last key *)
 (* of the page before.  A page may be short, or even empty.  Only `truncated` tells the end.  *)
 ListObjects(seen, r) ==
@@ -198,7 +220,8 @@ ListObjects(seen, r) ==
             { Page(all, n, TRUE) : n \in { m \in 0..Len(all) : m <= r.limit } }
             \cup IF Len(all) <= r.limit THEN { Page(all, Len(all), FALSE) } ELSE {}
         listings == Listings(seen, { k \in r.prefix : k > r.after })
-    IN  UNION { Respond(page) : page \in UNION { Pages(all) : all \in listings } }
+        rolledUp == { RolledUp(all, r) : all \in listings }
+    IN  UNION { Respond(page) : page \in UNION { Pages(all) : all \in rolledUp } }
 
 (* Of one key, newest first.  SDKs return versions and delete markers as separate lists. *)
 ListObjectVersions(s, r) ==
@@ -240,6 +263,8 @@ Outcomes(s, seen, r, id) ==
            [] r.op = "ListObjects"             -> ListObjects(seen, r)
            [] r.op = "ListObjectVersions"      -> ListObjectVersions(s, r)
            [] r.op = "ListMultipartUploads"    -> ListMultipartUploads(s, r)
+           [] r.op = "HeadBucket"              -> Respond(Status(200))
+           [] r.op = "GetBucketLocation"       -> Respond(Status(200))
            [] r.op = "DeleteBucket"            -> DeleteBucket(s)
            [] r.op = "PutBucketVersioning"     -> PutBucketVersioning(s)
 

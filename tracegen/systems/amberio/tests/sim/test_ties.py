@@ -45,8 +45,9 @@ def driven_by(spec: str) -> set[str]:
 
 @cache
 def ties() -> dict[str, set[str]]:
-    """Return the modules that are tied in each way. S3 is replayed from the histories of clients."""
+    """Return the modules that are tied in each way. S3 is replayed from clients' histories and buckets' logs."""
     replayed = modules_taken(tla_source.read(tlc.locate().parser, [S3], "S3Trace"), ["TraceNext"])
+    replayed |= modules_taken(tla_source.read(tlc.locate().parser, [S3], "S3LogTrace"), ["TraceNext"])
     for manifest in MANIFESTS:
         replayed |= modules_taken(source_of(manifest), (kind.replay for kind in manifest.kinds.values()))
     return {"replayed": replayed, "driven": {module for spec in ADAPTERS for module in driven_by(spec)}}

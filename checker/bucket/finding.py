@@ -1,0 +1,142 @@
+"""Builds a finding: selects the few requests of a bucket's log that explain a broken promise, and puts them into words.
+
+The selection is a heuristic, and affects no verdict. checker/report/sequence.py draws the result.
+"""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from checker.bucket.calls import Call, calls_of, describe_reply, describe_request
+from checker.bucket.log import BucketLog, Event, Execute, GiveUp, Invoke, Return, Signal
+from checker.operations import Operation, brief
+from checker.verdict import Anomaly, DiagramRow, Finding
+
+REQUESTS_MAX: Final = 10
+"""The maximum number of requests without a fault that a finding shows."""
+RESULT_CHARACTERS_MAX: Final = 70
+_LOSSES: Final = {
+    "error": "an error is returned",
+    "reset": "the connection is reset",
+    "timeout": "no response arrives",
+    "truncated": "the response's body is cut short",
+    "killed": "the connection closes",
+}
+
+
+def explain(
+    anomaly: Anomaly,
+    log: BucketLog,
+    operations: Sequence[Operation],
+    *,
+    promise: str,
+    schedule: Sequence[str],
+    reproduced: int,
+    attempts: int,
+    replay: str,
+) -> Anomaly:
+    """Return a copy of an anomaly with its `Finding`, which documents the keyword arguments.
+
+    Args:
+        log: The log of the schedule. TLC must have accepted it, because reports say so.
+        operations: Every call of the application, including maintenance, with the log's clock and names of clients.
+    """
+    calls = calls_of(log)
+    shown = _select(list(calls.values()), operations)
+    events = [event for event in log.events if isinstance(event, Signal) or event.call in shown]
+    finding = Finding(
+        promise=promise,
+        schedule=tuple(schedule),
+        rows=tuple(_rows(events, calls, operations)),
+        omitted=len(calls) - len(shown),
+        reproduced=reproduced,
+        attempts=attempts,
+        replay=replay,
+    )
+    return replace(anomaly, finding=finding)
+
+
+def _select(calls: Sequence[Call], operations: Sequence[Operation]) -> Collection[int]:
+    """Return the numbers of the calls with a fault, and of the most relevant others."""
+    faulted = [call for call in calls if call.has_fault]
+    keys = {key for call in faulted for key in call.request.keys or (call.request.key,)}
+    victims = {call.invoke.client for call in faulted}
+    writes = [call for call in calls if call.request.written_keys]
+    errors = [call for call in calls if not call.reply.is_ok]
+    by_relevance = (
+        *(call for call in writes if keys.intersection(call.request.written_keys)),
+        *(call for each in operations if each.outcome != "ok" for call in _during(each, errors)[-1:]),
+        *(call for call in writes if call.request.is_conditional),
+        *(call for each in operations for call in _during(each, writes)[-1:]),
+        *(call for call in calls if call.request.key in keys and call.invoke.client in victims),
+        *(call for call in writes if call.request.operation.startswith("Delete")),
+    )
+    distinct: dict[object, int] = {}  # a client that polls would otherwise fill the diagram
+    for call in by_relevance:
+        if not call.has_fault:
+            likeness = call.invoke.client, describe_request(call.request), call.reply.status, call.reply.etag
+            distinct.setdefault(likeness, call.invoke.call)
+    return {*(call.invoke.call for call in faulted), *list(distinct.values())[:REQUESTS_MAX]}
+
+
+def _during(operation: Operation, calls: Sequence[Call]) -> list[Call]:
+    own = (call for call in calls if call.invoke.client == operation.client)
+    end_us = operation.return_us or operation.latest_us
+    return [call for call in own if operation.invoke_us <= call.invoke.time_us <= end_us]
+
+
+def _rows(events: Sequence[Event], calls: Mapping[int, Call], operations: Sequence[Operation]) -> Iterator[DiagramRow]:
+    """Yield the rows in the order of time. An undisturbed request or operation takes only one row."""
+    timed: list[tuple[int, Event | Operation]] = [(each.invoke_us, each) for each in operations]
+    timed += [(event.time_us, event) for event in events]
+    timed += [(each.return_us, each) for each in operations if each.return_us is not None]
+    items = [item for _, item in sorted(timed, key=lambda pair: pair[0])]
+    position = 0
+    while position < len(items):
+        match items[position : position + 3]:
+            case [Operation() as operation, *rest]:
+                is_whole = rest[:1] == [operation]
+                has_ended = is_whole or operation in items[:position]
+                yield DiagramRow(operation.client, "client", _describe_operation(operation, has_ended))
+                position += is_whole
+            case [Invoke() as sent, Execute() as executed, Return() as end] if (
+                sent.call == executed.call == end.call and not calls[sent.call].has_fault
+            ):
+                text = f"{describe_request(sent.request)} → {describe_reply(sent.request, end.reply)}"
+                yield DiagramRow(sent.client, "exchange", text)
+                position += 2
+            case [Signal() as signal, *_]:
+                yield DiagramRow(signal.client, "client", f"{signal.client} is {signal.effect}", signal.fault)
+            case [Invoke() | Execute() | Return() | GiveUp() as event, *_]:
+                yield _event_row(event, calls[event.call])
+        position += 1
+
+
+def _event_row(event: Invoke | Execute | Return | GiveUp, call: Call) -> DiagramRow:
+    client, request = call.invoke.client, call.request
+    if isinstance(event, Invoke):
+        return DiagramRow(client, "request", describe_request(request), event.fault)
+    if isinstance(event, Execute):
+        verb = "refuses" if not event.reply.is_ok else "applies" if request.written_keys else "executes"
+        name = describe_request(replace(request, if_match="", if_none_match=""))
+        return DiagramRow(client, "bucket", f"the bucket {verb} {client}'s {name}", event.fault)
+    effect = "; the write is not applied" if request.written_keys and not call.execute else ""
+    if isinstance(event, GiveUp) and (event.cause != "error" or not event.reply):
+        return DiagramRow(client, "lost", _LOSSES[event.cause] + effect, event.fault)
+    assert event.reply
+    return DiagramRow(client, "response", describe_reply(request, event.reply) + effect, event.fault)
+
+
+def _describe_operation(operation: Operation, has_ended: bool) -> str:
+    argument = "" if operation.argument is None else brief(operation.argument, RESULT_CHARACTERS_MAX)
+    call = f"{operation.client}: {operation.function}({argument})"
+    if not has_ended:
+        return f"{call} begins"
+    if operation.outcome == "ok":
+        result = operation.result
+        return f"{call} succeeds" if result is None else f"{call} returns {brief(result, RESULT_CHARACTERS_MAX)}"
+    error = " ".join(operation.error.split())
+    error = error if len(error) <= RESULT_CHARACTERS_MAX else error[:RESULT_CHARACTERS_MAX] + "…"
+    outcome = "reports that it had no effect" if operation.outcome == "failed" else "fails"
+    return f"{call} {outcome}: {error}".removesuffix(": ")
