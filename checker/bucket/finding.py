@@ -3,6 +3,7 @@
 The selection is a heuristic, and affects no verdict. checker/report/sequence.py draws the result.
 """
 
+import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
 
@@ -38,12 +39,16 @@ def explain(
 ) -> Anomaly:
     """Return a copy of an anomaly with its `Finding`, which documents the keyword arguments.
 
+    The diagram ends with the last operation of the anomaly's witness.
+
     Args:
         log: The log of the schedule. TLC must have accepted it, because reports say so.
         operations: Every call of the application, including maintenance, with the log's clock and names of clients.
     """
     calls = calls_of(log)
-    shown = _select(list(calls.values()), operations)
+    end_us = _end_us(anomaly, log)
+    operations = [each for each in operations if each.invoke_us <= end_us]
+    shown = _select([call for call in calls.values() if call.invoke.time_us <= end_us], operations)
     events = [event for event in log.events if isinstance(event, Signal) or event.call in shown]
     finding = Finding(
         promise=promise,
@@ -57,6 +62,12 @@ def explain(
     return replace(anomaly, finding=finding)
 
 
+def _end_us(anomaly: Anomaly, log: BucketLog) -> float:
+    """Return the time by which the faults and the anomaly's witness are over, or infinity without a witness."""
+    witness_us = max((each.return_us or math.inf for each in anomaly.witness), default=math.inf)
+    return max([witness_us, *(event.time_us for event in log.events if event.fault)])
+
+
 def _select(calls: Sequence[Call], operations: Sequence[Operation]) -> Collection[int]:
     """Return the numbers of the calls with a fault, and of the most relevant others."""
     faulted = [call for call in calls if call.has_fault]
@@ -64,13 +75,14 @@ def _select(calls: Sequence[Call], operations: Sequence[Operation]) -> Collectio
     victims = {call.invoke.client for call in faulted}
     writes = [call for call in calls if call.request.written_keys]
     errors = [call for call in calls if not call.reply.is_ok]
+    missed = {call.request.key for call in errors}
     by_relevance = (
         *(call for call in writes if keys.intersection(call.request.written_keys)),
         *(call for each in operations if each.outcome != "ok" for call in _during(each, errors)[-1:]),
         *(call for call in writes if call.request.is_conditional),
         *(call for each in operations for call in _during(each, writes)[-1:]),
         *(call for call in calls if call.request.key in keys and call.invoke.client in victims),
-        *(call for call in writes if call.request.operation.startswith("Delete")),
+        *(call for call in writes if missed.intersection(call.request.written_keys)),
     )
     distinct: dict[object, int] = {}  # a client that polls would otherwise fill the diagram
     for call in by_relevance:
@@ -82,38 +94,35 @@ def _select(calls: Sequence[Call], operations: Sequence[Operation]) -> Collectio
 
 def _during(operation: Operation, calls: Sequence[Call]) -> list[Call]:
     own = (call for call in calls if call.invoke.client == operation.client)
-    end_us = operation.return_us or operation.latest_us
+    end_us = operation.return_us or math.inf
     return [call for call in own if operation.invoke_us <= call.invoke.time_us <= end_us]
 
 
 def _rows(events: Sequence[Event], calls: Mapping[int, Call], operations: Sequence[Operation]) -> Iterator[DiagramRow]:
     """Yield the rows in the order of time. An undisturbed request or operation takes only one row."""
-    timed: list[tuple[int, Event | Operation]] = [(each.invoke_us, each) for each in operations]
-    timed += [(event.time_us, event) for event in events]
+    timed: list[tuple[int, DiagramRow | Operation]] = [(each.invoke_us, each) for each in operations]
+    timed += [(event.time_us, row) for event in events if (row := _event_row(event, calls))]
     timed += [(each.return_us, each) for each in operations if each.return_us is not None]
     items = [item for _, item in sorted(timed, key=lambda pair: pair[0])]
-    position = 0
-    while position < len(items):
-        match items[position : position + 3]:
-            case [Operation() as operation, *rest]:
-                is_whole = rest[:1] == [operation]
-                has_ended = is_whole or operation in items[:position]
-                yield DiagramRow(operation.client, "client", _describe_operation(operation, has_ended))
-                position += is_whole
-            case [Invoke() as sent, Execute() as executed, Return() as end] if (
-                sent.call == executed.call == end.call and not calls[sent.call].has_fault
-            ):
-                text = f"{describe_request(sent.request)} → {describe_reply(sent.request, end.reply)}"
-                yield DiagramRow(sent.client, "exchange", text)
-                position += 2
-            case [Signal() as signal, *_]:
-                yield DiagramRow(signal.client, "client", f"{signal.client} is {signal.effect}", signal.fault)
-            case [Invoke() | Execute() | Return() | GiveUp() as event, *_]:
-                yield _event_row(event, calls[event.call])
-        position += 1
+    for position, item in enumerate(items):
+        if isinstance(item, DiagramRow):
+            yield item
+        elif items[position + 1 : position + 2] != [item]:
+            yield DiagramRow(item.client, "client", _describe_operation(item, has_ended=item in items[:position]))
 
 
-def _event_row(event: Invoke | Execute | Return | GiveUp, call: Call) -> DiagramRow:
+def _event_row(event: Event, calls: Mapping[int, Call]) -> DiagramRow | None:
+    """Return the row of an event. An undisturbed call has a row only for its execution."""
+    if isinstance(event, Signal):
+        return DiagramRow(event.client, "client", f"{event.client} is {event.effect}", event.fault)
+    call = calls[event.call]
+    if call.has_fault or not call.execute or not isinstance(call.end, Return):
+        return _disturbed_row(event, call)
+    text = f"{describe_request(call.request)} → {describe_reply(call.request, call.reply)}"
+    return DiagramRow(call.invoke.client, "exchange", text) if event is call.execute else None
+
+
+def _disturbed_row(event: Invoke | Execute | Return | GiveUp, call: Call) -> DiagramRow:
     client, request = call.invoke.client, call.request
     if isinstance(event, Invoke):
         return DiagramRow(client, "request", describe_request(request), event.fault)
@@ -130,7 +139,7 @@ def _event_row(event: Invoke | Execute | Return | GiveUp, call: Call) -> Diagram
 
 def _describe_operation(operation: Operation, has_ended: bool) -> str:
     argument = "" if operation.argument is None else brief(operation.argument, RESULT_CHARACTERS_MAX)
-    call = f"{operation.client}: {operation.function}({argument})"
+    call = f"{operation.client}: #{operation.id} {operation.function}({argument})"
     if not has_ended:
         return f"{call} begins"
     if operation.outcome == "ok":

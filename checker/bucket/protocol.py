@@ -78,6 +78,9 @@ def check_protocol(
     events = Counter(traces.record(index)["schedule"] for index in range(len(traces)))
     verdict = verify(file, Options(manifest=manifest, jvms=1))
     reasons = verdict.reasons or ([] if verdict.replay.canary else ["TLC stopped at a violation in another schedule"])
+    limits = [limit for limit in verdict.limits if limit not in traces.notes]  # those count one batch's records
+    if traces.notes:
+        limits.append(f"the requests that the manifest ignores were not checked against {mapping.name}")
     return [
         Check(
             PROTOCOL,
@@ -85,7 +88,7 @@ def check_protocol(
             [] if anomalies else reasons if events[number] else [f"no request is an event of {manifest}"],
             PROMISE,
             events[number],
-            notes=verdict.limits,
+            notes=limits,
         )
         for number in range(len(logs))
     ]

@@ -14,11 +14,11 @@ EXPECTED = """\
 stuck: Nobody gets the lock.
 
 writer next   bucket
-  ●      │      │  writer: add(1) begins
+  ●      │      │  writer: #1 add(1) begins
   ├────────────>│  PUT <lock> (If-None-Match: *)
   │      │      ●  the bucket applies writer's PUT <lock>
   │x────────────┤  the connection is reset  [fault: applied-reset]
-  ●      │      │  writer: add(1) fails
+  ●      │      │  writer: #1 add(1) fails
   │      │<────>│  PUT <lock> (If-None-Match: *) → 412
 Time runs downwards. The diagram leaves out 30 other requests.
 
@@ -30,7 +30,7 @@ replay     again
 """
 
 
-def stuck_lock() -> Verdict:
+def stuck_lock(*, has_witness: bool = False) -> Verdict:
     log = log_of(
         (Request("GetObject", "a"), ok("A")),
         Invoke(1, "writer", LOCK),
@@ -39,7 +39,7 @@ def stuck_lock() -> Verdict:
         *(event for call in range(2, 32) for event in exchange(call, LOCK, Reply(412), "next")),
     )
     add = Operation(id=1, client="writer", function="add", argument=1, outcome="unknown", invoke_us=5, return_us=65)
-    stuck = Anomaly("stuck", "Nobody gets the lock.")
+    stuck = Anomaly("stuck", "Nobody gets the lock.", (add,) if has_witness else ())
     found = explain(
         stuck, log, [add], promise="Progress.", schedule=["A reset."], reproduced=2, attempts=3, replay="again"
     )
@@ -48,6 +48,10 @@ def stuck_lock() -> Verdict:
 
 def test_the_diagram_leaves_out_unrelated_and_repeated_requests() -> None:
     assert as_text(stuck_lock())[: len(EXPECTED)] == EXPECTED
+
+
+def test_the_diagram_ends_with_the_witness() -> None:
+    assert "add(1) fails\nTime runs" in as_text(stuck_lock(has_witness=True))
 
 
 def test_the_page_begins_with_the_escaped_diagram(tmp_path: Path) -> None:
