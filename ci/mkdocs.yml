@@ -26,6 +26,7 @@ nav:
   - Getting started:
       - Your first verdict and spec: tutorial/first-spec.md
       - Verify your own protocol: tutorial/consensus.md
+      - Find a bug in an application on S3: tutorial/application.md
       - Start a server: tutorial/quickstart.md
       - Run three nodes: tutorial/cluster.md
       - Verify three nodes: tutorial/verify-a-cluster.md
@@ -42,6 +43,7 @@ nav:
           - Check a history without a spec: verify/histories.md
           - Write traces from your program: verify/emitters.md
           - Model-check a spec: verify/tlc.md
+          - Test an application on S3: verify/applications.md
           - Test an S3 store: verify/s3-conformance.md
           - Test a block device: verify/block-devices.md
           - Test Amberio under faults: verify/tracegen.md

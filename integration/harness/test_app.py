@@ -15,7 +15,6 @@ from integration.support.moto_server import Moto, running
 from tracegen.cli.app import check_application
 from tracegen.cli.ci_job import run_job
 from tracegen.cli.main import app
-from tracegen.cli.pytest_plugin import check_app  # noqa: F401 # an older installation lacks the entry point
 
 APPS: Final = Path(__file__).parents[2] / "examples/apps"
 TOY: Final = APPS / "toy"

@@ -30,7 +30,7 @@ class GrowOnlySet(Model):
             first_reads |= seen
             if len(seen) < len(read.result):
                 [(value, count)] = Counter(read.result).most_common(1)
-                yield Anomaly("duplicate", f"#{read.id} has {brief(value)} {count} times.", (read,))
+                yield Anomaly("duplicate", f"#{read.id} has {count} copies of the value {brief(value)}.", (read,))
         proofs = {value: each for value, each in additions.items() if each.outcome == "ok"}
         for value, read in first_reads.items():
             if anomaly := bad_origin(value, read, additions.get(value)):

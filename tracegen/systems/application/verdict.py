@@ -7,7 +7,7 @@ from typing import Final
 
 from checker.bucket.finding import explain
 from checker.bucket.replay import s3_check
-from checker.scope import counted
+from checker.scope import Detail, counted
 from checker.verdict import Anomaly, Check, Verdict, run_check
 from tracegen.systems.application.checks import operations_of
 from tracegen.systems.application.description import Description
@@ -35,8 +35,8 @@ def search_verdict(
             s3_check([each.log for each in replayed], [results.replayed[each.number] for each in replayed]),
             run_check((), reasons),
         ],
-        about={"application": description.version or description.name, "time per schedule": _times(results)},
-        notes=list(_coverage(results, settings)),
+        about={"application": description.version or description.name},
+        notes=[*_coverage(results, settings), Detail(f"time per schedule: {_times(results)}")],
     )
 
 
