@@ -249,7 +249,7 @@ def masked(call: S3Call, error: AmberioError) -> AmberioError:
     """
     if describe(error).code not in (NoSuchKey.code, NoSuchVersion.code):
         return error
-    candidates = []
+    candidates: list[tuple[Authorizer[Bucket], str | None]] = []
     if call.source is not None:
         candidates.append((call.source, copy_source(call.headers["x-amz-copy-source"]).key))
     if call.authorizer is not None and (call.source is None or "if-match" in call.headers):

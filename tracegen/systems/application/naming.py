@@ -68,7 +68,8 @@ def learn_patterns(keys: Iterable[str], other_keys: Iterable[str]) -> set[str]:
             if len(other) == len(shape)
         ]
         if merged:
-            learned.add("/".join(min(merged, key=lambda segments: segments.count("*"))))
+            closest = min(merged, key=lambda segments: segments.count("*"))
+            learned.add("/".join(closest))
     return learned
 
 
