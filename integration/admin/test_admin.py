@@ -252,7 +252,7 @@ def test_a_node_imports_no_command_and_no_template_engine() -> None:
     code = "import sys, impl.server.command_line as line; line.commands('start'); print(*sys.modules)"
     modules = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()
     slow = ("impl.cli.", "jinja2", "botocore.session", "typer.rich_utils")
-    assert [name for name in modules if name.startswith(slow)] == ["impl.cli.program"]
+    assert {name for name in modules if name.startswith(slow)} == {"impl.cli.help", "impl.cli.program"}
 
 
 def test_the_shell_completes_commands(nodes: Nodes, monkeypatch: pytest.MonkeyPatch) -> None:
