@@ -127,7 +127,7 @@ def of_trace_module(manifest: Manifest, source: Source, config: str) -> SpecScop
 
 
 def replaced_definitions(source: Source, config: str) -> dict[str, str]:
-    """Return the definitions of a spec that a TLC configuration overrides, such as `{"Quorum": "<- AnySet"}`.
+    """Return the definitions of a spec that a TLC configuration overrides, such as `{"Subsets": "<- AnySet"}`.
 
     The values of declared constants are left out.
     """

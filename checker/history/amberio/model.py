@@ -141,7 +141,7 @@ def find_anomalies(
 
 
 def _check_replication(traced: TracedResponses, about: ClusterRunFile) -> Iterator[Anomaly]:
-    """Yield an anomaly if no traced read has the replication factor and write quorum that run.json states.
+    """Yield an anomaly if no traced read has the numbers of replicas and of required votes that run.json states.
 
     The replay against the spec takes these numbers from the traces. They may change during a run, so one matching read
     is enough.

@@ -58,7 +58,7 @@ def check(served: TracedResponses, lists: Sequence[ObjectOperation], spans: Span
 def check_sources(served: TracedResponses) -> Iterator[Anomaly]:
     """Yield an anomaly for each page of a list that was merged from the responses of too few replicas.
 
-    A page needs as many responses as a write does, and enough to intersect every write quorum. Nothing is checked if
+    A page needs as many responses as a write does, and enough to intersect those of any write. Nothing is checked if
     one response is enough, because an only copy may skip corrupt rows and traces no response.
     """
     needed = min((max(writing, replicas - writing + 1) for replicas, writing in served.replication), default=1)

@@ -29,7 +29,7 @@ from checker.trace.slots import HASHES, HashName, in_slots
 from checker.verdict import Anomaly
 
 Stamp = tuple[int, str]
-"""The identifier of an accepted value, unique within its path. In Amberio it is a ballot: (round, node)."""
+"""The identifier of an accepted value, unique within its path. In Amberio it is a pair (round, node)."""
 Place = tuple[int, int]
 """A position in a node's traces: the number of the trace file, and the event's `seq` in that file."""
 
