@@ -71,7 +71,7 @@ sim: .venv/.ready  ## simulate 2,000 clusters with a mix of faults each, 200 who
 	$(BIN)/tracegen sim --target store --seeds 1..500
 	$(BIN)/tracegen sim --target incidents --seeds 1..20
 
-reach: .venv/.ready  ## the operations, pairs of features and statements that generated runs reach (20 minutes of CPU)
+reach: .venv/.ready  ## the operations, pairs of features and statements that generated runs reach (up to an hour of CPU)
 	ci/debian-packages faketime redis-server etcd-server
 	$(BIN)/python -m ci.reach --jobs $(JOBS)
 
