@@ -64,7 +64,7 @@ class ExaminationAdmin(Job):
         return Examination(self._task is not None and not self._task.done(), self._findings)
 
     async def close(self) -> None:
-        """Cancel a running examination, and wait until it has ended."""
+        """Cancel the checks of `amberio doctor` if they are running, and wait until they have ended."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait((self._task,))

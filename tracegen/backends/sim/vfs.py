@@ -324,9 +324,9 @@ class SimDisk:
             raise OSError(errno.ENOSPC, "the simulated disk is full")
 
     def allocate_space(self, size_bytes: int) -> bool:
-        """Use up `size_bytes` of free space, and return True.
+        """Take `size_bytes` from the free space of the simulated disk, and return whether enough was free.
 
-        If too little is free, count a refusal and return False.
+        If too little is free, nothing is taken, and the refusal is counted.
         """
         if self.free_bytes is None or size_bytes <= 0:
             return True
