@@ -166,7 +166,7 @@ class Origins(Job):
             with suppress(AmberioError):  # the bucket cannot be read now
                 if (origin := await self.of(bucket)) is None:
                     self.links.pop(bucket, None)
-                elif self.link(bucket).needs_probe and origin.transfer != "abandon" and not origin.location.directory:
+                elif self.link(bucket).needs_probe and origin.in_use and not origin.location.directory:
                     await self.probe(bucket, origin)
 
         if failed := [bucket for bucket, link in self.links.items() if link.needs_probe or link.traffic.trouble]:

@@ -175,6 +175,22 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     """The origin from which the objects come during a `move`, or None."""
     accepts_other_site: bool = False
     """Whether an operator has allowed reading the origin although another site owns it."""
+    is_transferred: bool = False
+    """Whether a move or a detach has put all objects in place, and only has to release the former origin."""
+
+    @property
+    def after_transfer(self) -> "Origin | None":
+        """The origin that the bucket has once the running transfer has ended, or None if it then has none."""
+        if self.is_detaching:
+            return None
+        return msgspec.structs.replace(self, transfer="", previous=None, is_transferred=False)
+
+    @property
+    def in_use(self) -> tuple["Origin", ...]:
+        """The origins that may get requests for the bucket: this one and `previous`, unless they have been left."""
+        if self.is_transferred or self.transfer == "abandon":
+            return () if self.is_detaching else (self,)
+        return (self, self.previous) if self.previous else (self,)
 
     @property
     def is_detaching(self) -> bool:

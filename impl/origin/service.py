@@ -78,7 +78,7 @@ class CacheService:
     async def _report(self, call: calls.Report) -> NodeReport:
         origins, store = self.cache.origins, self.cache.store
         origin = await origins.of(call.bucket)
-        if origin and origin.transfer != "abandon" and (call.probes or origins.link(call.bucket).needs_probe):
+        if origin and origin.in_use and (call.probes or origins.link(call.bucket).needs_probe):
             await origins.probe(call.bucket, origin)
         usage, lag = await store.usage(call.origin_id), await self._tiering.lag_of(call.bucket)
         if origin and not origin.is_shared:

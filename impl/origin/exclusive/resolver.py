@@ -320,6 +320,8 @@ class Resolver:
         return [tier for tier in self.tiers() if tier.bucket or has_log or tier.origin.modes != {"none"}]
 
     def _route_of(self, bucket: str, origin: Origin) -> Route:
+        if origin.is_transferred:
+            return self._route_of(bucket, after) if (after := origin.after_transfer) else self.default_route
         if origin.transfer == "abandon":
             return Route(self.default, transfer=origin.transfer)
         own = self._open(bucket, origin)

@@ -194,25 +194,33 @@ class Attachments:
         if before.is_shared:
             await self._replace(bucket, before, None)
             return
+        if before.is_detaching and before.is_transferred and how in (before.transfer, "abandon"):
+            return
         may_follow = {"fetch": ("", "fetch"), "leave": ("", "attach", "fetch", "leave")}
-        if how != "abandon" and before.transfer not in may_follow[how]:
+        if how != "abandon" and (before.is_transferred or before.transfer not in may_follow[how]):
             raise _busy(name, before)
         if how == "leave":  # that ends lookups, so a recovered site must first have imported all versions
             await self._buckets.node.await_versions(f"{name}/")
-        await self._replace(bucket, before, origin := replace(before, transfer=how))
+        await self._replace(bucket, before, origin := replace(before, transfer=how, is_transferred=False))
         await self._announce(name, origin)
 
     async def end_transfer(self, name: str, is_done: Callable[[Origin], bool]) -> None:
-        """Record that a bucket's transfer is complete, and remove the origin if it was being detached.
+        """End a bucket's transfer, and release the origin that the bucket has left, if there is one.
+
+        The bucket first stops using that origin, and the transfer ends only after the release. So whoever has waited
+        for the transfer can attach the origin again, and a release that a crash has interrupted is repeated.
 
         Nothing changes unless `is_done` returns true for the bucket's current origin, because another transfer may have
         replaced the completed one.
         """
         bucket = await self._buckets.get(name)
-        if (before := bucket.origin) is not None and is_done(before):
-            await self._replace(
-                bucket, before, None if before.is_detaching else replace(before, transfer="", previous=None)
-            )
+        if (origin := bucket.origin) is None or not is_done(origin):
+            return
+        if (origin.is_detaching or origin.previous) and not origin.is_transferred:
+            await self._store(bucket, origin, origin := replace(origin, is_transferred=True))
+            bucket = await self._buckets.get(name)
+        await self._release_unused(name, origin, origin.after_transfer)
+        await self._store(bucket, origin, origin.after_transfer)
 
     async def require_unused(self, origin: Origin, name: str) -> None:
         """Check that the bucket `name` can use an origin without giving an exclusive origin a second writer.
@@ -324,21 +332,28 @@ class Attachments:
             await self._buckets.uploads.end_all(bucket)
 
     async def _replace(self, bucket: Bucket, before: Origin | None, origin: Origin | None) -> None:
+        await self._store(bucket, before, origin)
+        await self._release_unused(bucket.name, before, origin)
+
+    async def _store(self, bucket: Bucket, before: Origin | None, origin: Origin | None) -> None:
         def edit(found: Bucket) -> Bucket:
             if found.origin != before:
                 raise AttachmentConflict(f"the origin of {bucket.name} has just been changed; try again")
             return replace(found, origin=origin)
 
         await self._buckets.change(bucket, edit, self._buckets.random.token())
+
+    async def _release_unused(self, name: str, before: Origin | None, origin: Origin | None) -> None:
+        """Release the fences, access keys and cached data that the record `before` needed, and `origin` does not."""
         kept = _with_previous(origin)
         for former in _with_previous(before):
             if before and before.transfer != "abandon" and all(former.id != each.id for each in kept):
-                await self._release(bucket.name, former)
+                await self._release(name, former)
             if all(former.credentials != each.credentials for each in kept):
                 await self._delete_key(former)
             if all(former.id != each.id for each in kept):
                 with suppress(AmberioError):  # nothing reads them any more, and eviction removes them
-                    await self._caches.drop(Key(bucket.name, former.id, ""), with_pages=True)
+                    await self._caches.drop(Key(name, former.id, ""), with_pages=True)
 
     async def claim(self, name: str, origin: Origin) -> None:
         """Set an origin's fence, the object that names this site as its only writer, for the bucket `name`.

@@ -179,6 +179,8 @@ class Transfers(Job):
                 retry_s = min(1.5 * retry_s, RETRY_S_MAX)
 
     async def _advanced(self, name: str, progress: TransferProgress) -> TransferProgress:
+        if name and (origin := origin_of(await self._node.head(BUCKETS_START + name))) and origin.is_transferred:
+            return replace(progress, is_done=True)
         before = progress if progress.after else TransferProgress()
         try:
             step = await self._step(name, progress)

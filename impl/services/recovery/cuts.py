@@ -16,11 +16,12 @@ from impl.base.model import (
     BUCKETS_START,
     Head,
     attribute,
+    with_attribute,
 )
 from impl.config.storage import DEFAULT_KEY
 from impl.keys.cluster_keys import CANARY, Canary, ClusterKeys
 from impl.node.interface import ObjectNode
-from impl.origin.definition import ATTRIBUTE, Origin, StoredKey, origin_of
+from impl.origin.definition import ATTRIBUTE, Origin, StoredKey, encode, origin_of
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.interface import RoutedNode
 from impl.services.recovery.contents import SAVED, section_of
@@ -137,7 +138,11 @@ async def _read(node: ObjectNode, record: CheckpointRecord, path: str) -> SavedR
     if (head := await live_head(node, path)) is None:
         return SavedRegister(path, "", "", b"")
     body = await whole_body(node, path, head)
-    return SavedRegister(path, revision_of(record, head), head.etag or "", body, head.content_type, head.attributes)
+    attributes = head.attributes
+    if path.startswith(BUCKETS_START) and (origin := origin_of(head)) and origin.is_transferred:
+        # The former origin is being released, so a recovery must not depend on it.
+        attributes = with_attribute(attributes, ATTRIBUTE, encode(after) if (after := origin.after_transfer) else "")
+    return SavedRegister(path, revision_of(record, head), head.etag or "", body, head.content_type, attributes)
 
 
 def _origin_keys(saved: SavedRegister) -> list[str]:

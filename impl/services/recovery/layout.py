@@ -121,6 +121,8 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     written_ms: int = 0
     complete_until_ms: int = 0
     sections: dict[str, Section] = {}
+    outdated: tuple[Home, ...] = ()
+    """The former homes that may still hold a checkpoint. A recovered site must replace those with pointers."""
 
     def section(self, name: str) -> Section:
         """Return the named section, or an empty section if it was never saved."""

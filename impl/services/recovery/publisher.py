@@ -381,7 +381,12 @@ class Publisher:
                     return None
                 if SETTINGS not in edited.sections:
                     raise Overloaded("the settings are not saved yet; try again")
-                manifest = replace(edited, sequence=edited.sequence + 1, written_ms=self._clock.now_ms())
+                manifest = replace(
+                    edited,
+                    sequence=edited.sequence + 1,
+                    written_ms=self._clock.now_ms(),
+                    outdated=tuple(each.home for each in record.outdated),
+                )
                 stored = layout.seal_manifest(manifest, await self._keys.sealing_key(DEFAULT_KEY))
                 try:
                     with in_exchange(exchange := self._trace.new_exchange()):

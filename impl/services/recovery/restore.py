@@ -14,7 +14,7 @@ from impl.services.encryption.rotation import IMPORT_RECORDED
 from impl.services.recovery.checkpoint import Checkpoint
 from impl.services.recovery.contents import section_of
 from impl.services.recovery.layout import SETTINGS, TABLES_START, VOLUMES, SavedRegister
-from impl.services.recovery.record import CheckpointRecord, add_warehouse, change_record
+from impl.services.recovery.record import CheckpointRecord, Outdated, add_warehouse, change_record
 
 
 async def restore(node: RoutedNode, checkpoint: Checkpoint, epoch: int) -> None:
@@ -35,6 +35,7 @@ async def restore(node: RoutedNode, checkpoint: Checkpoint, epoch: int) -> None:
         inherited=checkpoint.stored,
         is_restoring=True,
         lacks_extents=VOLUMES in manifest.sections,
+        outdated=tuple(Outdated(home, {}) for home in manifest.outdated),
     )
     if not (await change_record(node, lambda found: found if found.epoch == epoch else begun)).is_restoring:
         return

@@ -20,7 +20,7 @@ from impl.origin.bucket.interface import OriginBucket
 from impl.origin.definition import SEALED_KEY, SITE_START, AccessKey, Origin, StoredKey
 from impl.services.encryption.rotation import sealed_in
 from impl.services.recovery.checkpoint import Checkpoint, read_checkpoint
-from impl.services.recovery.layout import TABLES_START, VOLUMES
+from impl.services.recovery.layout import MANIFEST, TABLES_START, VOLUMES, header_in
 from impl.services.recovery.store import SiteStore
 from impl.services.recovery.version_check import check_records
 
@@ -145,22 +145,35 @@ async def _check_origins(
     }
     versioned = {name for name, register in buckets.items() if attribute(register.attributes, "versioning")}
     for bucket, newest in origins.items():
-        for origin in filter(None, (newest, newest.previous) if newest.transfer != "abandon" else ()):
+        for origin in newest.in_use:
             with found.checking(f"the origin {origin.location.url} of {bucket}"):
                 async with AsyncExitStack() as opened:
                     origin_bucket = open_origin(origin, _key_of(origin, checkpoint, keys))
                     opened.push_async_callback(origin_bucket.close)
                     await origin_bucket.list(origin.location.prefix + SITE_START, None, 1)
+                    store = SiteStore(origin_bucket, origin.location.prefix)
+                    if not (origin.is_shared or origin.is_read_only):
+                        await _require_no_successor(checkpoint, store)
                     if versions and not origin.is_shared:
                         attachment = origin.id if bucket in versioned else ""
-                        await versions(SiteStore(origin_bucket, origin.location.prefix), attachment)
+                        await versions(store, attachment)
                     if not newest.transfer:
-                        await _check_tables(found, checkpoint, bucket, SiteStore(origin_bucket, origin.location.prefix))
+                        await _check_tables(found, checkpoint, bucket, store)
     if not checkpoint.manifest.home.bucket:
         for bucket in sorted(buckets.keys() - origins.keys()):
             await _check_tables(found, checkpoint, bucket, SiteStore(home.origin_bucket, f"{home.prefix}{bucket}/"))
         if versions:
             await versions(home, records.DEFAULT_ATTACHMENT if versioned - origins.keys() else "")
+
+
+async def _require_no_successor(checkpoint: Checkpoint, store: SiteStore) -> None:
+    """Raise `Unrecoverable` if one of a checkpoint's origins shows that a later site has saved its own state."""
+    header, manifest = header_in((await store.manifest())[0]), checkpoint.manifest
+    if header is not None and header.site == manifest.site and header.epoch > manifest.epoch:
+        raise Unrecoverable(
+            f"a later site (epoch {header.epoch}) has used it, so this checkpoint is outdated; recover from "
+            f"{header.moved_to or 'that origin'}, or delete {MANIFEST} at that origin to give up the later state"
+        )
 
 
 def _key_of(origin: Origin, checkpoint: Checkpoint, keys: MasterKeys) -> AccessKey | None:

@@ -17,6 +17,7 @@ from impl.components.lakehouse.catalog.entries import CatalogEntry
 from impl.components.lakehouse.catalog.store import Transaction
 from impl.components.lakehouse.component import RunningLakehouse
 from impl.components.volumes.component import RunningVolumes
+from impl.components.volumes.gateway import LINGER_S, MAINTAIN_EVERY_S
 from impl.components.volumes.log.objects import VolumeLayout
 from impl.config.storage import KeySettings
 from impl.keys.master import MasterKeys
@@ -277,6 +278,34 @@ async def outdated_checkpoint_is_replaced(site: IncidentSite) -> None:
     await site.operator.await_transfer(BUCKET)
 
 
+async def old_checkpoint_is_recovered(site: IncidentSite) -> None:
+    """If a site that was lost during a move is recovered from its old origin, the new one's checkpoint is refused."""
+    await _recover_during_move(site, PREFIX, "second/")
+
+
+async def new_checkpoint_is_recovered(site: IncidentSite) -> None:
+    """If a site that was lost during a move is recovered from its new origin, the old one's checkpoint is refused."""
+    await _recover_during_move(site, "second/", PREFIX)
+
+
+async def _recover_during_move(site: IncidentSite, chosen: str, other: str) -> None:
+    """Lose the site while two prefixes have a checkpoint, recover from `chosen`, write, and then try `other`."""
+    await _prepare(site, "write_through", NEVER)
+    await site.put(f"{BUCKET}/stuck", size_bytes=9)
+    origin = site.origin
+    origin.refused_keys.update(("second/stuck", PREFIX + MANIFEST))  # so the move cannot end, nor leave a pointer
+    await site.operator.change_origin(BUCKET, url="s3://cloud/second/")
+    await site.deployment.lose_site()
+    origin.refused_keys.remove(PREFIX + MANIFEST)
+    expect("the problems of the other checkpoint at first", await _problems(origin.objects(), other), [])
+    await site.operator.recover_site(f"s3://cloud/{chosen}")
+    await site.put(f"{BUCKET}/new", size_bytes=9)
+    problems = await _problems(origin.objects(), other)
+    expect(f"whether the problems {problems} name {chosen}", f"s3://cloud/{chosen}" in str(problems), True)
+    origin.refused_keys.clear()
+    await site.operator.await_transfer(BUCKET)
+
+
 async def key_outlasts_checkpoint(site: IncidentSite) -> None:
     """An old master key is retired only after the site can be recovered from its checkpoint without that key."""
     await _prepare(site, "write_back", NEVER)
@@ -308,6 +337,7 @@ async def volumes_come_back(site: IncidentSite) -> None:
             return await disk.read(0, VOLUME_BYTES)
 
     for recovery in (NEVER, OFTEN | {"every_s": A_WHILE_S}):
+        await asyncio.sleep(LINGER_S + 2 * MAINTAIN_EVERY_S)  # until n2 releases the volume, which changes the catalog
         expect("the losses after a checkpoint", (await site.operator.call("admin:SaveCheckpoint"))["losses"], [])
         await site.deployment.lose_site()
         site.operator.configure({"recovery": recovery})
@@ -444,5 +474,7 @@ INCIDENTS: Final = {
     "volumes-come-back": Incident(volumes_come_back, THREE),
     "checkpoint-moves": Incident(checkpoint_moves, THREE),
     "outdated-checkpoint-is-replaced": Incident(outdated_checkpoint_is_replaced, THREE),
+    "old-checkpoint-is-recovered": Incident(old_checkpoint_is_recovered, THREE),
+    "new-checkpoint-is-recovered": Incident(new_checkpoint_is_recovered, THREE),
     "key-outlasts-checkpoint": Incident(key_outlasts_checkpoint, THREE),
 }

@@ -6,10 +6,13 @@ from contextlib import asynccontextmanager
 from typing import Final
 from zlib import crc32
 
+import msgspec
+
+from impl.origin.bucket.fence import FENCE_KEY, FenceRecord
 from tracegen.core.cluster import ExistingObject
 from tracegen.systems.amberio.origin.records import is_reserved
 from tracegen.systems.amberio.scripting import expect
-from tracegen.systems.amberio.targets.incidents.origin import FORGETTING
+from tracegen.systems.amberio.targets.incidents.origin import FORGETTING, THREE
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, IncidentSite
 
 BUCKET: Final = "edge"
@@ -55,6 +58,23 @@ async def objects_are_left(site: IncidentSite) -> None:
     await site.read(*site.bodies)
     await site.operator.await_transfer(BUCKET)
     await site.operator.detach(BUCKET)
+
+
+async def origin_is_released(site: IncidentSite) -> None:
+    """When a move or a detach is reported as done, the former origin is released, even if it is slow."""
+
+    def fence_state(prefix: str) -> str:
+        return msgspec.json.decode(site.origin.objects()[prefix + FENCE_KEY][1], type=FenceRecord).state
+
+    await site.operator.reconfigure({"recovery": {"enabled": True}})
+    await site.operator.attach(BUCKET, "s3://cloud/first/", mode="write_through")
+    await site.put(f"{BUCKET}/kept", size_bytes=9)
+    site.origin.faults.slow_s = 0.5
+    await site.operator.change_origin(BUCKET, url="s3://cloud/second/")
+    await site.operator.await_transfer(BUCKET)
+    expect("the fence after a move", fence_state("first/"), "released")
+    await site.operator.detach(BUCKET)
+    expect("the fence after a detach", fence_state("second/"), "released")
 
 
 async def prepare(site: IncidentSite) -> None:
@@ -116,5 +136,6 @@ def live(site: IncidentSite) -> dict[str, int]:
 
 INCIDENTS: Final = {
     "origin-is-moved": Incident(origin_is_moved, FORGETTING, seeds=range(1, 7)),
+    "origin-is-released": Incident(origin_is_released, THREE),
     "objects-are-left": Incident(objects_are_left, FORGETTING),
 }
