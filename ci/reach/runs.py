@@ -4,24 +4,19 @@ The first seeds of several targets run first. Further sequences of operations ar
 that those runs have missed.
 """
 
-import asyncio
 import gc
 import shutil
-from collections.abc import Callable, Iterable, Mapping, Set
+from collections.abc import Callable, Iterable, Set
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from multiprocessing import get_context
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
-import msgspec
 import typer
 
 from checker.progress import Progress
-from ci.reach import statements
-from integration.support.registries import etcd_server, redis_server
-from tracegen.core.run_paths import RunPaths
-from tracegen.runner.run import run
+from ci.reach import processes, statements
 from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.checking import own_cpu_s
 from tracegen.systems.amberio.sequences.directed import DirectedGenerator, directed_setup
@@ -29,9 +24,8 @@ from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.generator import Generator
 from tracegen.systems.amberio.sequences.goals import EXCEPTIONS, SUCCEEDS, Goal, all_goals, reached_by, setup_for
 from tracegen.systems.amberio.sequences.run import run_sequence
-from tracegen.systems.amberio.targets.case import Case, findings
+from tracegen.systems.amberio.targets.case import Case
 from tracegen.systems.amberio.targets.model import setup_of
-from tracegen.systems.loading import default_scenario, load
 
 OUTPUT: Final = Path("build/reach").absolute()
 SEEDS: Final = {
@@ -53,14 +47,6 @@ OTHER_APIS: Final = [
 """The setups of the runs that try every operation of the APIs that have no coverage goals.
 
 These are Iceberg, Delta Sharing, the internal API and shared buckets.
-"""
-ON_PROCESSES: Final[Mapping[str, tuple[Callable[[Path], Any], Mapping[str, str]]]] = {
-    "etcd": (etcd_server, {"nodes": "3", "features": "log_tier,grpc,notifications,administration", "steps": "150"}),
-    "redis": (redis_server, {"nodes": "1", "features": "select,disk_backups,restarts,key_rotation", "steps": "200"}),
-}
-"""The runs on real processes, keyed by registry: a function that runs the registry's server, and the run's options.
-
-These runs cover the code that the simulator replaces: sockets, files, commands, worker processes and each registry.
 """
 CLUSTER_NODES: Final = 3
 MEASURED_ROUNDS: Final = 2
@@ -108,7 +94,7 @@ def main(jobs: int = 2, max_runs: int = 120) -> None:
 
     with Progress("reach") as progress:
         with statements.measuring(OUTPUT), ProcessPoolExecutor(jobs, get_context("spawn")) as pool:
-            run_all(pool, [partial(_on_processes, name) for name in ON_PROCESSES])
+            run_all(pool, [partial(_on_processes, name) for name in processes.RUNS])
             run_all(pool, [partial(_simulated, case) for case in cases])
             run_all(pool, [partial(_every_operation, setup) for setup in OTHER_APIS])
             for _ in range(MEASURED_ROUNDS):
@@ -127,15 +113,10 @@ def _timed(work: Callable[[], Tally]) -> Tally:
     return tally._replace(cpu_s=own_cpu_s() - began_s)
 
 
-def _on_processes(registry: str) -> Tally:
-    server, options = ON_PROCESSES[registry]
-    with server(OUTPUT) as settings:
-        given = {name: value for name, value in msgspec.structs.asdict(settings).items() if value}
-        config = msgspec.json.encode({"registry": {"backend": registry, registry: given}}).decode()
-        system = load("amberio_model", {**options, "config": config})
-        verdict = asyncio.run(run(system, default_scenario(system), RunPaths(OUTPUT / f"with-{registry}")))
-    failure = f"{verdict.run}: {[*findings(verdict), *verdict.reasons]}"
-    return Tally(failures=() if verdict.status == "accepted" else (failure,))
+def _on_processes(name: str) -> Tally:
+    (folder := OUTPUT / name).mkdir()
+    problems = processes.RUNS[name](folder)
+    return Tally(failures=(f"{folder}: {problems}",) if problems else ())
 
 
 def _simulated(case: Case) -> Tally:

@@ -29,8 +29,13 @@ LEFT_OUT: Final = (
     "server/cache_command.py",
     "server/cache_keys.py",
     "server/command_line.py",
+    "server/doctor/command.py",
+    "server/joining.py",
     "server/quickstart.py",
+    "server/recover_command.py",
+    "server/recover_config.py",
 )
+"""The command line, the console and the block protocols, which generated runs do not use."""
 
 
 @contextmanager

@@ -97,7 +97,8 @@ class RealDeployment(Deployment):
         config = self.cluster.system.cluster[node].home / "config.yaml"
         command = [sys.executable, "-m", "impl.server", *arguments, "--json", "--config", config]
         ended = await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True)
-        expect(f"the exit code of `amberio {arguments[0]}`, which says {ended.stderr!r},", ended.returncode, 0)
+        output = ended.stderr or ended.stdout
+        expect(f"the exit code of `amberio {arguments[0]}`, which says {output!r},", ended.returncode, 0)
 
     def sections_of(self, node: Node) -> Sections:
         """Return a node's additional settings, with the real URLs of the delivery targets and of etcd filled in."""
@@ -117,6 +118,10 @@ class ProcessDeployment(RealDeployment):
 
     def runs_tlc(self) -> bool:
         return True
+
+    async def examine_machine(self, node: str) -> None:
+        """Run `amberio doctor` on a node's configuration file, and raise `BrokenPromise` if it finds an error."""
+        await self._amberio(node, "doctor", "--node", node)
 
     async def _copy_disks(self, node: str) -> None:
         self._backup_file(node).unlink(missing_ok=True)

@@ -17,7 +17,8 @@ from tracegen.systems.amberio.sequences.goals import DENIALS, DENIED, SUCCEEDS, 
 ROUNDS: Final = 4
 UNDIRECTED_STEPS: Final = 40
 """The number of ordinary steps with which each round begins. A cluster divides it by its number of nodes."""
-REHEARSALS: Final = 4
+REHEARSALS_MIN: Final = 4
+REHEARSALS_MAX: Final = 64
 DRAWS_FOR_AN_OPERATION: Final = 40
 DRAWS_FOR_ERRORS: Final = 150
 DRAWS_FOR_FEATURES: Final = 600
@@ -27,11 +28,17 @@ def directed_setup(missing: Set[Goal], seed: int, nodes_min: int = 1) -> Setup:
     """Return a setup in which a directed sequence is likely to reach many of the missing goals.
 
     A setup that permits a goal may still prevent it. For example, a site cannot be lost before it has an origin.
-    Several setups are therefore rehearsed on the model alone, which costs far less than a run.
+    Several setups are therefore rehearsed on the model alone, which costs far less than a run. The rehearsals
+    continue, up to a limit, until one of them reaches a goal.
     """
-    drawn = (_permitting_setup(missing, seed * REHEARSALS + number) for number in range(REHEARSALS))
-    candidates = (replace(setup, nodes=max(setup.nodes, nodes_min)) for setup in drawn)
-    return max(candidates, key=lambda setup: (len(_rehearse(setup, missing)), -len(setup.features)))
+    reached: dict[Setup, int] = {}
+    for number in range(REHEARSALS_MAX):
+        if number >= REHEARSALS_MIN and any(reached.values()):
+            break
+        drawn = _permitting_setup(missing, seed * REHEARSALS_MAX + number)
+        setup = replace(drawn, nodes=max(drawn.nodes, nodes_min))
+        reached[setup] = len(_rehearse(setup, missing))
+    return max(reached, key=lambda setup: (reached[setup], -len(setup.features)))
 
 
 def _permitting_setup(missing: Set[Goal], seed: int) -> Setup:

@@ -22,7 +22,7 @@ from tracegen.systems.amberio.model.rules.recovery import is_at_origin, is_inter
 from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.model.steps import Reply, Step
 from tracegen.systems.amberio.scripting import BrokenPromise
-from tracegen.systems.amberio.sequences.actions.claims import check_verification
+from tracegen.systems.amberio.sequences.actions.claims import check_examination, check_verification
 from tracegen.systems.amberio.sequences.actions.operator import ModelOperator
 from tracegen.systems.amberio.sequences.actions.recovery import EVICTED_S
 from tracegen.systems.amberio.sequences.actions.table import (
@@ -117,7 +117,8 @@ class Driver:
         """
         await self._join(MACHINES, ACTION)
         await self._check_all()
-        await check_verification(ModelOperator(self.deployment, self.requests, self.state))
+        for check in (check_examination, check_verification):
+            await check(ModelOperator(self.deployment, self.requests, self.state))
 
     async def abandon(self) -> None:
         """Cancel the faults and operator actions that still run in the background, and ignore their errors."""

@@ -5,6 +5,7 @@ No fault may be in progress during a check. A failed check raises `BrokenPromise
 
 import asyncio
 
+from tracegen.systems.amberio.deployment.real import ProcessDeployment
 from tracegen.systems.amberio.model.patterns import ANY, Including, OneOf, Unordered
 from tracegen.systems.amberio.model.rules.recovery import is_at_origin
 from tracegen.systems.amberio.model.state import INLINE_BYTES_MAX
@@ -85,16 +86,36 @@ async def check_durability(operator: ModelOperator) -> None:
         expect("the whole objects that are said to lack copies", (named & paths) - before - after, set())
 
 
+async def check_examination(operator: ModelOperator) -> None:
+    """Check that `amberio doctor` finds no error in a healthy cluster, either beside a node or inside it.
+
+    The check needs real processes and the feature `administration`. It is skipped if the run sets clocks, which the
+    nodes would rightly report.
+    """
+    if not isinstance(operator.deployment, ProcessDeployment) or operator.requests.setup.sets_clocks:
+        return
+    for node in operator.state.nodes if "administration" in operator.state.features else ():
+        await operator.deployment.examine_machine(node)
+        found = await operator.call("admin:ExamineNode", node=node)
+        while found["is_running"]:  # each check has a timeout
+            await asyncio.sleep(1)
+            found = await operator.call("admin:GetExamination", node=node)
+        expect(f"the errors that {node} finds", [each for each in found["findings"] if each["severity"] == "error"], [])
+
+
 async def check_verification(operator: ModelOperator) -> None:
     """Have the cluster verify its own traces with TLC, and check that it accepts them.
 
-    The check needs TLC and the feature `administration`. It is skipped if the run sets clocks. It is also skipped if
-    the run changes membership, because the cluster lacks the traces of removed nodes.
+    The check needs TLC, and either the feature `administration` or continuous verification. It is skipped if the run
+    sets clocks. It is also skipped if the run changes membership, because the cluster lacks the traces of removed
+    nodes.
     """
     features, node = operator.state.features, operator.state.nodes[0]
     if operator.requests.setup.sets_clocks:  # under libfaketime, time.sleep fails with EINVAL
         return
-    if operator.deployment.runs_tlc() and "administration" in features and "membership" not in features:
+    if not operator.deployment.runs_tlc() or "membership" in features:
+        return
+    if "administration" in features or (await operator.call("admin:GetVerification", node=node))["is_continuous"]:
         found = await operator.call("admin:StartVerification", node=node, minutes=1)
         while found["stage"]:  # the checker has a timeout
             await asyncio.sleep(1)
