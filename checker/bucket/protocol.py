@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from checker.bucket.calls import calls_of
 from checker.bucket.log import BucketLog, Execute, Return
+from checker.bucket.replay import TLC_TIMEOUT_S
 from checker.errors import CannotCheck
 from checker.trace import manifest as manifests
 from checker.trace.logs import load_logs
@@ -76,7 +77,7 @@ def check_protocol(
     file.write_bytes(msgspec.json.Encoder().encode_lines(record for each in parts for record in _records(*each)))
     traces = load_logs(file, mapping)
     events = Counter(traces.record(index)["schedule"] for index in range(len(traces)))
-    verdict = verify(file, Options(manifest=manifest, jvms=1))
+    verdict = verify(file, Options(manifest=manifest, jvms=1, timeout_s=TLC_TIMEOUT_S))
     reasons = verdict.reasons or ([] if verdict.replay.canary else ["TLC stopped at a violation in another schedule"])
     limits = [limit for limit in verdict.limits if limit not in traces.notes]  # those count one batch's records
     if traces.notes:

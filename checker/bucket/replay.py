@@ -24,6 +24,7 @@ from checker.verdict import Check, Status
 
 S3: Final = "s3"
 PROMISE: Final = "The bucket did only what the specification of S3 allows."
+TLC_TIMEOUT_S: Final = 900
 _CONFIG: Final = "INIT TraceInit NEXT TraceNext CONSTANTS Key = {} Id = {} Call = {} AnyRequest = {}\n"
 _CANARY: Final = BucketLog("canary", {"k": "e"}, [Invoke(1, "c", Request("GetObject", "k")), Execute(1, Reply(404))])
 """A log in which a read misses an object. Each run of TLC must refuse it."""

@@ -192,7 +192,7 @@ def frequent_errors(operations: Iterable[Operation]) -> list[tuple[int, str]]:
     for each in operations:
         if each.error or each.outcome == "unknown":
             error = f"{each.outcome}: {' '.join(each.error.split()) or 'no response'}"
-            groups[_VARYING.sub("", error)].append(error)
+            groups[_VARYING.sub("", error)[:DETAIL_CHARACTERS_MAX]].append(error)
     return [(len(errors), errors[0]) for errors in sorted(groups.values(), key=len, reverse=True)[:ERROR_GROUPS_MAX]]
 
 
@@ -220,7 +220,10 @@ def _history_rows(history: History) -> dict[str, str]:
     return {
         "faults": ", ".join(faults) or "none recorded",
         "operations": describe_outcomes(history.operations),
-        "errors": "; ".join(f"{count:,} {example}" for count, example in frequent_errors(history.operations)),
+        "errors": "; ".join(
+            f"{count:,} {example[:DETAIL_CHARACTERS_MAX]}{'…' * (len(example) > DETAIL_CHARACTERS_MAX)}"
+            for count, example in frequent_errors(history.operations)
+        ),
     }
 
 

@@ -26,9 +26,9 @@ class GrowOnlySet(Model):
         additions, reads = unique_writes(operations, "add"), successful(operations, "read")
         first_reads: dict[Value, Operation] = {}
         for read in sorted(reads, key=lambda read: -read.latest_us):
-            seen = dict.fromkeys(read.result, read)
-            first_reads |= seen
-            if len(seen) < len(read.result):
+            first_reads |= dict.fromkeys(read.result, read)
+        for read in reads:
+            if len(set(read.result)) < len(read.result):
                 [(value, count)] = Counter(read.result).most_common(1)
                 yield Anomaly("duplicate", f"#{read.id} has {count} copies of the value {brief(value)}.", (read,))
         proofs = {value: each for value, each in additions.items() if each.outcome == "ok"}

@@ -17,8 +17,8 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from checker.bucket.log import Invoke
-from checker.bucket.protocol import check_protocol
-from checker.bucket.replay import LogResult, check_logs
+from checker.bucket.protocol import PROTOCOL, check_protocol
+from checker.bucket.replay import TLC_TIMEOUT_S, LogResult, check_logs
 from checker.history import Fault
 from checker.progress import Progress
 from checker.scope import counted
@@ -39,10 +39,8 @@ from tracegen.systems.s3.session import S3Target
 
 ATTEMPTS: Final = 5
 """The number of trials, including the first, from which a finding's rate of reproduction is taken."""
-TLC_TIMEOUT_S: Final = 900
 PROTOCOL_BATCH: Final = 100
 """The number of trials after which TLC checks their logs against the application's own specification."""
-PROTOCOL: Final = "protocol"
 
 
 @dataclass(frozen=True)
