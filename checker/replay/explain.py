@@ -112,11 +112,11 @@ def _refusal(replay: Replay, found: RefusedKey, evaluated: Evaluated, with_conte
     lines = [
         f"{event.key}: {event.kind} {event.id}, {where}: {why}",
         f"  {event.file}:{event.line}",
-        *_lines("the event", [_fields(replay, event)]),
-        *_conditions(evaluated.conjuncts),
-        *_lines("the state before it", [f"{name}: {text}" for name, text in evaluated.state.items()]),
-        *_lines(f"what {event.node} could have done instead", evaluated.enabled),
-        *_lines("what led there, newest first", [_one_line(replay, earlier) for earlier in led_there]),
+        *titled("the event", [_fields(replay, event)]),
+        *condition_lines(evaluated.conjuncts),
+        *titled("the state before it", [f"{name}: {text}" for name, text in evaluated.state.items()]),
+        *titled(f"what {event.node} could have done instead", evaluated.enabled),
+        *titled("what led there, newest first", [_one_line(replay, earlier) for earlier in led_there]),
         *([f"  {evaluated.note}"] if evaluated.note else []),
     ]
     refused = RefusedEvent(
@@ -146,7 +146,7 @@ def _context(replay: Replay, key: int, position: int) -> Iterator[ShownEvent]:
             yield ShownEvent(event.id, event.node, event.kind, event.time_ms, event.cause, fields)
 
 
-def _conditions(conjuncts: list[Conjunct]) -> Iterator[str]:
+def condition_lines(conjuncts: list[Conjunct]) -> Iterator[str]:
     """Yield the lines of text that list conditions by operator and mark the false ones."""
     of = ""
     for conjunct in conjuncts:
@@ -199,7 +199,8 @@ def _fields(replay: Replay, event: Event) -> str:
     return ", ".join(f"{name} {spelled(event.fields.get(name))}" for name in logged)
 
 
-def _lines(title: str, lines: list[str]) -> Iterator[str]:
+def titled(title: str, lines: list[str]) -> Iterator[str]:
+    """Yield a title and its indented lines, of which long ones are truncated. Yield nothing if there are no lines."""
     if lines:
         yield f"  {title}:"
         yield from (f"    {_cut(line)}" for line in lines)

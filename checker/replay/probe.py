@@ -9,7 +9,7 @@ even if an earlier one failed, so that of the messages in a bag the nearest is c
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Final, Literal, cast
+from typing import Final, Literal, Protocol, cast
 
 from checker.replay.driver import IN_NEXT, STEP
 from checker.replay.evaluate import EVENT, Evaluated, Explanation
@@ -36,6 +36,19 @@ _BOOKKEEPING = re.compile(rf"\b({STEP}|TraceVariables)\b")
 _FIELD = re.compile(r"(?<![\w.])(?!e\.)(\w+)\.(\w+)")
 """The pattern for an access `record.field`, where the record is not the event `e`."""
 _PRINTED = re.compile(r'^<<\s*"(state|passed|failed|enabled)",\s*(\d+),\s*(.*?)\s*>>$', re.DOTALL)
+
+
+class Presenter(Protocol):
+    """The interface that turns TLC's values into the text of an explanation. `Explanation` describes its members."""
+
+    @property
+    def state_probes(self) -> dict[str, str]: ...
+
+    def state(self, values: Mapping[str, Value]) -> tuple[dict[str, str], list[str]]: ...
+
+    def show(self, name: str, value: Value) -> str: ...
+
+    def false_conjunct(self, text: str, sides: Sequence[Value], of: str) -> Conjunct: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,17 +93,17 @@ def probe(replay: Replay, source: tla_source.Source, explanations: Sequence[Expl
     replaced = frozenset(re.findall(r"(\w+)\s*<-", replay.driver.config))
     # A thorough copy evaluates arguments and comparisons that the action itself would skip, which may have no value.
     for is_thorough in (True, False):
-        copy = _Copy(source, replaced, is_thorough=is_thorough)
+        copy = InstrumentedCopy(source, replaced, is_thorough=is_thorough)
         definitions = _definitions(copy, explanations, is_generated=replay.manifest.spec is not None)
         packed = [each.packed for each in explanations]
         outcome, _ = replay.run_beside(packed, MODULE, definitions, "CONSTRAINT TraceProbed")
         if outcome.error is None:
-            states = _dead_ends(outcome.printed)
-            return [_explained(each, copy, states.get(number, [])) for number, each in enumerate(explanations, 1)]
+            states = dead_ends(outcome.printed)
+            return [nearest_attempt(each, copy, states.get(number, [])) for number, each in enumerate(explanations, 1)]
     return [Evaluated(note=f"TLC could not look into the action: {outcome.error}")] * len(explanations)
 
 
-class _Copy:
+class InstrumentedCopy:
     """A builder of instrumented copies of TLA+ formulas, which print TLC's progress through them.
 
     The builder adds no bulleted lists, only infix operators, so the original text can stay in its columns.
@@ -124,10 +137,8 @@ class _Copy:
                 return "(" + " /\\ ".join(copies) + ")"
             case Junction(_, parts):
                 mark = _print("passed", self._add(_Point("branch", calls[-1])))
-                # Of Next, only the disjuncts that have most in common with the event's action are worth showing.
-                shared = {part: len(self._mapped & self.source.used_by(re.findall(r"\w+", part))) for part in parts}
-                most = max(shared.values())
-                copies = [self.formula(part, calls) if shared[part] == most else _verbatim(part) for part in parts]
+                shown = self.worth_showing(parts)
+                copies = [self.formula(part, calls) if part in shown else verbatim(part) for part in parts]
                 return "(" + " \\/ ".join(f"({mark} /\\ {each})" for each in copies) + ")"
             case Exists() as exists:
                 return self._exists(exists, calls)
@@ -138,9 +149,14 @@ class _Copy:
                     self.formula(then, calls, later),
                     self.formula(otherwise, calls) if otherwise else "TRUE",
                 )
-                return f"(IF {_verbatim(condition)} THEN {first} ELSE {second})"
+                return f"(IF {verbatim(condition)} THEN {first} ELSE {second})"
             case _:
                 return self._call(text, calls) or self._innermost(text, calls[-1], later)
+
+    def worth_showing(self, disjuncts: Sequence[str]) -> Sequence[str]:
+        """Return the disjuncts to instrument. Of Next, these have most in common with the event's action."""
+        shared = {each: len(self._mapped & self.source.used_by(re.findall(r"\w+", each))) for each in disjuncts}
+        return [each for each in disjuncts if shared[each] == max(shared.values())]
 
     def _add(self, point: _Point) -> int:
         self.points.append(point)
@@ -149,7 +165,7 @@ class _Copy:
     def _exists(self, exists: Exists, calls: tuple[int, ...]) -> str:
         names = tuple(name for name, _ in exists.bounds)
         shown = ", ".join(f"{name} \\in {one_line(members)}" for name, members in exists.bounds)
-        bounds = ", ".join(f"{name} \\in {_verbatim(members)}" for name, members in exists.bounds)
+        bounds = ", ".join(f"{name} \\in {verbatim(members)}" for name, members in exists.bounds)
         number = self._add(_Point("choice", calls[-1], f"\\E {shown}", names))
         search = f"\\E {bounds} : {_print('passed', number, names)} /\\ {self.formula(exists.body, calls)}"
         return f"(IF (\\E {bounds} : TRUE) THEN ({search}) ELSE ~{_print('failed', number, ['0'])})"
@@ -177,9 +193,9 @@ class _Copy:
         IF cannot test the formula, because it may assign a variable. A TLC register records the outcome instead.
         """
         if _BOOKKEEPING.search(text):
-            return _verbatim(text)
+            return verbatim(text)
         number = self._add(_Point("formula", scope, one_line(text)))
-        held = f"{_verbatim(text)} /\\ TLCSet({number}, TRUE) /\\ {_print('passed', number)}"
+        held = f"{verbatim(text)} /\\ TLCSet({number}, TRUE) /\\ {_print('passed', number)}"
         score = " + ".join(["0", *self._scores(later if self._is_thorough and _FIELD.search(text) else ())])
         failed = f"~TLCGet({number}) /\\ ~{_print('failed', number, [score, *_sides(text)])}"
         return f"(TLCSet({number}, FALSE) /\\ (({held}) \\/ ({failed})))"
@@ -192,7 +208,7 @@ class _Copy:
             # an implication that holds vacuously brings no message nearer
             parts = [formula.condition, formula.then] if isinstance(formula, If) else [text]
             if fields and tla_source.comparison(parts[-1]) and not self.source.is_action(text):
-                yield f"(IF {f' {AND} '.join([*fields, *map(_verbatim, parts)])} THEN 1 ELSE 0)"
+                yield f"(IF {f' {AND} '.join([*fields, *map(verbatim, parts)])} THEN 1 ELSE 0)"
 
 
 def _sides(text: str) -> list[str]:
@@ -204,29 +220,38 @@ def _sides(text: str) -> list[str]:
     if compared is None or (compared[1] == "\\in" and re.fullmatch(r"\w+'", compared[0])):
         return []
     starts = (text.index(compared[0]), text.rindex(compared[2]))
-    return [_verbatim(re.sub(r"\S", " ", text[:at]) + side) for at, side in zip(starts, compared[::2], strict=True)]
+    return [verbatim(re.sub(r"\S", " ", text[:at]) + side) for at, side in zip(starts, compared[::2], strict=True)]
 
 
-def _verbatim(text: str) -> str:
+def verbatim(text: str) -> str:
+    """Return a formula in parentheses, on lines of its own, so that its bulleted lists keep their columns."""
     return f"(\n{text}\n)"
+
+
+def attempts_at(trace: str, presenter: Presenter, action: str) -> str:
+    """Return a true formula that prints the current state, and every attempt to take an instrumented action.
+
+    `trace` is a TLA+ expression for the number under which `dead_ends` returns the state.
+    """
+    state = _print("state", trace, list(presenter.state_probes.values()))
+    return f"({state} /\\ ((ENABLED {action}) => {_print('enabled', 0)}))"
 
 
 def _print(tag: str, number: int | str, values: Sequence[str] = ()) -> str:
     return f'PrintT(<<"{tag}", {number}, <<{", ".join(values)}>> >>)'
 
 
-def _definitions(copy: _Copy, explanations: Sequence[Explanation], *, is_generated: bool) -> str:
+def _definitions(copy: InstrumentedCopy, explanations: Sequence[Explanation], *, is_generated: bool) -> str:
     event = f"TraceFields({EVENT})" if is_generated else EVENT
     cases = [
-        f"Kind({EVENT}) = K_{kind} -> ({_print('state', 'trace', list(each.state_probes.values()))} /\\ "
-        f"((ENABLED {copy.step(each.operator)}) => {_print('enabled', 0)}))"
+        f"Kind({EVENT}) = K_{kind} -> {attempts_at('trace', each, copy.step(each.operator))}"
         for kind, each in {each.kind: each for each in explanations}.items()
     ]
     probed = f"TraceProbed == cursor = Len(Traces[trace]) => \\A e \\in {{{event}}} : CASE " + "\n[] ".join(cases)
     return "\n".join([explanations[0].preamble, *copy.definitions, probed])
 
 
-def _dead_ends(printed: Sequence[str]) -> dict[int, list[_State]]:
+def dead_ends(printed: Sequence[str]) -> dict[int, list[_State]]:
     """Parse TLC's prints, and return by trace number the states in which no step of the refused event was enabled."""
     states: dict[int, list[_State]] = {}
     own: list[_State] = []
@@ -248,7 +273,8 @@ def _dead_ends(printed: Sequence[str]) -> dict[int, list[_State]]:
     return states
 
 
-def _explained(explanation: Explanation, copy: _Copy, states: Sequence[_State]) -> Evaluated:
+def nearest_attempt(explanation: Presenter, copy: InstrumentedCopy, states: Sequence[_State]) -> Evaluated:
+    """Return the explanation of the attempt that came closest to a step, among all attempts from these states."""
     points = copy.points
 
     def nearness(attempt: _Attempt) -> tuple[bool, int, int]:
@@ -274,7 +300,7 @@ def _explained(explanation: Explanation, copy: _Copy, states: Sequence[_State]) 
     return replace(found, reason=_OUTSIDE_NEXT, note=_NEXT_REMEDY) if rank[0] else found
 
 
-def _passed(explanation: Explanation, points: Sequence[_Point], attempt: _Attempt) -> Iterator[Conjunct]:
+def _passed(explanation: Presenter, points: Sequence[_Point], attempt: _Attempt) -> Iterator[Conjunct]:
     """Yield the values that an attempt chose, and the formulas that held in the operator in which it failed."""
     for number, values in attempt.passed.items():
         point = points[number]
@@ -285,18 +311,18 @@ def _passed(explanation: Explanation, points: Sequence[_Point], attempt: _Attemp
             yield Conjunct(point.text, True, of=of)
 
 
-def _failed(explanation: Explanation, points: Sequence[_Point], attempt: _Attempt) -> Conjunct:
+def _failed(explanation: Presenter, points: Sequence[_Point], attempt: _Attempt) -> Conjunct:
     point = points[attempt.failed]
     text = f"{point.text}, which is empty" if point.role == "choice" else point.text
     return explanation.false_conjunct(text, attempt.sides, _applied(explanation, points, attempt, point.scope))
 
 
-def _applied(explanation: Explanation, points: Sequence[_Point], attempt: _Attempt, call: int) -> str:
+def _applied(explanation: Presenter, points: Sequence[_Point], attempt: _Attempt, call: int) -> str:
     arguments = _named(explanation, points[call], attempt.passed.get(call, ""))
     return f"{points[call].text}({arguments})" if arguments else points[call].text
 
 
-def _named(explanation: Explanation, point: _Point, values: str) -> str:
+def _named(explanation: Presenter, point: _Point, values: str) -> str:
     pairs = zip(point.names, _items(values), strict=False)
     return ", ".join(f"{name} = {explanation.show(name, value)}" for name, value in pairs)
 

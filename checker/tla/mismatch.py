@@ -1,0 +1,26 @@
+"""Recognises the errors with which TLC stops at a value of the wrong type, or outside a function's domain.
+
+TLA+ does not say whether 7 equals "on", so TLC raises an exception. If the value comes from a log, the spec does not
+allow the event, and the user needs a refusal that shows the values.
+"""
+
+import re
+from typing import Final
+
+_MISMATCH: Final = re.compile(
+    r"(?:Attempted to (?:check equality|compare|access|select|check if (?:the value|element|non-)"
+    r"|apply (?:a function|function|record|tuple|the record|the operator DOMAIN|EXCEPT)|evaluate a CASE)"
+    r"|In applying the function|The (?:\w+ )?argument of \S+ should be|In computing next states, TLC encountered a CASE"
+    r"|A non-function \(|Cannot cast tlc2\.value)"
+    r".*?(?=\nline \d+, col|\nThe error occurred when|\nThe behavior up to|\Z)",
+    re.DOTALL,
+)
+
+
+def mismatch(error: str | None) -> str | None:
+    """Return TLC's sentence about the values that do not fit, or None if `TlcResult.error` has another cause.
+
+    For example: `Attempted to check equality of string "on" with non-string: 7`.
+    """
+    found = _MISMATCH.search(error or "")
+    return " ".join(found[0].replace("tlc2.value.impl.", "").split()) if found else None
