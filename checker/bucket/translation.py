@@ -82,7 +82,8 @@ class Translation:
             return f"{name} with an unusual If-None-Match"
         if request.range and call.reply.status == 416:
             return f"{name} beyond the object's end"
-        if name == "CopyObject" and etag and etag not in self._digests and etag not in self._joined:
+        is_of_upload = any(self.calls[each].request.key == request.source for each in self._completions.values())
+        if name == "CopyObject" and etag and (is_of_upload or etag not in self._digests) and etag not in self._joined:
             return f"{name} that changes the ETag"
         return f"repeated {name}" if self._is_repeated_completion(call) else ""
 

@@ -141,7 +141,8 @@ def checked(verdict: Verdict) -> Iterator[str]:
     elif decided := sum(status != "unchecked" for status in history.keys.values()):
         yield f"The clients' history was checked for {decided:,} of {counted(len(history.keys), 'key')}."
     if outcomes := Counter(OUTCOMES[check.status].lower() for check in _promises(verdict)):
-        yield f"{counted(outcomes.total(), 'promise')}: {_counted(outcomes)}."
+        noun = "promise" if history.status == "unchecked" else "further promise"
+        yield f"{counted(outcomes.total(), noun)}: {_counted(outcomes)}."
 
 
 def limits(verdict: Verdict) -> Iterator[str]:

@@ -91,3 +91,51 @@ def test_the_correct_toy_is_accepted_under_every_single_fault(tmp_path: Path) ->
 def test_each_planted_bug_is_found(tmp_path: Path, bug: str) -> None:
     fault, check = BUGS[bug]
     assert search(TOY, tmp_path, options={"bug": bug}, faults=[fault], pairs=False, jobs=1).refused_by == (check,)
+
+
+LOCKS: Final = Path(__file__).with_name("applications") / "locks.py"
+RACE: Final = "hold at writer:PutObject:lock:1 with write"
+KILLED: Final = "applied-kill at writer:PutObject:lock:1"
+LOST_RELEASE: Final = "applied-500 at writer:PutObject:lock:2 with write"
+FAILED_WRITE: Final = "500 at writer:PutObject:values:1"
+CASES: Final = {
+    "each client has its own id in its home": ({"model": "mutex"}, RACE, "accepted"),
+    "a conditional release is repeated": ({"model": "mutex"}, LOST_RELEASE, "accepted"),
+    "a lease outlasts its killed holder": ({"lease_s": "2"}, KILLED, "accepted"),
+    "a thread releases the lock after the call": ({"model": "counter"}, FAILED_WRITE, "accepted"),
+    "only forking makes the ids equal": ({"model": "mutex", "flaw": "id-from-import"}, RACE, "unchecked"),
+    "the recovery fails": ({"flaw": "broken-recovery"}, KILLED, "unchecked"),
+    "a repeated release frees the rival's lock": ({"model": "mutex", "flaw": "blind-release"}, LOST_RELEASE, "refused"),
+    "an unknown addition hides lost ones": ({"model": "counter", "flaw": "wipe"}, FAILED_WRITE, "refused"),
+    "a paused holder writes after its lease": (
+        {"lease_s": "1"},
+        "pause at writer:GetObject:values:1 with write",
+        "refused",
+    ),
+}
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("case", CASES)
+def test_an_application_with_a_lock_is_blamed_only_for_its_own_flaws(tmp_path: Path, moto: Moto, case: str) -> None:
+    options, fault, status = CASES[case]
+    verdict = search(LOCKS, tmp_path, options=options, replay=f"write; {fault}", endpoint=moto.url, keys=KEYS)
+    assert (verdict.status, verdict.check("s3").status) == (status, "accepted"), verdict.reasons
+
+
+@pytest.mark.deep
+def test_a_race_in_which_two_clients_take_turns_is_found(tmp_path: Path) -> None:
+    [anomaly] = search(LOCKS, tmp_path, options={"flaw": "check-then-lock"}, faults=["hold"]).anomalies
+    assert anomaly.finding and "hold at rival" in anomaly.finding.replay
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("name", ["deltalake", "lance", "icechunk"])
+def test_the_known_bug_of_a_real_application_is_found(tmp_path: Path, name: str) -> None:
+    assert search(APPS / name, tmp_path, schedules=30).refused_by == ("history",)
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("name", ["slatedb", "tensorstore", "arcticdb", "commit-log"])
+def test_the_first_schedules_of_the_other_examples_are_accepted(tmp_path: Path, name: str) -> None:
+    assert search(APPS / name, tmp_path, schedules=4).status == "accepted"

@@ -100,7 +100,7 @@ def app_command(
                 options=parse_options(options),
                 minutes=minutes,
                 schedules=schedules,
-                faults=parse_faults(faults),
+                faults=faults,
                 pairs=pairs,
                 keep_going=keep_going,
                 replay=replay,
@@ -122,7 +122,7 @@ async def check_application(
     options: Mapping[str, str] | None = None,
     minutes: float = SearchSettings.minutes,
     schedules: int | None = None,
-    faults: Sequence[str] | None = None,
+    faults: Sequence[str] | str | None = None,
     pairs: bool = True,
     keep_going: bool = False,
     replay: str | None = None,
@@ -139,6 +139,7 @@ async def check_application(
     Raises:
         HarnessError: An argument or the description is wrong, or the application does not work without faults.
     """
+    faults = parse_faults(faults) if isinstance(faults, str) else faults
     options, faults = options or {}, tuple(FAULTS) if faults is None else faults
     if not faults or not FAULTS.keys() >= set(faults):
         raise HarnessError(f"--faults is {','.join(faults)!r}; use some of {', '.join(FAULTS)}")

@@ -46,7 +46,7 @@ ALLOWED = {
     "partial delete": log_of(PARTIAL, (listing("d/"), page("d/2"))),
     "conditional reads": log_of((get("a", if_none_match="A"), Reply(304)), (get("a", if_match="B"), FALSE)),
     "range": log_of((get("a", range="bytes=-8"), Reply(206, etag="A")), (Request("HeadBucket"), ok())),
-    "upload": log_of(START, PART, COMPLETE, COMPLETE, (copy("c", source="k"), ok("C")), (get("c"), ok("C"))),
+    "upload": log_of(START, PART, COMPLETE, COMPLETE, (copy("c", source="k"), ok("A")), (get("c"), ok("A"))),
     "copied part": log_of(START, send(PART_COPY), Execute(1, ok("P")), ERROR_IN_200, COMPLETE, (get("k"), ok("M-1"))),
     "unspecified": log_of((Request("GetBucketAcl", unspecified="operation"), ok())),
 }

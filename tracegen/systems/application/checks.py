@@ -3,6 +3,7 @@
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from checker.history import History, Operation, check_history
 from checker.operations import brief
@@ -14,6 +15,7 @@ from tracegen.systems.application.trial import CallRecord, Trial
 READABLE: Final = "readable"
 NEXT_WRITER: Final = "next-writer"
 VIEWS: Final = "views"
+_PROCEEDS: Final = "The next writer can proceed, at the latest after the description's `lease_s`."
 
 
 def operations_of(trial: Trial, model: ApplicationModel) -> list[Operation]:
@@ -56,11 +58,11 @@ def check_trial(trial: Trial, description: Description) -> list[Check]:
         return Check(name, anomalies, reasons, promise, len(records))
 
     assert trial.next_write is not None
-    checks = [check_history(model.checker, History(history_of(trial, model)))]
+    checks = [replace(check_history(model.checker, History(history_of(trial, model))), promise=model.promise)]
     if model.has_read:
         reads = [each for inspection in trial.inspections for each in inspection]
         checks.append(all_succeed(READABLE, "unreadable", "The state can always be read.", reads))
-    checks.append(all_succeed(NEXT_WRITER, "blocked-writer", "The next writer can proceed.", [trial.next_write]))
+    checks.append(all_succeed(NEXT_WRITER, "blocked-writer", _PROCEEDS, [trial.next_write]))
     if description.views:
         pairs = [(read, view) for read, *views in trial.inspections for view in views if view.reply.outcome == "ok"]
         anomalies = [

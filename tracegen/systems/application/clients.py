@@ -1,4 +1,4 @@
-"""Runs an application's clients, each as a process group with its own endpoint, working directory, HOME and TMPDIR.
+"""Runs an application's clients, each as a session with its own endpoint, working directory, HOME and TMPDIR.
 
     async with open_application(Path("examples/apps/toy")) as application:
         writer = await application.client("writer", Bucket(endpoint, "bucket"), directory)
@@ -128,6 +128,12 @@ class Client:
                 f"{description.declared.model}: {error}"
             ) from None
 
+    async def finish(self) -> None:
+        """Let an idle client end as a program does, which waits for its threads. Cancelling this kills the client."""
+        with suppress(_ProcessEnded):
+            await self._request("finish")
+        self.kill()
+
     def pause(self) -> None:
         """Stop all of the client's processes until `resume` is called."""
         self._signal(signal.SIGSTOP)
@@ -146,8 +152,7 @@ class Client:
 
     def _signal(self, number: signal.Signals) -> None:
         if self.is_alive:
-            with suppress(ProcessLookupError):
-                os.killpg(self.pid, number)
+            fork_server.signal_client(self.pid, number)
 
     async def _request(self, method: str, *arguments: object) -> Any:
         """Call a method of `fork_server.Session` in the client's process, and return its result."""
@@ -203,13 +208,16 @@ class Application:
         self._control = control
         self._clients: list[Client] = []
 
-    async def client(self, name: str, bucket: Bucket, directory: Path, copy_of: Path | None = None) -> Client:
+    async def client(
+        self, name: str, bucket: Bucket, directory: Path, copy_of: Path | None = None, *, is_isolated: bool = False
+    ) -> Client:
         """Start a client, which lives until it is killed or the application is closed.
 
         Args:
             name: The client's name, which templates see as `client`.
             directory: The directory for the client's `work`, `home` and `tmp` directories, and for its `LOG_FILE`.
             copy_of: The `directory` of an earlier client, whose files the new client gets copies of.
+            is_isolated: Whether the client imports the description's libraries itself, whatever `fork` says.
 
         Raises:
             HarnessError: A template in the description's `environment` is wrong, or no process can be started.
@@ -227,15 +235,15 @@ class Application:
         }
         environment = bucket.environment() | _make_directories(directory)
         environment |= {key: render(value, variables) for key, value in declared.environment.items()}
-        client = await self._fork(variables)
+        client = await self._fork(variables, fork_server.ISOLATED if is_isolated else b"fork")
         self._clients = [client, *(each for each in self._clients if each.is_alive)]
         await client._request("enter", environment, str(directory / "work"), str(directory / LOG_FILE))
         return client
 
-    async def _fork(self, variables: Variables) -> Client:
+    async def _fork(self, variables: Variables, message: bytes) -> Client:
         ours, theirs = socket.socketpair()
         with theirs, suppress(ConnectionError):  # the missing pid is reported below
-            socket.send_fds(self._control, [b"fork"], [theirs.fileno()])
+            socket.send_fds(self._control, [message], [theirs.fileno()])
         reader, writer = await asyncio.open_unix_connection(sock=ours, limit=RESPONSE_BYTES_MAX)
         try:
             if pid := await reader.readline():

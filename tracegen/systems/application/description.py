@@ -38,8 +38,9 @@ class Declaration(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         options: The settings that `--set` may change, with their defaults.
         version_command: A command whose first line of output names the application's version.
         timeout_s: The time after which a call counts as stuck.
+        lease_s: The time after which a lock of the application expires by itself, or 0 if none does.
         fork: Whether a Python description's imports are done once for all clients. Set this to false if a library
-            starts threads or reads the AWS variables while it is imported.
+            starts threads, draws an id or reads the AWS variables while it is imported.
     """
 
     model: str = "set"
@@ -51,6 +52,7 @@ class Declaration(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     options: dict[str, str] = {}
     version_command: Command | None = None
     timeout_s: Annotated[float, msgspec.Meta(gt=0)] = 60.0
+    lease_s: Annotated[float, msgspec.Meta(ge=0)] = 0.0
     fork: bool = True
 
 
@@ -97,6 +99,11 @@ class Description:
     @property
     def manifest(self) -> Path | None:
         return self.file.parent / self.declared.manifest if self.declared.manifest else None
+
+    @property
+    def shares_imports(self) -> bool:
+        """Whether the clients are forked from one process that has imported the description's libraries."""
+        return self.file.suffix == ".py" and self.declared.fork
 
     @property
     def timeout_s(self) -> float:
@@ -167,6 +174,8 @@ def _check_functions(declared: Declaration, functions: set[str], *, is_python: b
         raise ValueError(f"`{min(unused)}` would never run; {needs}")
     if declared.views and not model.has_read:
         raise ValueError(f"the model {declared.model} has no `read` to compare views with; remove `views`")
+    if declared.lease_s and declared.model == "mutex":
+        raise ValueError("a lock that expires is no mutex; test the state that it protects, with another model")
     names = [*declared.maintenance, *declared.views]
     for name in names:
         if name in FUNCTIONS or names.count(name) > 1 or not name.isidentifier():

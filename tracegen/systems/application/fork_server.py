@@ -6,7 +6,8 @@ The server executes only the import statements of a Python description, which ta
 Each client executes the whole description anew, so a connection that is made at the top level has that client's
 endpoint. The server's standard input is a Unix socket with two kinds of message:
 
-- A file descriptor: fork a client that serves this socket, and write the client's pid to it.
+- A file descriptor: fork a client that writes its pid to this socket, and then serves it. With the text `ISOLATED`, the
+  client starts a new interpreter, and so shares nothing with the others.
 - A pid: kill and reap that client. Clients are not reaped earlier, so the harness never signals a reused pid.
 
 The socket closes however the harness ends. The server then kills all clients, even those that are paused.
@@ -15,6 +16,7 @@ The socket closes however the harness ends. The server then kills all clients, e
 from __future__ import annotations
 
 import ast
+import atexit
 import difflib
 import inspect
 import json
@@ -25,6 +27,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import threading
 import traceback
 from contextlib import suppress
 from importlib import metadata
@@ -32,6 +35,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
+ISOLATED = b"isolated"
 MESSAGE_BYTES_MAX = 32
 MISSPELLING_SIMILARITY = 0.85
 TASK_LISTS = ("maintenance", "views")
@@ -100,9 +104,10 @@ class Session:
                 result = asyncio.run(result)
             if inspect.isgenerator(result):
                 result = list(result)
-        except (NameError, ImportError):
-            raise
         except BaseException as error:  # a panic in a Rust library is no Exception
+            is_own = traceback.extract_tb(error.__traceback__)[-1].filename == str(self._file)
+            if is_own and (type(error) is NameError or isinstance(error, ImportError)):
+                raise
             traceback.print_exc()
             text = f"{type(error).__name__}: {error}"
             is_definite = any(
@@ -125,6 +130,11 @@ class Session:
             stdout, stderr = out.read().decode(errors="replace"), err.read().decode(errors="replace")
         sys.stderr.write(stdout + stderr)
         return status, stdout, stderr
+
+    def finish(self) -> None:
+        """Wait for the client's threads and run its exit handlers, as Python does when a program ends."""
+        threading._shutdown()  # type: ignore[attr-defined]
+        atexit._run_exitfuncs()
 
     def _load(self, options: dict[str, str]) -> dict[str, Any]:
         """Execute the description once, and return its names. The `options` apply from the line after the defaults."""
@@ -161,7 +171,6 @@ def main(file: Path) -> None:
     """Fork and reap clients of the description in `file`, until the harness closes the standard input."""
     control = socket.socket(fileno=os.dup(0))
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
-    sys.path = [*(each for each in sys.path if Path(each) != Path(__file__).resolve().parent), str(file.parent)]
     if file.suffix == ".py":
         with suppress(Exception):  # the first client gets the same error, and reports it
             _import_libraries(file)
@@ -172,13 +181,24 @@ def main(file: Path) -> None:
             if not message:
                 return
             if descriptors:
-                clients.add(_fork(file, control, descriptors[0]))
+                clients.add(_fork(file, control, descriptors[0], is_isolated=message == ISOLATED))
             else:
                 clients.remove(int(message))
                 _reap(int(message))
     finally:
         for pid in clients:
             _reap(pid)
+
+
+def signal_client(pid: int, number: int) -> None:
+    """Send a signal to every process in a client's session. Programs such as `timeout` leave its process group."""
+    for send in (os.kill, os.killpg):  # a new client may not have its session yet
+        with suppress(OSError):
+            send(pid, number)
+    for other in map(int, filter(str.isdecimal, os.listdir("/proc") if sys.platform == "linux" else ())):  # noqa: PTH208
+        with suppress(OSError):
+            if os.getsid(other) == pid:
+                os.killpg(os.getpgid(other), number)
 
 
 def _import_libraries(file: Path) -> None:
@@ -193,16 +213,18 @@ def _assignments(tree: ast.Module, name: str) -> list[ast.stmt]:
     return [each for each in assignments if re.match(f"{name}[ :]", ast.unparse(each))]
 
 
-def _fork(file: Path, control: socket.socket, descriptor: int) -> int:
+def _fork(file: Path, control: socket.socket, descriptor: int, *, is_isolated: bool) -> int:
     with socket.socket(fileno=descriptor) as connection:
-        connection.set_inheritable(False)
         if pid := os.fork():
-            os.setpgid(pid, pid)
-            with suppress(ConnectionError):  # the harness no longer waits for this client
-                connection.sendall(b"%d\n" % pid)
             return pid
         try:
             control.close()
+            os.setsid()
+            connection.sendall(b"%d\n" % os.getpid())
+            if is_isolated:
+                connection.set_inheritable(True)
+                os.execl(sys.executable, sys.executable, "-u", __file__, file, str(descriptor))
+            atexit._clear()  # those handlers clean up what all clients share
             if numpy_random := sys.modules.get("numpy.random"):
                 numpy_random.seed()  # otherwise all clients would draw the same ids; `random` reseeds itself
             _serve(file, connection)
@@ -211,12 +233,12 @@ def _fork(file: Path, control: socket.socket, descriptor: int) -> int:
 
 
 def _reap(pid: int) -> None:
-    with suppress(ProcessLookupError):
-        os.killpg(pid, signal.SIGKILL)
+    signal_client(pid, signal.SIGKILL)
     os.waitpid(pid, 0)
 
 
 def _serve(file: Path, connection: socket.socket) -> None:
+    connection.set_inheritable(False)
     session = Session(file)
     for line in connection.makefile("rb"):
         method, arguments = json.loads(line)
@@ -246,5 +268,10 @@ def _is_error_class(value: object) -> bool:
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]))
+    description = Path(sys.argv[1])
+    sys.path = [*(each for each in sys.path if Path(each) != Path(__file__).resolve().parent), str(description.parent)]
+    if sys.argv[2:]:
+        _serve(description, socket.socket(fileno=int(sys.argv[2])))
+    else:
+        main(description)
     os._exit(0)  # a library's threads must not keep the server alive

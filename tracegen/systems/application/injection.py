@@ -27,6 +27,9 @@ class ClientControl(Protocol):
         If `waits_for_expiry` is true, a blocked rival gets time to outlast a lease.
         """
 
+    async def hold_rival(self) -> None:
+        """Close the open window, and return when the subject has ended or is blocked."""
+
     def signal(self, client: str, effect: Literal["killed", "paused", "resumed"], fault: str = "") -> None:
         """Kill, pause or resume a client, and log that."""
 
@@ -104,6 +107,8 @@ class Injector:
                 exchange.disconnect("killed")
                 await control.run_window(injection.window)
                 return None
+            case "hold" if exchange.client == RIVAL:
+                await control.hold_rival()
             case "pause":
                 control.signal(exchange.client, "paused", fault.name)
                 await control.run_window(injection.window, waits_for_expiry=True)

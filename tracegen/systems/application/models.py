@@ -8,7 +8,6 @@ import msgspec
 from checker.history.cycles import Isolation
 from checker.history.model import Model
 from checker.history.models.append import AppendLists
-from checker.history.models.counter import Counter
 from checker.history.models.mutex import Mutex
 from checker.history.models.registers import Register
 from checker.history.models.sets import GrowOnlySet
@@ -38,12 +37,14 @@ class ApplicationModel:
 
     Attributes:
         checker: The model that checks the history.
+        promise: The checker's promise, in the terms of an application.
         write_function: The description's function that changes the state.
         state_type: The type that `read` and the views return, or None if the model has no `read`.
         rival_finish: The calls that a rival makes at the end of a schedule, if its `rival_write` succeeded.
     """
 
     checker: Model
+    promise: str
     write_function: str
     state_type: Any
     rival_finish: tuple[Call, ...] = ()
@@ -96,6 +97,20 @@ class _Set(ApplicationModel):
         return sorted(state) == sorted(view)
 
 
+class _Counter(ApplicationModel):
+    """A counter to which only powers of four are added, so that the sum shows how often each addition took effect."""
+
+    def rival_write(self, number: int) -> tuple[Call, ...]:
+        return super().rival_write(4 ** (number - 1))
+
+    def _recorded(self, call: Call, reply: Reply) -> tuple[str, Any, Reply]:
+        if call.function == "read" and reply.outcome == "ok":
+            powers = (4**exponent for exponent in range(reply.result.bit_length()))
+            terms = [power for power in powers for _ in range(reply.result // power % 4)]
+            reply = Reply("ok", terms if reply.result >= 0 else [reply.result])
+        return super()._recorded(call, reply)
+
+
 class _Append(ApplicationModel):
     def _recorded(self, call: Call, reply: Reply) -> tuple[str, Any, Reply]:
         if call.function not in self.functions:
@@ -111,14 +126,21 @@ class _Mutex(ApplicationModel):
 
     def _recorded(self, call: Call, reply: Reply) -> tuple[str, Any, Reply]:
         if call.function == "recover":  # frees the lock only if the killed client held it
-            return "release", None, Reply("unknown", error="recovery after a client was killed")
+            return (
+                "release",
+                None,
+                Reply("unknown", error="this is `recover`, which may or may not have freed the lock"),
+            )
         return super()._recorded(call, reply)
 
 
+_ONCE: Final = "Each acknowledged write takes effect exactly once, and a write with a definite error never does."
 MODELS: Final = {
-    "set": _Set(GrowOnlySet(), "add", list[int]),
-    "register": ApplicationModel(Register(), "write", int | None),
-    "counter": ApplicationModel(Counter(), "add", int),
-    "append": _Append(AppendLists(Isolation.STRICT_SERIALIZABLE), "append", list[int]),
-    "mutex": _Mutex(Mutex(), "acquire", None, (Call("release"),)),
+    "set": _Set(GrowOnlySet(), _ONCE, "add", list[int]),
+    "register": ApplicationModel(Register(), "A read returns the value of the latest write.", "write", int | None),
+    "counter": _Counter(GrowOnlySet(), f"{_ONCE} A sum is shown as the list of its terms.", "add", int),
+    "append": _Append(
+        AppendLists(Isolation.STRICT_SERIALIZABLE), f"{_ONCE} Writes keep their order.", "append", list[int]
+    ),
+    "mutex": _Mutex(Mutex(), "At most one client holds the lock at a time.", "acquire", None, (Call("release"),)),
 }

@@ -158,9 +158,14 @@ class Plan:
                         continue
                     if is_independent and fault.effect in ("hold", "conflict"):
                         self.equivalent += fault.effect == "hold"
-                    elif window or not fault.needs_rival:
+                    elif window or not fault.needs_rival or (fault.effect == "hold" and _overtakes(schedule, each)):
                         injections = (*schedule.injections, Injection(each.name, fault.name, window))
                         yield rank + fault.rank, Schedule(schedule.subject, injections)
+
+
+def _overtakes(schedule: Schedule, seen: _Seen) -> bool:
+    """Return whether a request is the rival's while the subject waits, so that holding it lets the subject continue."""
+    return seen.name.client == RIVAL and FAULTS[schedule.injections[0].fault].effect not in ("kill", "late")
 
 
 def _rank(request: Request, is_last_write: bool) -> int:

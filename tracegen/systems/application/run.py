@@ -52,7 +52,7 @@ async def run_application(
     scenario = replace(
         default_scenario(store, (), 0.0, 0.0, workload="app"),
         name=description.name,
-        description="Each fault that S3 may cause, at each request of the application.",
+        description="A search through the faults that S3 may cause at the application's requests.",
     )
     with TemporaryDirectory(prefix="tracegen-trials-", ignore_cleanup_errors=True) as directory:
         suite = Suite(

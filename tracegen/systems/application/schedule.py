@@ -53,6 +53,8 @@ class Injection(NamedTuple):
         text = f"The {_request_words(self.request)} {fault.words}."
         if self.window:
             text += f" {'Then' if fault.effect in ('kill', 'late') else 'Meanwhile'} a rival {_verbs(self.window)}."
+        if fault.effect == "hold" and self.request.client == RIVAL:
+            text += " Meanwhile the first client continues."
         if fault.effect == "late":
             when = f"after the {_request_words(self.lands_after)}" if self.lands_after else "when all calls have ended"
             text += f" The request is applied {when}."

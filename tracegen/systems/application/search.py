@@ -6,6 +6,7 @@ A schedule that breaks a promise is shrunk and repeated. It becomes a finding on
 
 import asyncio
 import math
+import shlex
 import time
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
@@ -22,6 +23,7 @@ from checker.bucket.replay import TLC_TIMEOUT_S, LogResult, check_logs
 from checker.history import Fault
 from checker.progress import Progress
 from checker.scope import counted
+from checker.terminal import echo
 from checker.tla import tlc
 from checker.verdict import Anomaly, Check
 from tracegen.core.calling import call, together
@@ -34,7 +36,7 @@ from tracegen.systems.application.faults import FAULTS
 from tracegen.systems.application.lane import Lane
 from tracegen.systems.application.planning import Plan, requests_of, windows_of
 from tracegen.systems.application.schedule import READ, WRITE, Part, Schedule
-from tracegen.systems.application.trial import Trial, TrialRunner
+from tracegen.systems.application.trial import RECOVER, Trial, TrialRunner
 from tracegen.systems.s3.session import S3Target
 
 ATTEMPTS: Final = 5
@@ -233,10 +235,10 @@ class Search(Workload):
         self._pending += map(self._running.pop, cancelled)
         await asyncio.gather(*cancelled, *self._running, return_exceptions=True)
 
-    async def _try(self, schedule: Schedule) -> Trial:
+    async def _try(self, schedule: Schedule, *, is_isolated: bool = False) -> Trial:
         lane = await self._free_lanes.get()
         try:
-            trial = await self._runner.run(schedule, lane)
+            trial = await self._runner.run(schedule, lane, is_isolated=is_isolated)
         finally:
             self._free_lanes.put_nowait(lane)
         self._results.trials.append(trial)
@@ -317,6 +319,12 @@ class Search(Workload):
         results, name = self._results, check.anomalies[0].name
         if self._has_found_enough:
             return
+        for each in trial.calls:
+            if each.call.function == RECOVER and each.reply.outcome != "ok":
+                results.unconfirmed.append(
+                    f"'{trial.schedule}' showed {name}, but `recover` failed: {each.reply.error}"
+                )
+                return
         if self._groups & _groups(name, trial.schedule):
             results.similar += 1
             return
@@ -329,6 +337,7 @@ class Search(Workload):
         self._progress.notify(f"repeating a schedule that shows {name}")
         repeated = await self._try_all([trial.schedule] * (ATTEMPTS - 1), with_protocol=check.name == PROTOCOL)
         shown = [(each, anomaly) for each in (trial, *repeated) if (anomaly := self._anomaly(each, name))]
+        is_own = not self._description.shares_imports or await self._shows_in_isolation(trial.schedule, name)
         await self._replay_logs(self._progress.notify)
         allowed = [pair for pair in shown if results.replayed[pair[0].number].status == "accepted"]
         seen = f"'{trial.schedule}' showed {name}"
@@ -338,9 +347,21 @@ class Search(Workload):
         elif len(shown) == 1 and check.name in (READABLE, NEXT_WRITER):  # the machine may have caused one error
             results.unconfirmed.append(f"{seen} only once in {ATTEMPTS} trials: {shown[0][1].explanation}")
             return
+        elif not is_own:
+            results.unconfirmed.append(f"{seen} only while clients shared their imported libraries; set `fork = False`")
         else:
             results.findings.append(Finding(allowed[0][0], check, allowed[0][1], len(allowed)))
+            if self._settings.keeps_going:  # the verdict may be far off
+                echo(f"found {name}: --replay {shlex.quote(str(trial.schedule))}", err=True)
         self._groups |= _groups(name, trial.schedule)
+
+    async def _shows_in_isolation(self, schedule: Schedule, name: str) -> bool:
+        """Return whether an anomaly also occurs if each client has its own interpreter, as it has in real use."""
+        for _ in range(ATTEMPTS):
+            await self._check_protocol([trial := await self._try(schedule, is_isolated=True)])
+            if self._anomaly(trial, name):
+                return True
+        return False
 
     async def _shrink(self, trial: Trial, check: str, name: str) -> Trial:
         """Return the trial of a minimal part of a trial's schedule that shows an anomaly with the same name."""

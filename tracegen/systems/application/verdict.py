@@ -14,7 +14,7 @@ from tracegen.systems.application.description import Description
 from tracegen.systems.application.faults import FAULTS
 from tracegen.systems.application.schedule import Schedule
 from tracegen.systems.application.search import ATTEMPTS, Finding, SearchResults, SearchSettings
-from tracegen.systems.application.trial import SET_UP, Trial
+from tracegen.systems.application.trial import INITIAL_WRITER, SET_UP, Trial
 
 SCHEDULES_FILE: Final = "schedules.ndjson"
 REASONS_MAX: Final = 3
@@ -82,7 +82,7 @@ def _explained(finding: Finding, description: Description, command: Sequence[str
     return explain(
         finding.anomaly,
         trial.log,
-        [each for each in operations_of(trial, description.model) if each.client != SET_UP],
+        [each for each in operations_of(trial, description.model) if each.client not in (SET_UP, INITIAL_WRITER)],
         promise=finding.check.promise,
         schedule=trial.schedule.in_words(),
         reproduced=finding.reproduced,
@@ -92,14 +92,19 @@ def _explained(finding: Finding, description: Description, command: Sequence[str
 
 
 def _coverage(results: SearchResults, settings: SearchSettings) -> Iterator[str]:
-    plan, fired = results.plan, [each.schedule for each in results.searched if each.has_fired]
+    plan, fired = results.plan, {each.schedule for each in results.trials if each.has_fired}
+    if stuck := [each for each in results.searched if each.stuck_calls]:
+        yield (
+            f"in {counted(len(stuck), 'schedule')}, a call did not end in time and was killed, such as "
+            f"`{stuck[0].stuck_calls[0]}` in '{stuck[0].schedule}'"
+        )
     if plan is None:
         yield "only the schedule of --replay was tried"
         return
-    singles = sum(len(each.injections) == 1 for each in fired)
+    singles, pairs = len(fired.intersection(plan.singles)), sum(len(each.injections) > 1 for each in fired)
     yield (
         f"the search covered {singles:,} of {len(plan.singles):,} schedules with one fault, and "
-        f"{len(fired) - singles:,} with two; {SCHEDULES_FILE} lists them"
+        f"{pairs:,} with two; {SCHEDULES_FILE} lists them"
     )
     if results.ending:
         untried = _untried(results)
@@ -111,7 +116,7 @@ def _coverage(results: SearchResults, settings: SearchSettings) -> Iterator[str]
         yield f"not covered, because the request did not come or did not allow the fault: {_by_fault(unfired)}"
     planned = {each.injections[0].fault for each in plan.singles}
     if impossible := [name for name in settings.faults if name not in planned]:
-        yield f"the application sent no request that allows {', '.join(impossible)}"
+        yield f"the application sent no request at which these faults are possible: {', '.join(impossible)}"
     excluded = [name for name in FAULTS if name not in settings.faults] + ([] if settings.has_pairs else ["pairs"])
     if excluded:
         yield f"left out on request: {', '.join(excluded)}"
@@ -121,11 +126,11 @@ def _coverage(results: SearchResults, settings: SearchSettings) -> Iterator[str]
         yield f"in {counted(blocked, 'schedule')}, the rival was blocked or slow, and did not end within its window"
     if results.similar:
         yield f"{counted(results.similar, 'further schedule')} showed a reported anomaly at the same request"
-    yield "a schedule has at most two faults and one rival, and the set-up meets no faults"
+    yield "a schedule has at most two faults and one rival, which never reads; the set-up and the views meet no faults"
 
 
 def _untried(results: SearchResults) -> list[Schedule]:
-    tried = {each.schedule for each in results.searched}
+    tried = {each.schedule for each in results.trials}
     return [each for each in results.plan.singles if each not in tried] if results.plan else []
 
 

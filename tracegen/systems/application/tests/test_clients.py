@@ -145,7 +145,12 @@ asyncio.run(run(pathlib.Path(sys.argv[1])))
 
 
 def test_a_clients_background_process_ends_when_the_harness_is_killed(tmp_path: Path) -> None:
-    command = [sys.executable, "-c", HARNESS, str(write(tmp_path, TOML + f'read = "sleep {2 * HANG_S} & echo $!"'))]
+    command = [
+        sys.executable,
+        "-c",
+        HARNESS,
+        str(write(tmp_path, TOML + f'read = "set -m; sleep {2 * HANG_S} & echo $!"')),
+    ]
     environment = os.environ | {"TMPDIR": str(tmp_path)}
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment) as harness:
         assert harness.stdout
@@ -167,7 +172,7 @@ def status(name: str, *calls: tuple[Call, object]) -> str:
 
 
 @pytest.mark.parametrize(
-    ("name", "complete", "lost"), [("set", [2, 1], [1]), ("append", [1, 2], [1]), ("register", 2, 1), ("counter", 3, 1)]
+    ("name", "complete", "lost"), [("set", [2, 1], [1]), ("append", [1, 2], [1]), ("register", 2, 1), ("counter", 5, 1)]
 )
 def test_each_model_notices_a_lost_write(name: str, complete: object, lost: object) -> None:
     writes = [(call, None) for call in (*MODELS[name].write(1), *MODELS[name].write(2), Call("compact"))]
