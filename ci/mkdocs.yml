@@ -42,6 +42,7 @@ nav:
           - Test your own system under faults: verify/systems.md
           - Check a history without a spec: verify/histories.md
           - Write traces from your program: verify/emitters.md
+          - Run and audit an existing trace module: verify/trace-modules.md
           - Model-check a spec: verify/tlc.md
           - Test an application on S3: verify/applications.md
           - Test an S3 store: verify/s3-conformance.md

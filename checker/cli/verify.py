@@ -1,5 +1,6 @@
 """`checker verify`: checks one run, prints the verdict, and writes the reports."""
 
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Annotated
 
@@ -11,6 +12,7 @@ from checker.progress import Progress
 from checker.report import REPORT_FILE, as_junit, echo_verdict, write_reports
 from checker.terminal import echo, echo_json
 from checker.trace.load import is_trace_folder
+from checker.trace_module.check import ModuleOptions, verify_logs
 from checker.verify import Options, verify
 
 
@@ -19,6 +21,32 @@ def verify_command(
         list[Path], typer.Argument(metavar="DIR", help="A run directory, the trace folders of all nodes, or a log.")
     ],
     manifest: ManifestFile = None,
+    trace_module: Annotated[
+        Path | None,
+        typer.Option(metavar="FILE", help="Check each log with this TLA+ trace module, instead of with a manifest."),
+    ] = None,
+    config: Annotated[
+        Path | None,
+        typer.Option(metavar="FILE", help="Use this TLC configuration.", show_default="the trace module's .cfg"),
+    ] = None,
+    position: Annotated[
+        str | None,
+        typer.Option(
+            metavar="VARIABLE",
+            help="Take the trace module's position in the log from this variable.",
+            show_default="the one that indexes the log",
+        ),
+    ] = None,
+    audit: Annotated[bool, typer.Option("--audit", help="Also report what the trace module does not check.")] = False,
+    next_name: Annotated[
+        str | None,
+        typer.Option(
+            "--next", metavar="NAME", help="In an audit, compare steps with this relation.", show_default="Next"
+        ),
+    ] = None,
+    waivers: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="In an audit, accept the gaps that this TOML file lists.")
+    ] = None,
     out: Annotated[
         Path | None,
         typer.Option(
@@ -77,26 +105,41 @@ def verify_command(
     Trace folders have no history of clients, so only their traces are checked. Nothing is written into them; give --out
     for a report.
 
+    With --trace-module, the arguments are JSON logs, and an existing module that reads such a log runs unchanged. Add
+    --audit to find the fields and events that the module never checks, and the steps that its spec does not allow.
+
     With --cluster, a big trace is divided among the workers of a Dask cluster. Start `dask scheduler`, and `dask worker
     ADDRESS` on each machine, all with the same Amberio and with `distributed` installed. Each thread of a worker runs
     one JVM, which needs a gigabyte or more. If a worker dies, another repeats its work, and the verdict is the same.
 
     Example: checker verify runs/latest
              checker verify n1/traces n2/traces n3/traces --out report
+             checker verify --trace-module Trace.tla a.ndjson b.ndjson --audit
              checker verify runs/big --cluster tcp://10.0.0.5:8786
     """
     run, more_dirs, search_path = directories[0], tuple(directories[1:]), tuple(libraries or ())
     options = Options(
         manifest, tlc_jar, jvms, timeout_s, seed_order, cluster, search_path, since_ms, resume, checkpoint, more_dirs
     )
+    if trace_module:
+        of_runs = {"manifest": manifest, "seed-order": seed_order, "cluster": cluster, "since-ms": since_ms}
+        _refuse({**of_runs, "checkpoint": checkpoint, "resume": resume}, "does not apply to --trace-module")
+    else:
+        _refuse({"config": config, "position": position, "audit": audit or None}, "needs --trace-module")
+    if not audit:
+        _refuse({"next": next_name, "waivers": waivers}, "needs --audit")
     with Progress("verify") as progress:
-        verdict = verify(run, options, progress.notify)
+        if trace_module:
+            wanted = ModuleOptions(trace_module, config, position, audit, next_name, waivers)
+            verdict = verify_logs(directories, wanted, options, progress.notify)
+        else:
+            verdict = verify(run, options, progress.notify)
     exit_code, evidence = verdict.exit_code, None
     try:
         if junit is not None:
             junit.parent.mkdir(parents=True, exist_ok=True)
             junit.write_bytes(as_junit(verdict))
-        if out is not None or (run.is_dir() and not more_dirs and not is_trace_folder(run)):
+        if out is not None or (run.is_dir() and not (more_dirs or trace_module or is_trace_folder(run))):
             evidence = write_reports(verdict, run, out, more_dirs=more_dirs)
     except (CannotCheck, OSError) as error:
         echo(f"could not write the reports: {error}", err=True)
@@ -108,3 +151,10 @@ def verify_command(
     else:
         echo_verdict(verdict, is_verbose=is_verbose)
     raise typer.Exit(exit_code)
+
+
+def _refuse(options: Mapping[str, object], why: str) -> None:
+    """Raise CannotCheck if any of these options was given."""
+    for name, value in options.items():
+        if value is not None:
+            raise CannotCheck(f"--{name} {why}; see `checker verify --help`")

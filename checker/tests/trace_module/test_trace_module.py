@@ -1,0 +1,146 @@
+"""Trace modules for plain TLC run unchanged, get our explanations, and are audited."""
+
+import json
+import shutil
+from pathlib import Path
+from typing import Any, Final
+
+import pytest
+from typer.testing import CliRunner
+
+from checker.cli.main import app
+from checker.trace_module.check import ModuleOptions, verify_logs
+from checker.verdict import Verdict
+from checker.verify import Options
+
+pytestmark = pytest.mark.gate
+
+EXAMPLE: Final = Path(__file__).parents[3] / "examples/trace-module"
+TRACE: Final = EXAMPLE / "Trace.tla"
+READS: Final = 'Log == ndJsonDeserialize("any.ndjson")\n'
+COUNTS: Final = READS + r"Init == x = 0 /\ i = 1  Next == i <= Len(Log) /\ i' = i + 1 /\ x' = x + 1 /\ x' = Log[i].x"
+
+
+def check(folder: Path, module: Path, *logs: list[Any], **options: Any) -> Verdict:
+    files = [folder / f"{number}.ndjson" for number in range(len(logs))]
+    for file, records in zip(files, logs, strict=True):
+        file.write_text("".join(json.dumps(each) + "\n" for each in records))
+    return verify_logs(files, ModuleOptions(module, **options), Options(jvms=1, timeout_s=300))
+
+
+def module_with(folder: Path, body: str, config: str = "") -> Path:
+    (folder / "M.cfg").write_text(f"INIT Init NEXT Next {config}")
+    head = "---- MODULE M ----\nEXTENDS Integers, Sequences, TLC, Json, IOUtils\nVARIABLES x, i"
+    (folder / "M.tla").write_text(f"{head}\n{body}\n====\n")
+    return folder / "M.tla"
+
+
+def values(*numbers: int) -> list[Any]:
+    return [{"x": each} for each in numbers]
+
+
+def statuses(verdict: Verdict) -> list[str]:
+    assert not verdict.reasons
+    return list(verdict.check("trace").keys.values())
+
+
+def draw(client: str, number: object) -> dict[str, object]:
+    return {"event": "Draw", "client": client, "number": number}
+
+
+def test_a_refusal_names_its_line_its_false_conjunct_and_the_state(tmp_path: Path) -> None:
+    words = ["verify", "--trace-module", TRACE, EXAMPLE / "good.ndjson", EXAMPLE / "bad.ndjson", "--out", tmp_path]
+    done = CliRunner().invoke(app, list(map(str, words)))
+    assert done.exit_code == 1 and "good.ndjson" not in done.stdout, done.output
+    for text in ("bad.ndjson:4: Serve, event 3 of 3", "FALSE  ticket[c] = served + 1", "ticket: (a: 1, b: 2, c: 0)"):
+        assert text in done.stdout and text in (tmp_path / "report.html").read_text()
+
+
+@pytest.mark.parametrize(
+    ("last", "text"),
+    [
+        (draw("c", 3), "ShortQueue is violated"),
+        (draw("c", "three"), '3 with non-integer: "three"'),
+        (draw("nobody", 3), "nobody"),
+    ],
+)
+def test_the_last_event_is_refused_for_an_invariant_a_type_or_a_domain(tmp_path: Path, last: object, text: str) -> None:
+    [anomaly] = check(tmp_path, TRACE, [draw("a", 1), draw("b", 2), last]).anomalies
+    headline = anomaly.explanation.partition("\n")[0]
+    assert "event 3 of 3" in headline and text in headline
+
+
+@pytest.mark.parametrize("records", [[], [{"message": "no event"}], [draw("a", None)]])
+def test_a_log_without_a_readable_event_gets_no_verdict(tmp_path: Path, records: list[Any]) -> None:
+    assert check(tmp_path, TRACE, records).status == "unchecked"
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize(
+    "body",
+    [
+        r"Init == x = 0 /\ i = 0  Next == i < Len(Log) /\ i' = i + 1 /\ x' = x + 1 /\ x' = Log[i + 1].x",
+        r"Read == x = Log[i].x  Init == i = 1 /\ Read  Next == i < Len(Log) /\ i' = i + 1 /\ x' = x + 1 /\ Read'",
+    ],
+)
+def test_a_position_may_count_the_consumed_events(tmp_path: Path, body: str) -> None:
+    verdict = check(tmp_path, module_with(tmp_path, READS + body), values(1, 2, 3), values(1, 2, 4))
+    assert statuses(verdict) == ["accepted", "refused"]
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize(
+    ("body", "config", "status"),
+    [
+        (COUNTS.replace("<=", "<"), "", "refused"),
+        (COUNTS + "\nNotDone == i <= Len(Log)", "INVARIANT NotDone", "accepted"),
+        (COUNTS + '\nStop == i > Len(Log) => TLCSet("exit", TRUE)', "CONSTRAINT Stop", "accepted"),
+        (COUNTS + "\nSmall == x' < 2", "ACTION_CONSTRAINT Small", "refused"),
+        (COUNTS + "\nSmall == [][x' < 2]_x /\\ <>(x = 9)", "PROPERTY Small", "refused"),
+        (COUNTS.replace("x = 0", "x \\in {}"), "", "unchecked"),
+    ],
+)
+def test_only_a_valid_path_to_the_end_counts(tmp_path: Path, body: str, config: str, status: str) -> None:
+    assert check(tmp_path, module_with(tmp_path, body, config), values(1, 2)).status == status
+
+
+@pytest.mark.deep
+def test_an_unclear_position_is_asked_for(tmp_path: Path) -> None:
+    module = module_with(tmp_path, "At(s, n) == s[n]\n" + COUNTS.replace("Log[i]", "At(Log, i)"))
+    assert "--position" in check(tmp_path, module, values(1)).reasons[0]
+    assert statuses(check(tmp_path, module, values(1), values(2), position="i")) == ["accepted", "refused"]
+
+
+def test_open_choices_need_only_one_path_and_further_files_are_found(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("SIZES", "sizes.json")
+    (tmp_path / "sizes.json").write_text('{"workers": 40}')
+    body = r"""Log == JsonDeserialize(IOEnv.TRACE).events
+Workers == 1..JsonDeserialize(IOEnv.SIZES).workers
+Init == x = {} /\ i = 1
+Next == i <= Len(Log) /\ Log[i] = "done" /\ i' = i + 1 /\ \E w \in Workers \ x : x' = x \cup {w}"""
+    assert statuses(check(tmp_path, module_with(tmp_path, body), [{"events": ["done"] * 40}])) == ["accepted"]
+
+
+def gaps(folder: Path) -> set[str]:
+    wanted = ModuleOptions(folder / "Trace.tla", audit=True, waivers=folder / "waivers.toml")
+    verdict = verify_logs([folder / "good.ndjson"], wanted, Options())
+    assert not verdict.reasons
+    return {each.explanation.split('"')[1] for each in verdict.anomalies}
+
+
+def test_an_audit_reports_exactly_the_gaps_without_a_waiver() -> None:
+    assert gaps(EXAMPLE) == {"field Serve.number", "action Reset", "step Skip"}
+
+
+@pytest.mark.deep
+def test_an_audit_finds_an_ignored_kind_of_event_and_a_wrong_start(tmp_path: Path) -> None:
+    shutil.copytree(EXAMPLE, tmp_path, dirs_exist_ok=True)
+    text = TRACE.read_text().replace(
+        r"drawn' = drawn + 1 /\ served' = served + 1 /\ UNCHANGED ticket", "UNCHANGED vars"
+    )
+    (tmp_path / "Trace.tla").write_text(
+        text.replace("Init", r"drawn = 1 /\ served = 1 /\ ticket = [c \in Client |-> 0]")
+    )
+    assert gaps(tmp_path) == {"field Serve.number", "action Reset", "event Skip", "init"}

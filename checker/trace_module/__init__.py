@@ -1,0 +1,12 @@
+"""Runs and audits a trace module that was written for plain TLC, without a manifest (docs/verify/trace-modules.md).
+
+Such a module reads a JSON log itself, and keeps its position in the log in a variable.
+
+    log.py       reads a log, and finds the field that names the kind of each event
+    module.py    finds the module's log, position and formulas
+    inputs.py    prepares copies of the modules that read a given log, on any release of TLC
+    search.py    has TLC search for a path to the end of the log
+    refusal.py   explains why no such path exists
+    audit.py     finds what the module does not check
+    check.py     combines the results into a verdict
+"""

@@ -1,0 +1,102 @@
+"""Checks logs with a trace module, audits the module if that is asked for, and returns one verdict."""
+
+import os
+import time
+from collections.abc import Sequence
+from concurrent.futures import Executor, ThreadPoolExecutor
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from checker.errors import CannotCheck
+from checker.progress import Notify
+from checker.scope import Detail, Scope, counted
+from checker.tla import tlc
+from checker.tla.depth_first import depth_first
+from checker.trace_module.audit import AUDIT, Audit, read_waivers, spec_formulas
+from checker.trace_module.log import Log, read_log
+from checker.trace_module.module import TraceModule, read_module
+from checker.trace_module.refusal import explain
+from checker.trace_module.search import Outcome, search
+from checker.verdict import TRACE, Check, ReplayDetails, Verdict
+from checker.verify import Options
+
+
+@dataclass(frozen=True)
+class ModuleOptions:
+    """The settings for a trace module. `checker verify --help` describes the options with the same names."""
+
+    trace_module: Path
+    config: Path | None = None
+    position: str | None = None
+    audit: bool = False
+    next: str | None = None
+    waivers: Path | None = None
+
+
+def verify_logs(
+    files: Sequence[Path], wanted: ModuleOptions, options: Options, notify: Notify = lambda stage: None
+) -> Verdict:
+    """Check each log as a separate trace, and return the verdict. Errors go into its `reasons`.
+
+    Of `options`, only `tlc_jar`, `libraries`, `jvms` and `timeout_s` apply.
+    """
+    began_s, run = time.monotonic(), str(files[0]) if len(files) == 1 else counted(len(files), "log")
+    with ThreadPoolExecutor(options.jvms or os.cpu_count()) as pool:
+        try:
+            tool = depth_first(tlc.locate(options.tlc_jar))
+            module = read_module(tool, wanted.trace_module, wanted.config, wanted.position, options.libraries)
+            checks = _checks(module, files, wanted, pool, options.timeout_s, notify)
+        except CannotCheck as error:
+            return Verdict(run=run, checks=[Check(TRACE, reasons=[str(error)])])
+        except BaseException:
+            pool.shutdown(wait=False, cancel_futures=True)
+            tlc.stop_all()
+            raise
+    return Verdict(
+        run=run,
+        checks=checks,
+        about={"next event": f"{module.events}[{module.position}]"},
+        notes=[] if wanted.audit else ["the trace module decides what is compared; --audit shows what it leaves out"],
+        replay=ReplayDetails(spec=module.name, traces=len(files), canary=None),
+        scope=Scope([tool.release], [module.scope]),
+        stages={"total": round(time.monotonic() - began_s, 2)},
+    )
+
+
+def _checks(
+    module: TraceModule,
+    files: Sequence[Path],
+    wanted: ModuleOptions,
+    pool: Executor,
+    timeout_s: float | None,
+    notify: Notify,
+) -> list[Check]:
+    waivers = read_waivers(wanted.waivers) if wanted.waivers else {}
+    spec = spec_formulas(module, wanted.next) if wanted.audit else None
+    total, accepted = Check(TRACE), []
+    for file, (check, found) in zip(files, pool.map(partial(_check_log, module, timeout_s), files), strict=True):
+        total = total.merged(check)
+        total.keys[str(file)] = check.status
+        accepted += [found] if found else []
+        notify(f"checked {len(total.keys)} of {counted(len(files), 'log')}")
+    if left_out := sum(max(0, len(log.records) - outcome.length) for log, outcome in accepted):
+        total.notes.append(f"the module leaves {counted(left_out, 'record')} out of {module.events}")
+    if spec is None:
+        return [total]
+    if total.status != "accepted":
+        return [total, Check(AUDIT, reasons=["an audit needs logs that the module accepts"])]
+    return [total, Audit(module, accepted, spec, waivers, pool, timeout_s, notify).run()]
+
+
+def _check_log(module: TraceModule, timeout_s: float | None, file: Path) -> tuple[Check, tuple[Log, Outcome] | None]:
+    """Return the check of one log and, if the log is accepted, what an audit needs of it."""
+    try:
+        log = read_log(file, has_lines=module.inputs.has_lines)
+        outcome = search(module, log, timeout_s)
+    except CannotCheck as error:
+        return Check(TRACE, reasons=[str(error) if str(error).startswith(str(file)) else f"{file}: {error}"]), None
+    notes: list[str] = [Detail(f"{file}: TLC found {counted(outcome.tlc.distinct, 'state')}")]
+    if outcome.refused_at is None:
+        return Check(TRACE, observations=outcome.length, notes=notes), (log, outcome)
+    return Check(TRACE, [explain(module, log, outcome, timeout_s)], observations=outcome.refused_at, notes=notes), None

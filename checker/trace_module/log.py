@@ -1,0 +1,112 @@
+"""The JSON logs that a trace module reads. Nothing is assumed about their fields."""
+
+import json
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+from checker.errors import CannotCheck
+
+UNNAMED: Final = "(unnamed)"
+"""The kind of an event that lacks the field which names the kind."""
+KIND_FIELDS: Final = ("event", "action", "name", "type", "kind", "op", "function")
+"""The usual names of the field that says what happened, in order of preference."""
+
+
+@dataclass(frozen=True)
+class Log:
+    """The records of a log file.
+
+    Attributes:
+        lines: The line of each record, from 1, or 0 for a record in a JSON document.
+        document: The file's whole content if it is one JSON document, and None if it has one record on each line.
+        member: The member of `document` that holds the records, or None if the document is their array.
+    """
+
+    file: Path
+    records: Sequence[Any]
+    lines: Sequence[int]
+    document: Any = None
+    member: str | None = None
+
+    @property
+    def value(self) -> Any:
+        """The JSON value that the module gets from this log."""
+        return list(self.records) if self.member is None else {**self.document, self.member: list(self.records)}
+
+    @property
+    def text(self) -> str:
+        """The content of a file with these records, in the format of the original."""
+        values = self.records if self.document is None else [self.value]
+        return "".join(json.dumps(each) + "\n" for each in values)
+
+
+def read_json(file: Path, *, has_lines: bool) -> dict[int, Any]:
+    """Return the JSON value of each line by its number or, if `has_lines` is false, that of the whole file under 0.
+
+    Raises:
+        CannotCheck: The file cannot be read, or is not JSON.
+    """
+    values, number = {}, 0
+    try:
+        text = file.read_text(encoding="utf-8")
+        for number, piece in enumerate(text.split("\n"), 1) if has_lines else [(0, text)]:
+            if piece.strip() or not has_lines:
+                values[number] = json.loads(piece)
+    except OSError as error:
+        raise CannotCheck(f"{file}: {error.strerror}; name a file with JSON") from None
+    except (ValueError, RecursionError) as error:
+        form = "one JSON value on each line" if has_lines else "one JSON document"
+        raise CannotCheck(f"{file}:{number or 1}: {error}; the module expects {form}") from None
+    return values
+
+
+def read_log(file: Path, *, has_lines: bool) -> Log:
+    """Read a log. In a JSON object, the longest array holds the records. Raises CannotCheck if there are none."""
+    values = read_json(file, has_lines=has_lines)
+    if has_lines:
+        log = Log(file, list(values.values()), list(values))
+    else:
+        members = values[0].items() if isinstance(values[0], dict) else [(None, values[0])]
+        arrays = [(name, each) for name, each in members if isinstance(each, list)]
+        member, records = max(arrays, key=lambda pair: len(pair[1]), default=(None, []))
+        log = Log(file, records, [0] * len(records), values[0], member)
+    if not log.records:
+        raise CannotCheck(f"{file}: has no events, so there is nothing to check")
+    return log
+
+
+def fields_of(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
+    """Yield the path and value of each innermost field. All items of an array share a path, as in `entries[].term`."""
+    if value and isinstance(value, Mapping):
+        for name, member in value.items():
+            yield from fields_of(member, f"{path}.{name}" if path else name)
+    elif value and isinstance(value, list):
+        for item in value:
+            yield from fields_of(item, f"{path}[]")
+    else:
+        yield path, value
+
+
+def kind_field(records: Iterable[Any], strings: Collection[str]) -> str:
+    """Return the path of the field that most likely names the kind of an event, or "" if there is none.
+
+    Its values must occur among the module's string literals, `strings`. Fields with a usual name are preferred.
+    """
+    values = defaultdict[str, set[str]](set)
+    for path, value in (pair for record in records for pair in fields_of(record)):
+        if isinstance(value, str) and value in strings and "[]" not in path:
+            values[path].add(value)
+
+    def rank(path: str) -> tuple[int, int, int]:
+        name = path.rpartition(".")[2]
+        return KIND_FIELDS.index(name) if name in KIND_FIELDS else len(KIND_FIELDS), path.count("."), -len(values[path])
+
+    return min(values, key=rank, default="")
+
+
+def kind_of(record: Any, field: str) -> str:
+    """Return the kind of an event, given the result of `kind_field`."""
+    return str(dict(fields_of(record)).get(field, UNNAMED))

@@ -1,0 +1,158 @@
+"""Has TLC search depth first for a behaviour of a trace module that consumes the whole log.
+
+A generated module extends the trace module, and looks at each state just before TLC explores it. Such a state has
+passed the configuration's constraints, invariants and properties. The search ends at the first one whose position is
+past the last event.
+"""
+
+import re
+import tempfile
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from checker.errors import CannotCheck
+from checker.replay.probe import verbatim
+from checker.tla import counterexample, tlc_config
+from checker.tla.mismatch import mismatch
+from checker.tla.tlc import TlcResult
+from checker.trace_module.log import Log
+from checker.trace_module.module import TraceModule
+
+MODULE: Final = "TraceSearch__"
+POSITION: Final = "position__"
+NOTES: Final = "notes__"
+"""A history variable: the set of the notes that the steps of a path have left. It does not distinguish states."""
+HEAP_MB: Final = 4096
+_PRINTED: Final = re.compile(r'<<\s*"(start|reached|end)__",\s*(-?\d+),\s*(.*?)\s*>>', re.DOTALL)
+_TEMPLATE: Final = r"""---- MODULE {module} ----
+EXTENDS {name}, Integers, Sequences, TLC
+VARIABLES position__, notes__
+Length__ == Len({events})
+{definitions}
+Init__ == {init} /\ position__ = ({position}) /\ notes__ = {first_notes}
+    /\ TLCSet(0, 0) /\ PrintT(<<"start__", position__, Length__>>)
+Reached__ ==
+    IF position__ > TLCGet(0)
+    THEN TLCSet(0, position__) /\ PrintT(<<"reached__", position__, {events}[position__]>>)
+    ELSE TRUE
+Next__ ==
+    IF position__ > Length__
+    THEN PrintT(<<"end__", position__, notes__>>) /\ TLCSet("exit", TRUE) /\ FALSE
+    ELSE Reached__ /\ {before} /\ {next} /\ position__' = ({position})' /\ {after}
+        /\ notes__' = notes__ \cup {notes}
+View__ == <<position__, {view}>>
+{properties}
+====
+"""
+
+
+@dataclass(frozen=True)
+class Additions:
+    """TLA+ text with which an explanation or an audit extends a search.
+
+    Attributes:
+        before: A condition on a state that is about to be explored.
+        after: A condition on each step.
+        first_notes, notes: The sets that an initial state and each step add to `NOTES`.
+    """
+
+    definitions: str = ""
+    before: str = "TRUE"
+    after: str = "TRUE"
+    first_notes: str = "{}"
+    notes: str = "{}"
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """The result of a search that has reached a verdict.
+
+    Attributes:
+        length: The number of events, as the module counts them.
+        events: The printed value of each event that the search has reached, by its position.
+        refused_at: The position of the refused event, or None if the log is accepted.
+        broken: The name of the violated invariant or property, if any.
+        mismatch: TLC's sentence about values that do not fit, if that has ended the search.
+        state: The printed value of each variable where either of those two happened.
+        notes: The printed value of `NOTES` at the end of the accepted path.
+    """
+
+    tlc: TlcResult
+    length: int
+    events: Mapping[int, str]
+    refused_at: int | None
+    broken: str | None
+    mismatch: str | None
+    state: Mapping[str, str]
+    notes: str
+
+
+def run_tlc(module: TraceModule, log: Log, timeout_s: float | None, additions: Additions) -> TlcResult:
+    """Run the search, and return TLC's result. Raises CannotCheck if TLC cannot be started."""
+    text = _TEMPLATE.format(
+        module=MODULE,
+        name=module.name,
+        events=module.events,
+        position=module.position,
+        init=" /\\ ".join(map(verbatim, module.init)),
+        next=verbatim(module.next),
+        view=", ".join(tlc_config.names(module.config, "VIEW") or module.source.variables),
+        properties="\n".join(f"{name} == {verbatim(text)}" for name, (_, text) in _properties(module).items()),
+        **vars(additions),
+    )
+    config = tlc_config.without(module.config, "VIEW") + "INIT Init__\nNEXT Next__\nVIEW View__\n"
+    config += "".join(f"PROPERTY {name}\n" for name in _properties(module))
+    with tempfile.TemporaryDirectory(prefix="trace-module-") as scratch:
+        module.inputs.write(log, Path(scratch))
+        (file := Path(scratch, f"{MODULE}.tla")).write_text(text, encoding="utf-8")
+        file.with_suffix(".cfg").write_text(config, encoding="utf-8")
+        return module.inputs.tool.replay(file, module.inputs.libraries, HEAP_MB, timeout_s)
+
+
+def search(module: TraceModule, log: Log, timeout_s: float | None, additions: Additions | None = None) -> Outcome:
+    """Decide whether a module accepts a log. The errors are those of `run_tlc` and `outcome_of`."""
+    return outcome_of(module, run_tlc(module, log, timeout_s, additions or Additions()))
+
+
+def outcome_of(module: TraceModule, result: TlcResult) -> Outcome:
+    """Interpret the result of `run_tlc`.
+
+    Raises:
+        CannotCheck: TLC has failed or timed out, or the module has no initial state or no event to consume.
+    """
+    printed: dict[str, dict[int, str]] = {"start": {}, "reached": {}, "end": {}}
+    for found in filter(None, map(_PRINTED.fullmatch, result.printed)):
+        printed[found[1]][int(found[2])] = found[3]
+    starts, events, ends = printed.values()
+    steps = counterexample.parse(result.behaviour).steps
+    states = [each.values for each in steps if each.values.get(POSITION, "").isdecimal()]
+    misfit = (mismatch(result.error) or result.false_formula) if states else None
+    if result.error and not misfit:
+        progress = f"; the search had reached event {max(events):,}" if events else ""
+        raise CannotCheck((mismatch(result.error) or result.false_formula or result.error) + progress)
+    if not starts or not (events or ends or result.violated):
+        raise CannotCheck(f"{module.name} has no initial state that leads to an event; check its Init and constants")
+    if (length := int(starts[max(starts)])) < max(*starts, 1):
+        raise CannotCheck(f"{module.name} finds no event to check: {module.events} has the length {length}")
+    if result.violated or misfit:  # a violation belongs to the step that led to the last state
+        refused_at = int((states if misfit else states[:-1] or states)[-1][POSITION]) if states else 1
+    else:
+        refused_at = None if ends else max(events)
+    return Outcome(
+        tlc=result,
+        length=length,
+        events=events,
+        refused_at=refused_at,
+        broken=result.violated and _properties(module).get(result.violated, (result.violated,))[0],
+        mismatch=misfit,
+        state={name: text for name, text in (states[-1] if states else {}).items() if name not in (POSITION, NOTES)},
+        notes=next(iter(ends.values()), "{}"),
+    )
+
+
+def _properties(module: TraceModule) -> dict[str, tuple[str, str]]:
+    """Return the name of the PROPERTY and the text of each safety formula, by the name of a generated definition."""
+    formulas = ((name, text) for name, texts in module.properties.items() for text in texts)
+    return {f"Property{number}__": formula for number, formula in enumerate(formulas)}
