@@ -3,11 +3,12 @@
 # ///
 """Icechunk: commits are serializable, and a ConflictError means that another commit came first."""
 
+import importlib
 import os
 
-import icechunk
 import zarr
 
+icechunk = importlib.import_module("icechunk")  # in each client, because version 2 does not survive a fork
 definite_errors = [icechunk.ConflictError]
 
 

@@ -264,6 +264,8 @@ class Search(Workload):
         for each in trial.calls:
             if each.reply.outcome != "ok":
                 hint = "" if has_contact else f"\nNo request has reached the bucket; {advice}."
+                if each.is_slow and self._description.shares_imports:
+                    hint += "\nIf a library starts threads while it is imported, set `fork = False`."
                 raise HarnessError(f"{file}: `{each.call.function}` fails without any fault: {each.reply.error}{hint}")
         requests = requests_of(trial.log, schedule.client)
         if not has_contact or (schedule.subject == (WRITE,) and not any(each.written_keys for each in requests)):
