@@ -277,7 +277,7 @@ class Coordinator:
             states = {self._node_id: State(ballot, NO_BALLOT, None)}
         decide = partial(on_rejoin, path=path, ballot=ballot, states=states, group=group)
         recover = partial(on_recover, ballot=ballot, rejoin=decide)
-        async with self._pinning.held(path, highest_accepted(states).head, may_be_lost=True):
+        async with self._pinning.held(path, highest_accepted(states).head, is_recovery=True):
             self._check_reply_epoch(operation)
             committed = await self._registers.apply(path, operation.slot, decide, recover)
         records.take_over(self._registers, path, operation.slot, states.values())

@@ -17,6 +17,8 @@ when. And a node can tell from its own registers alone which of its parts are ga
   So does the register of a version, whose parts its object's head has kept until then.
 - *A part was evicted*: it is only in the origin, which keeps one body for each path. Only a head that keeps this body
   as it is can do without the part. For any other, such as that of a new version, the part is brought back first.
+  A replica that recovers a lost register leaves the part there. To find the origin, it would have to read the bucket's
+  register, which may have no quorum until this very recovery has ended.
 
 Of a part that is a stripe, the replica need not have any shard. It finds enough of them on their holders instead
 (impl/node/erasure/names.py).
@@ -29,7 +31,7 @@ Every step that takes a head passes through `held`, so read leases are recalled 
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
 from typing import Final
 
 import structlog
@@ -113,7 +115,7 @@ class PartPinning:
         self._on_accepted = on_accepted
 
     def held(
-        self, path: str, head: Head | None, rechecks: int = 0, *, may_be_lost: bool = False
+        self, path: str, head: Head | None, rechecks: int = 0, *, is_recovery: bool = False
     ) -> AbstractAsyncContextManager[None]:
         """Return a context in which this replica may accept a head.
 
@@ -122,7 +124,7 @@ class PartPinning:
 
         Args:
             rechecks: The number of times to look again for a part that may be on its way, before fetching it.
-            may_be_lost: If true, a part that no longer exists anywhere is not required.
+            is_recovery: Whether the replica recovers a lost register. A part that no replica has is then not required.
 
         Raises:
             NotReady: A part cannot be fetched, or the membership changed during the wait.
@@ -130,9 +132,9 @@ class PartPinning:
             InternalError: The disk failed.
         """
         parts: AbstractAsyncContextManager[None] = nullcontext()
-        may_be_lost = may_be_lost or path.startswith(VERSIONS_START)
+        may_be_lost = is_recovery or path.startswith(VERSIONS_START)
         if head is not None and names_parts(path, head):
-            parts = self._with_parts(path, head, rechecks, may_be_lost)
+            parts = self._with_parts(path, head, rechecks, may_be_lost, is_recovery)
             if stripes := stripes_of(head):
                 parts = self._with_stripes(path, head, stripes, parts, may_be_lost)
         waits = self._without_leases(path, parts) if path.startswith(LEASED) else parts
@@ -153,7 +155,9 @@ class PartPinning:
             yield
 
     @asynccontextmanager
-    async def _with_parts(self, path: str, head: Head, rechecks: int, may_be_lost: bool) -> AsyncIterator[None]:
+    async def _with_parts(
+        self, path: str, head: Head, rechecks: int, may_be_lost: bool, is_recovery: bool
+    ) -> AsyncIterator[None]:
         named = {ref.digest: ref for version in head.versions for ref in replicated(version.parts)}
         slot, _ = self._locate(path)
         self._parts.hold(slot, named)
@@ -163,6 +167,8 @@ class PartPinning:
             needed = [ref for digest, ref in named.items() if digest not in relied_on]
             if needed:
                 missing = await self._still_missing(slot, needed, rechecks)
+                if is_recovery and head.origin:
+                    missing = await self._copy_unless_evicted(path, slot, missing, head)
                 await self._have(path, slot, missing, self._source(path, head, own.head), may_be_lost)
             if invalidated := _invalidated(own, head):
                 missing = await self._missing(slot, invalidated)
@@ -214,6 +220,13 @@ class PartPinning:
                 return await of_own(ref)
 
         return either
+
+    async def _copy_unless_evicted(self, path: str, slot: int, missing: list[PartRef], head: Head) -> list[PartRef]:
+        """Copy the current version's parts that another replica has, and return the parts of older versions."""
+        for ref in (ref for ref in missing if ref in head.parts):
+            with suppress(ChecksumMismatch):
+                await self._uploads.have(slot, self._locate(path)[1], [ref])
+        return [ref for ref in missing if ref not in head.parts]
 
     async def _still_missing(self, slot: int, needed: list[PartRef], rechecks: int) -> list[PartRef]:
         missing = await self._missing(slot, needed)
