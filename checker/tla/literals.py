@@ -11,7 +11,7 @@ from typing import Final
 
 from msgspec import UNSET
 
-from checker.tla.tla_value import Function, Set, Text, Value
+from checker.tla.tla_value import Function, Set, Text, Value, parse
 
 NULL: Final = "TraceNull"
 """The name of the TLA+ model value that represents JSON's null.
@@ -129,6 +129,17 @@ def as_json(value: Value) -> object:
             return {"#map": [list(pair) for pair in zip(keys, items, strict=True)]}
         case _:
             return value
+
+
+def from_text(text: str) -> object:
+    """Convert a value written in TLA+ to JSON data. For example, `[a |-> <<1>>]` becomes `{"a": [1]}`.
+
+    Raises ValueError if the text is anything but a literal value. No expression is evaluated.
+    """
+    value = parse(f"({text})")
+    if isinstance(value, Text) and not value.is_string and not value.text.isidentifier():
+        raise ValueError(text)
+    return as_json(value)
 
 
 def _constant(model_value: str) -> str:

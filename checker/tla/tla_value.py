@@ -16,7 +16,10 @@ from typing import Final, TypeVar
 
 from checker.errors import CannotCheck
 
-_VALUE_TOKEN: Final = re.compile(r'"(?:[^"\\]|\\.)*"|<<|>>|\|->|:>|@@|\.\.|-?\d+|\w+|[\[\](){},]')
+INTERVAL_MAX: Final = 1_000_000
+"""The maximum number of members of an interval `a..b` that is parsed. The text may come from a log."""
+
+_VALUE_TOKEN: Final = re.compile(r'"(?:[^"\\]|\\.)*"|<<|>>|\|->|:>|@@|\.\.|-?\d+|\w+|\S')
 _SHAPE_TOKEN: Final = re.compile(r"->|\w+|[{}<>\[\]():,]")
 _T = TypeVar("_T")
 
@@ -72,19 +75,21 @@ def _value(tokens: list[str], at: int) -> tuple[Value, int]:
     if token == "<<":
         members, at = _many(tokens, at + 1, ">>", ",", _value)
         return Function(tuple(enumerate(members, start=1))), at
+    if token == "[" and "".join(tokens[at + 2 : at + 7]) == "\\in{}|->" and tokens[at + 8] == "]":
+        return Function(()), at + 9  # the empty function, written as [x \in {} |-> x]
     if token == "[":
         pairs, at = _many(tokens, at + 1, "]", ",", _field)
         return Function(tuple(pairs), is_record=True), at
     if token == "(":
-        pairs, at = _many(tokens, at + 1, ")", "@@", _mapping)
-        return Function(tuple(pairs)), at
+        operands, at = _many(tokens, at + 1, ")", "@@", _operand)
+        return operands[0] if len(operands) == 1 else _merged(operands), at
     if token.lstrip("-").isdigit():
-        if tokens[at + 1 : at + 2] == [".."]:
+        if tokens[at + 1 : at + 2] == [".."] and int(tokens[at + 2]) - int(token) < INTERVAL_MAX:
             return Set(tuple(range(int(token), int(tokens[at + 2]) + 1))), at + 3
         return int(token), at + 1
     if token in ("TRUE", "FALSE"):
         return token == "TRUE", at + 1
-    if token.startswith('"'):
+    if token.startswith('"') and len(token) > 1:
         return Text(token[1:-1], is_string=True), at + 1
     if token.isidentifier():  # a model value
         return Text(token), at + 1
@@ -98,12 +103,24 @@ def _field(tokens: list[str], at: int) -> tuple[tuple[Value, Value], int]:
     return (Text(tokens[at]), value), end
 
 
-def _mapping(tokens: list[str], at: int) -> tuple[tuple[Value, Value], int]:
-    key, at = _value(tokens, at)
+def _operand(tokens: list[str], at: int) -> tuple[Value, int]:
+    """Parse `key :> value`, or a single value."""
+    first, at = _value(tokens, at)
     if tokens[at] != ":>":
-        raise ValueError(tokens[at])
+        return first, at
     value, at = _value(tokens, at + 1)
-    return (key, value), at
+    return Function(((first, value),)), at
+
+
+def _merged(operands: list[Value]) -> Function:
+    """Return the functions joined by `@@`, which prefers the leftmost value for each argument."""
+    functions = [each for each in operands if isinstance(each, Function)]
+    if not functions or len(functions) < len(operands):
+        raise ValueError("@@")
+    pairs: dict[str, tuple[Value, Value]] = {}
+    for pair in (pair for function in functions for pair in function.pairs):
+        pairs.setdefault(repr(pair[0]), pair)  # a string and a model value of the same name differ only in `repr`
+    return Function(tuple(pairs.values()))
 
 
 def _many(

@@ -15,7 +15,7 @@ import msgspec
 from msgspec import UNSET
 
 from checker.errors import CannotCheck
-from checker.tla.literals import INTEGER_MAX
+from checker.tla.literals import INTEGER_MAX, from_text
 from checker.trace import otlp
 from checker.trace.load import NO_KEY, ONLY_KEY, Event, TraceFile, Traces
 from checker.trace.manifest import EventKind, Manifest
@@ -125,6 +125,8 @@ def load_logs(run: Path, manifest: Manifest) -> Traces:
         notes.append(f"{len(files)} logs are replayed one after another, by name; if they overlap in time, set [order]")
     every = [entry for path in files for entry in _entries(path, log, notes)]
     entries = [entry for entry in every if matches(entry.record, log.where)]
+    for entry in entries if log.tla else ():
+        entry.record = _with_tla_values(entry.record, "", log.tla, entry.place)
     _link(entries, log, notes)
     entries = [entry for entry in entries if _classify(entry, manifest, log)]
     clock = manifest.order.field
@@ -137,6 +139,11 @@ def load_logs(run: Path, manifest: Manifest) -> Traces:
     traces = _LogTraces(manifest, entries)
     traces.notes.extend(notes)
     return traces
+
+
+def read_records(path: Path) -> list[dict[str, Any]]:
+    """Return the records of an NDJSON log. Raises CannotCheck if the file is unreadable or malformed."""
+    return [entry.record for entry in _entries(path, Log(), [])]
 
 
 def _files(run: Path, log: Log) -> list[Path]:
@@ -163,6 +170,22 @@ def _entries(path: Path, log: Log, notes: list[str]) -> Iterator[_Entry]:
             if number < len(lines) or not is_truncated(line, error):
                 raise CannotCheck(f"{path}:{number}: is not {log.format} ({error}): {line[:80]!r}") from error
             notes.append(f"{path}:{number}: the last line is truncated, as a killed process leaves it; left out")
+
+
+def _with_tla_values(value: object, path: str, patterns: Sequence[str], place: str) -> Any:
+    """Return the part of a record at `path`, with each string read as TLA+ if its path matches one of the patterns."""
+    prefix = f"{path}." if path else ""
+    match value:
+        case dict():
+            return {key: _with_tla_values(item, f"{prefix}{key}", patterns, place) for key, item in value.items()}
+        case list():
+            return [_with_tla_values(item, f"{prefix}{at}", patterns, place) for at, item in enumerate(value)]
+        case str() if any(fnmatchcase(path, pattern) for pattern in patterns):
+            try:
+                return from_text(value)
+            except (ValueError, RecursionError) as error:
+                raise CannotCheck(f"{place}: {path} is {value[:80]!r}, which is no TLA+ value; see log.tla") from error
+    return value
 
 
 def _link(entries: Sequence[_Entry], log: Log, notes: list[str]) -> None:
@@ -192,8 +215,9 @@ def _link(entries: Sequence[_Entry], log: Log, notes: list[str]) -> None:
 
 def _classify(entry: _Entry, manifest: Manifest, log: Log) -> bool:
     """Set a record's kind and node. Return False for an ignored one that has no bearing on any other."""
-    name = _name(entry, log)
     kinds = manifest.kinds.values()
+    may_be_nameless = any("" in kind.selector.names for kind in kinds)
+    name = _name(entry, log) if may_be_nameless else str(entry.name_at(log.event or "event", "log.event"))
     entry.kind = next((k for k in kinds if name in k.selector.names and matches(entry.record, k.selector.where)), None)
     if entry.kind is None and not any(name in kind.selector.joins for kind in kinds):
         if not any(fnmatchcase(name, pattern) for pattern in manifest.ignored):
@@ -208,7 +232,8 @@ def _classify(entry: _Entry, manifest: Manifest, log: Log) -> bool:
 
 
 def _name(entry: _Entry, log: Log) -> str:
-    return str(entry.name_at(log.event or "event", "log.event"))
+    name = lookup(entry.record, log.event or "event")
+    return "" if name is UNSET else str(name)
 
 
 def _sorted(entries: Sequence[_Entry], path: str) -> list[_Entry]:

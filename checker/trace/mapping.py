@@ -42,6 +42,9 @@ class Log(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     `files` is a glob pattern relative to the run, and `where` selects the records to use. `event`, `node`, `id` and
     `cause` are dotted paths within a record. The value at `cause` is the id of another record, or a list of such ids.
     If an NDJSON log has no `node`, all events belong to one node.
+
+    `tla` lists the paths of strings that are values written in TLA+, such as "<<1, {2}>>". In these paths, `*` stands
+    for any text, so that `writes.*.value` applies to every member of `writes`.
     """
 
     format: Literal["ndjson", "otlp"] = "ndjson"
@@ -51,6 +54,7 @@ class Log(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     node: str | None = None
     id: str | None = None
     cause: str | None = None
+    tla: tuple[str, ...] = ()
 
 
 class Order(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -130,9 +134,11 @@ class Transition:
 class Selector:
     """The rule that selects the records of a log that are one kind of event.
 
-    A record is selected if its name is in `names` and it passes the filter `where`. `joins` names earlier records that
-    become part of the event. For each name, the latest record with the same value at the path `join_by` is used or, if
-    `join_by` is None, the latest from the same node.
+    A record is selected if its name is in `names` and it passes the filter `where`. The name "" selects the records
+    that have no name.
+
+    `joins` names earlier records that become part of the event. For each name, the latest record with the same value at
+    the path `join_by` is used or, if `join_by` is None, the latest from the same node.
     """
 
     names: tuple[str, ...]

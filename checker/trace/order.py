@@ -75,6 +75,8 @@ def instant(record: object, path: str, place: str) -> Instant:
     """
     value = lookup(record, path)
     entries = list(value.values()) if isinstance(value, dict) else value
+    if isinstance(value, list) and all(isinstance(pair, list) and len(pair) == 2 for pair in value):
+        entries = [count for _, count in value]
     if isinstance(entries, list) and all(isinstance(entry, int) for entry in entries):
         value = sum(entries)
     if isinstance(value, int | float):

@@ -203,3 +203,31 @@ def test_the_manifests_for_other_peoples_specs_are_valid_and_ask_for_a_checkout(
     manifest = manifests.read(Path(__file__).parents[3] / "examples" / name / "manifest.toml")
     with pytest.raises(CannotCheck, match="name its folder with --library"):
         driver_of(manifest)
+
+
+def test_a_vector_clock_may_be_a_list_of_pairs(tmp_path: Path) -> None:
+    lines = [line("b", "Raise", at=[[["x", "a"], 2], [["x", "b"], 1]]), line("a", "Raise", at=[[["x", "a"], 2]])]
+    assert [event.line for event in events(tmp_path, order("clock"), lines)] == [2, 1]
+
+
+WITH_TLA = PLAIN | {"[log]": '[log]\ntla = ["writes.*.value"]'}
+
+
+@pytest.mark.parametrize(
+    ("text", "value"),
+    [
+        ('<<-1, {"a"}, Nil>>', [-1, {"#set": ["a"]}, "Nil"]),
+        ('(("to") :> (5) @@ ("ok") :> (TRUE))', {"to": 5, "ok": True}),
+        ("(0 :> 1) @@ 0 :> 2", {"#map": [[0, 1]]}),
+        (r"[log |-> [x \in {} |-> x]]", {"log": []}),
+    ],
+)
+def test_strings_at_the_listed_paths_are_read_as_tla_values(tmp_path: Path, text: str, value: object) -> None:
+    [event] = events(tmp_path, WITH_TLA, [line("a", "Raise", writes=[{"key": "1", "value": text}])])
+    assert event.fields["writes"] == [{"key": "1", "value": value}]
+
+
+@pytest.mark.parametrize("text", ["", "~TRUE", "1 + 2", "1 @@ 2", '"', "<<1", "1..2000000000"])
+def test_text_that_is_no_tla_value_is_reported_with_its_place(tmp_path: Path, text: str) -> None:
+    with pytest.raises(CannotCheck, match=r"ndjson:1: writes\.0\.value is .* no TLA\+ value"):
+        events(tmp_path, WITH_TLA, [line("a", "Raise", writes=[{"value": text}])])
