@@ -224,8 +224,8 @@ class ReplayDetails(msgspec.Struct, kw_only=True):
         distinct_states: The number of states that TLC found.
         expected_states: The number of states that TLC must find if every event was replayed exactly once.
         has_branched: Whether TLC found more states than expected, and the manifest allows that.
-        canary: Whether TLC refused the deliberately corrupted traces, as it must. None if a violation stopped TLC
-            first.
+        canary: Whether TLC refused the deliberately corrupted traces, as it must. None if a refusal stopped TLC
+            first, or if the manifest names no canary.
         collision: TLC's estimate of the probability that two states had the same fingerprint.
         coverage: The number of accepted events, by action and then by branch.
         never_taken: The actions and branches that no accepted event took.

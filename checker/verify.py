@@ -264,7 +264,7 @@ class _Verification:
             if manifest.log and not other.log:
                 if is_trace_folder(self._run_dir / "traces"):
                     self._replay_also(self._for_node_traces(other), tool, jvms)
-            elif traces.of_kinds({canary.event for canary in other.canaries}):
+            elif traces.of_kinds({canary.event for canary in other.canaries} or other.kinds):
                 self._replay_also(other, tool, jvms)
 
     def _for_node_traces(self, named: Manifest) -> Manifest:
@@ -344,8 +344,9 @@ def _has_step(manifest: Manifest, traces: Traces) -> bool:
 
 
 def _add_details(details: ReplayDetails, replay: Replay, replayed: Replayed) -> None:
+    is_tried = replay.manifest.canaries and not replayed.is_stopped
     earlier = details.canary if details.coverage else True
-    details.canary = replayed.canary and earlier and (None if replayed.is_stopped else True)
+    details.canary = replayed.canary and earlier and (True if is_tried else None)
     details.distinct_states += replayed.distinct
     details.expected_states += replayed.expected
     details.has_branched |= replayed.distinct > replayed.expected and not replayed.reasons

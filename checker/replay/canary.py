@@ -25,7 +25,7 @@ def corrupted(packer: Packer, packed: Sequence[PackedTrace]) -> tuple[int, Packe
             trace = packed[number]
             row = [*trace.rows[place]]
             if canary.field == "node":
-                row[column] = len(packer.traces.nodes) + 1  # trace_data.UNKNOWN_NODE; any real one might be allowed
+                row[column] = len(packer.traces.nodes) + 1  # trace_data.UNKNOWN; any real one might be allowed
             else:
                 row[column] = packer.ordinals.another(fields[canary.field], row[column])
             return number, replace(trace, indices=trace.indices[: place + 1], rows=[*trace.rows[:place], row])

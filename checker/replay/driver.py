@@ -56,7 +56,23 @@ TraceNext ==
     /\ UNCHANGED trace
 
 TraceAccepted == cursor <= Len(Traces[trace]) \/ PrintT(<<"OK", trace>>)
-====
+"""
+# A register of TLC holds the number of the trace that has just reached its end, whose remaining states then get no
+# successors. The register is set only after the last state has been checked: to report a violation, TLC must be able to
+# take the trace's steps again. Its number is above those that checker/replay/probe.py uses.
+#
+# A step that changes nothing is generated first, so that it is explored last. Otherwise the search might take each
+# "received a message" for a duplicate, and find out only at the end of the trace that the others never arrived. The
+# states are compared as text, because TLC cannot compare a variable whose type changes.
+_UNTIL_ACCEPTED: Final = r"""
+ASSUME TLCSet(9999, 0)
+TraceStutters ==
+    /\ cursor > TraceInitial[trace]
+    /\ \E e \in {TraceEvent(cursor)} : TraceReplay(e)
+    /\ ToString(TraceVariables') = ToString(TraceVariables)
+TraceSearch ==
+    IF cursor > Len(Traces[trace]) THEN TLCSet(9999, trace) /\ FALSE
+    ELSE TLCGet(9999) # trace /\ ((TraceStutters /\ TraceNext) \/ TraceNext)
 """
 
 
@@ -95,6 +111,15 @@ class Driver:
             conjunct = one_line(" ".join(lines[first : int(span[2])])).removeprefix("/\\ ")
             return f"`{conjunct}` in {obligations.title(head)}"
         return f"{violated}, a part of {' or '.join(map(obligations.title, properties))},"
+
+    def failed_expression(self, error: str) -> str:
+        """Return the innermost expression that TLC was evaluating at an error, or "" if the error cites none."""
+        spans = re.findall(r"\. Line (\d+), column (\d+) to line (\d+), column (\d+) in (\w+)", error)
+        for *span, module in reversed(spans):
+            first, start, last, end = map(int, span)
+            if lines := self.source.texts.get(module, "").split("\n")[first - 1 : last]:
+                return one_line("\n".join([*lines[:-1], lines[-1][:end]])[start - 1 :])
+        return ""
 
     def quote(self, error: str) -> str:
         """Return text to append to an error of TLC, which quotes the line of the generated module that the error cites.
@@ -135,9 +160,12 @@ def driver_of(manifest: Manifest) -> Driver:
         f"{IN_NEXT} == {in_next}",
         *(f"{name} ==\n    {hanging(conjunction(parts), 4)}" for name, parts in due.properties.items() if parts),
         _BEHAVIOUR,
+        _UNTIL_ACCEPTED if manifest.is_depth_first else "",
+        "====\n",
     ]
     module = "\n".join(lines)
-    config = f"INIT TraceInit\nNEXT TraceNext\nCONSTRAINT TraceAccepted\n{values}{assignments}"
+    step = "TraceSearch" if manifest.is_depth_first else "TraceNext"
+    config = f"INIT TraceInit\nNEXT {step}\nCONSTRAINT TraceAccepted\n{values}{assignments}"
     config += "".join(f"INVARIANT {name}\n" for name in spec.invariants)
     config += "".join(f"PROPERTY {name}\n" for name in due.properties)
     return Driver(module, config, _parse(manifest, texts | {GENERATED_MODULE: module}), due.checks)

@@ -4,6 +4,10 @@ A trace is accepted only if TLC printed that it reached the trace's end; all oth
 unchecked unless three more things hold: TLC ended normally, the number of distinct states matches the number of events,
 and in each TLC a canary, a real trace with one corrupted field, was refused at exactly that event. If the
 manifest allows branching, there may be more states than events. A violated invariant or property refuses its trace.
+Only a generated trace module may do without a canary, because a log need not have any field to corrupt.
+
+TLC stops with an error at a value of the wrong type, or outside a function's domain. That error refuses its trace, or
+the canary, and the rest of the batch is then replayed again.
 
 A trace module must have the variables `trace` and `cursor`, and a constraint that prints <<"OK", trace>> at the end.
 """
@@ -14,7 +18,7 @@ from array import array
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from types import TracebackType
 from typing import Final, Self
@@ -26,6 +30,7 @@ from checker.replay.driver import STEP, Driver, driver_of
 from checker.replay.trace_data import data_module
 from checker.scope import Detail, Release
 from checker.tla import tlc, tlc_config
+from checker.tla.mismatch import mismatch
 from checker.trace.behaviours import Segment, segments_of
 from checker.trace.causes import BrokenRule, CauseRules
 from checker.trace.load import Traces
@@ -42,6 +47,9 @@ BATCH_EVENTS_MIN: Final = 2_000
 LOCATED_EVENTS_MAX: Final = 200_000
 """The limit on the events of refused traces that are replayed again to find where each trace was refused."""
 
+MISMATCHES_MAX: Final = 10
+"""The number of traces with unfitting values after which no batch is replayed again. Each costs a run of TLC."""
+
 HEAP_MB: Final = 1024
 HEAP_BYTES_AN_EVENT: Final = 8_000
 """An upper bound on TLC's memory for parsing one event. It sizes the heap for traces too long for HEAP_MB."""
@@ -53,10 +61,13 @@ NO_CANARY: Final = (
 
 LOCATOR: Final = "Locate"
 ENDING: Final = "Ending"
+WATCHER: Final = "TraceWatched"
 
+_PRINT_AT: Final = 'PrintT(<<"AT", trace, cursor>>)'
 _OK = re.compile(r'^<<"OK", (\d+)>>$')
 _AT = re.compile(r'^<<"AT", (\d+), (\d+)>>$')
 _END = re.compile(r'^<<\s*"END",\s*(\d+),\s*"(.*)"\s*>>$', re.DOTALL)
+_IN_INVARIANT = re.compile(r"Evaluating (?:invariant|action property) .* failed")
 _VARIABLE = re.compile(r"^/\\ (\w+) = (\d+)$", re.MULTILINE)
 
 
@@ -69,7 +80,8 @@ class Batch:
         events: The event indices of each trace.
         segments: The number of each trace among all segments of the replay.
         canary_segment: The number of the segment from which the canary was made.
-        is_stopped: Whether a violated invariant or property stopped TLC early.
+        needs_canary: Whether the batch gives no verdict without a canary.
+        is_stopped: Whether TLC stopped early at a refused event, so that its states do not count.
     """
 
     folder: Path
@@ -78,6 +90,7 @@ class Batch:
     canary_segment: int = 0
     canary: PackedTrace | None = None
     """A prefix of one trace with its last event corrupted, which TLC must refuse. None if no event was suitable."""
+    needs_canary: bool = True
     is_stopped: bool = False
     symbols: Sequence[Symbols] = ()
 
@@ -92,8 +105,8 @@ class Replayed:
         distinct: The number of distinct states that TLC found.
         expected: The number of states that TLC must find if each event was replayed exactly once.
         canary: Whether TLC refused each deliberately corrupted trace, as it must.
-        is_stopped: Whether a violated invariant or property stopped a TLC, whose canary and states then do not count.
-            The violation is in `Replay.broken_rules`.
+        is_stopped: Whether a refusal stopped the last TLC of a batch, whose canary and states then do not count. The
+            refusal is in `Replay.broken_rules`.
         collision: TLC's highest estimate of the probability that two states had the same fingerprint.
         reasons: The reasons why the replay gives no verdict. Empty if it gives one.
         ends: The final state of each accepted key, if the run is checked in pieces.
@@ -134,12 +147,14 @@ class Replay:
         self._rules = CauseRules(manifest, traces)
         self.manifest = manifest
         self.traces = traces
-        self._tool = tool
+        self._tool = tool.depth_first() if manifest.is_depth_first else tool
+        self._needs_canary = bool(manifest.canaries) or manifest.spec is None
         self._jvms = jvms
         self._timeout_s = timeout_s
         self._behaviours: Sequence[array[int]] = ()
         self._segments: list[Segment] = []
         self._refused: dict[int, int | None] = {}  # like Replayed.refused, but for segments
+        self._mismatches = 0
         self.driver = driver or driver_of(manifest)
         self._scratch = tempfile.TemporaryDirectory(prefix="checker-")
         self.pool = ThreadPoolExecutor(jvms)
@@ -168,11 +183,7 @@ class Replay:
             if behaviour:
                 self._segments.extend(segments_of(self.traces, self.manifest, key, behaviour))
         for numbers in _partition([len(segment.indices) for segment in self._segments], self._jvms):
-            batch = self._write(numbers)
-            module = ENDING if self.traces.is_piece else None
-            if module:
-                self._write_beside(batch, module, *printing_ends(self.driver.variables))
-            self._running.append((batch, self.pool.submit(self._run, batch, module)))
+            self._submit(numbers, needs_canary=self._needs_canary)
 
     def finish(self) -> Replayed:
         """Wait for all runs of TLC, and return which traces were refused and at which events.
@@ -181,13 +192,15 @@ class Replay:
         no initial state, or if TLC's results are ambiguous.
         """
         replayed = Replayed()
-        for batch, future in self._running:
+        for batch, future in self._running:  # the list grows if a batch must be replayed again
             self._interpret(replayed, batch, future.result())
         self._locate(replayed)
         self._count_states(replayed)
         for number, place in sorted(self._refused.items()):
             segment = self._segments[number]
             replayed.refused.setdefault(segment.key, None if place is None else segment.offset + place)
+        if not self._needs_canary:
+            replayed.notes.append("the manifest names no canary, so nothing shows that a wrong field would be refused")
         if any(segment.offset for segment in self._segments):
             replayed.notes.append(Detail(f"replayed in {len(self._segments):,} segments, cut at snapshots"))
         for key, place in replayed.refused.items():
@@ -210,10 +223,11 @@ class Replay:
                 + ("; if events are meant to leave the spec a choice, set branching = true" if extra > 0 else "")
             )
 
-    def _write(self, numbers: Sequence[int]) -> Batch:
+    def _submit(self, numbers: Sequence[int], *, needs_canary: bool, is_repeat: bool = False) -> None:
+        """Write the segments with these numbers as a batch, and start TLC on it in the background."""
         packed, symbols = [], []
         for segment in map(self._segments.__getitem__, numbers):
-            if segment.offset == 0:
+            if segment.offset == 0 and not is_repeat:
                 records = self._check_and_count(segment.key)[: len(segment.indices)]
                 packed.append(self.packer.pack(segment.key, segment.indices, records))
             else:
@@ -221,11 +235,14 @@ class Replay:
             if self.traces.is_piece:
                 symbols.append(self.packer.ordinals.symbols())
         batch = self._folder(packed)
-        batch.segments, batch.symbols = numbers, symbols
-        if found := canary.corrupted(self.packer, packed):
+        batch.segments, batch.symbols, batch.needs_canary = numbers, symbols, needs_canary
+        if needs_canary and (found := canary.corrupted(self.packer, packed)):
             batch.canary_segment, batch.canary = numbers[found[0]], found[1]
         self._write_data(batch.folder, packed if batch.canary is None else [*packed, batch.canary])
-        return batch
+        module = ENDING if self.traces.is_piece else None
+        if module:
+            self._write_beside(batch, module, *printing_ends(self.driver.variables))
+        self._running.append((batch, self.pool.submit(self._run_watched, batch, module)))
 
     def _check_and_count(self, key: int) -> list[Record]:
         """Apply the rules on causes to a whole behaviour, add it to the coverage, and return its decoded events."""
@@ -264,12 +281,25 @@ class Replay:
             timeout_s=timeout_s or self._timeout_s,
         )
 
+    def _run_watched(self, batch: Batch, module: str | None) -> tlc.TlcResult:
+        """Run TLC on a batch. If a value does not fit in an unknown state, run it again, printing each position.
+
+        The bundled TLC omits the behaviour if the error is in an operator of a standard module, such as `<`.
+        """
+        outcome = self._run(batch, module)
+        step = "".join(tlc_config.names(self.driver.config, "NEXT"))
+        if not step or not mismatch(outcome.error) or _stopping_event(outcome)[0]:
+            return outcome
+        self._write_beside(batch, WATCHER, f"{WATCHER} == {_PRINT_AT} /\\ {step}", "")
+        config = re.sub(rf"\bNEXT\s+{step}", f"NEXT {WATCHER}", self.driver.config)
+        (batch.folder / f"{WATCHER}.cfg").write_text(config, encoding="utf-8")
+        return replace(outcome, printed=self._run(batch, WATCHER).printed)
+
     def _interpret(self, replayed: Replayed, batch: Batch, outcome: tlc.TlcResult) -> None:
         reached = _reached(outcome)
         replayed.releases.add(outcome.release)
-        if note := self._refuse_violation(batch, outcome):
-            batch.is_stopped = replayed.is_stopped = True
-            replayed.notes.append(note)
+        if self._refuse_stopping_event(replayed, batch, outcome):
+            batch.is_stopped = True
             return
         if outcome.error is not None or outcome.exit_code != 0:
             replayed.canary = False
@@ -287,7 +317,7 @@ class Replay:
                 end = State(record, batch.symbols[place])
                 if replayed.ends.setdefault(key, end) != end:
                     raise CannotCheck(f"{self.traces.keys[key]!r} may end in several states, so check the run whole")
-        if batch.canary is None:
+        if batch.canary is None and batch.needs_canary:
             replayed.canary = False
             replayed.reasons.append(NO_CANARY)
             return
@@ -298,26 +328,58 @@ class Replay:
                 "too little for any verdict"
             )
 
-    def _refuse_violation(self, batch: Batch, outcome: tlc.TlcResult) -> str | None:
-        """Record a real trace's violation of an invariant or property as a refusal of the event that led to it.
+    def _refuse_stopping_event(self, replayed: Replayed, batch: Batch, outcome: tlc.TlcResult) -> bool:
+        """Refuse the event at which TLC stopped, and return False if TLC did not stop or no event is to blame."""
+        number, place = _stopping_event(outcome) if outcome.violated or outcome.error else (0, 0)
+        if not number or outcome.timed_out:
+            return False
+        if batch.canary is not None and number > len(batch.segments) and place >= len(batch.canary.rows) - 1:
+            self._submit(batch.segments, needs_canary=False, is_repeat=True)
+            return True
+        stopped = [*batch.segments, batch.canary_segment][number - 1]  # the canary's earlier events are real
+        if outcome.violated is not None:
+            self._break_rule(stopped, place, *self._violation(outcome.violated, place))
+            replayed.is_stopped = True
+            replayed.notes.append(
+                "TLC stopped at the first violation of an invariant or a property, so there may be more"
+            )
+            return True
+        # If every field has a declared type, the packer has checked the values, and the error is the spec's own.
+        if not self.manifest.has_values or not (values := mismatch(outcome.error)):
+            return False
+        expression = self.driver.failed_expression(outcome.error or "")
+        text = f"a value does not fit {f'`{expression}`' if expression else 'the spec'}: {values}"
+        self._break_rule(stopped, place, "mismatch", text)
+        self._replay_others(replayed, batch, stopped)
+        return True
 
-        Returns a note that the rest of the batch was not checked, or None if there was no such violation.
-        """
-        state = _last_state(outcome)
-        number, cursor = _position(state)
-        if outcome.violated is None or not 0 < number <= len(batch.segments):
-            return None
-        segment = self._segments[batch.segments[number - 1]]
-        is_within_event = f"{STEP} = " in state and f"{STEP} = <<0, 0>>" not in state
-        place = cursor - 1 if is_within_event else cursor - 2
+    def _replay_others(self, replayed: Replayed, batch: Batch, stopped: int) -> None:
+        """Replay a batch again without the segment that stopped TLC, or record that the others are not checked."""
+        self._mismatches += 1
+        others = [number for number in batch.segments if number != stopped]
+        if others and self._mismatches < MISMATCHES_MAX:
+            self._submit(others, needs_canary=batch.needs_canary, is_repeat=True)
+            return
+        replayed.is_stopped = True
+        if others:
+            replayed.reasons.append(
+                f"{len(others):,} of the traces were not checked, because too many have values that do not fit the spec"
+            )
+
+    def _violation(self, violated: str, place: int) -> tuple[str, str]:
+        """Return the name and the text of the anomaly for an invariant or property that TLC reports as violated."""
         properties = tlc_config.names(self.driver.config, "PROPERTY")
-        is_invariant = not properties or outcome.violated in tlc_config.names(self.driver.config, "INVARIANT")
-        name = outcome.violated if is_invariant else self.driver.violated_property(outcome.violated)
+        is_invariant = not properties or violated in tlc_config.names(self.driver.config, "INVARIANT")
+        name = violated if is_invariant else self.driver.violated_property(violated)
         text = f"{name} does not hold {'after it' if place >= 0 else 'in the initial state'}"
-        broken = BrokenRule(segment.offset + max(place, 0), "invariant" if is_invariant else "property", text)
+        return "invariant" if is_invariant else "property", text
+
+    def _break_rule(self, number: int, place: int, rule: str, text: str) -> None:
+        """Record that an event of a segment breaks a rule, unless an earlier event of the same key breaks one."""
+        segment = self._segments[number]
+        broken = BrokenRule(segment.offset + min(max(place, 0), len(segment.indices) - 1), rule, text)
         if broken.position <= self.broken_rules.get(segment.key, broken).position:
             self.broken_rules[segment.key] = broken
-        return "TLC stopped at the first violation of an invariant or a property, so there may be more"
 
     def _reason(self, batch: Batch, outcome: tlc.TlcResult) -> str:
         """Describe why TLC failed and, if it was evaluating an event, which one."""
@@ -327,11 +389,11 @@ class Replay:
             if outcome.timed_out and self.manifest.spec.check_next:
                 reason += "; if Next has many choices, spec.check_next = false saves time"
         number, cursor = _position(_last_state(outcome))
+        if batch.canary is not None and number > len(batch.events):
+            number = batch.segments.index(batch.canary_segment) + 1
         if 0 < number <= len(batch.events) and 0 < cursor <= len(batch.events[number - 1]):
             index = batch.events[number - 1][cursor - 1]
             reason = f"{self.traces.place(index)}: TLC cannot evaluate this event: {reason}"
-        elif number > len(batch.events):
-            reason = f"the canary's value breaks the spec; choose a field that is only compared: {reason}"
         return f"TLC did not finish: {reason}"
 
     def _locate(self, replayed: Replayed) -> None:
@@ -351,7 +413,7 @@ class Replay:
         if not located:
             return
         packed = [self._pack(self._segments[segment]) for segment in located]
-        outcome, batch = self.run_beside(packed, LOCATOR, 'At == PrintT(<<"AT", trace, cursor>>)', "CONSTRAINT At")
+        outcome, batch = self.run_beside(packed, LOCATOR, f"At == {_PRINT_AT}", "CONSTRAINT At")
         if outcome.error is not None:
             replayed.reasons.append(self._reason(batch, outcome))
             return
@@ -483,6 +545,20 @@ def _last_state(outcome: tlc.TlcResult) -> str:
     TLC reports an initial state only as part of a message in the log.
     """
     return outcome.behaviour[-1] if outcome.behaviour else "\n".join(outcome.log)
+
+
+def _stopping_event(outcome: tlc.TlcResult) -> tuple[int, int]:
+    """Return the trace, from 1, and the position, from 0, of the event at which a violation or an error stopped TLC.
+
+    The trace is 0 if TLC did not stop in a trace. The position is -1 for the initial state.
+    """
+    if watched := next(filter(None, map(_AT.match, reversed(outcome.printed))), None):
+        return int(watched[1]), int(watched[2]) - 1
+    state = _last_state(outcome)
+    number, cursor = _position(state)
+    is_after_step = outcome.violated or not outcome.behaviour or _IN_INVARIANT.search(outcome.error or "")
+    is_within_event = f"{STEP} = " in state and f"{STEP} = <<0, 0>>" not in state
+    return number, cursor - 2 if is_after_step and not is_within_event else cursor - 1
 
 
 def _position(state: str) -> tuple[int, int]:

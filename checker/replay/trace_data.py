@@ -13,8 +13,8 @@ from checker.tla.literals import INTEGER_MAX, literal, model_constants, with_mod
 from checker.trace.manifest import EventKind, Manifest
 from checker.trace.pack import PackedEvent, PackedTrace, Packer
 
-UNKNOWN_NODE: Final = "?"
-"""The name of a nonexistent node, which a canary (a deliberately wrong trace) uses to corrupt an event's `node`."""
+UNKNOWN: Final = "?"
+"""The name of a nonexistent node or member of an enum, with which a field can be corrupted on purpose."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,11 +163,12 @@ def _tables(packer: Packer) -> Iterable[str]:
     manifest, ordinals = packer.manifest, packer.ordinals
     nodes = list(packer.traces.node_names if manifest.named_nodes else ordinals.nodes.values())
     if manifest.named_nodes or manifest.spec is not None:
-        unknown = [UNKNOWN_NODE] if any(canary.field == "node" for canary in manifest.canaries) else []
+        unknown = [UNKNOWN] if len(nodes) == 1 or any(canary.field == "node" for canary in manifest.canaries) else []
         yield f"Values_node == {literal([*nodes, *unknown])}\nTraceNodes == {literal(nodes, sets=True)}\n"
     for name, domain in manifest.domains.items():
         if domain.type == "enum":
-            yield f"Values_{name} == {literal(list(domain.values))}\n"
+            unknown = [UNKNOWN] if len(domain.values) == 1 else []
+            yield f"Values_{name} == {literal([*domain.values, *unknown])}\n"
         elif domain.type == "value":
             yield f"Values_{name} == <<" + ",\n".join(map(str, ordinals.tables[name])) + ">>\n"
     sets = [{"#set": [nodes[member - 1] for member in members]} for members in ordinals.sets.members]

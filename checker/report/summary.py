@@ -31,7 +31,7 @@ _STATUSES: Final[Mapping[Status, str]] = {"accepted": "accepted", "refused": "RE
 _HEADINGS: Final = {"accepted": "ACCEPTED", "refused": "REFUSED", "unchecked": "COULD NOT CHECK"}
 _SUBJECTS: Final = {TRACE: "the nodes' traces", HISTORY: "the clients' history", RUN: "the run itself"}
 _BACKENDS: Final = {"docker": " in containers", "sim": " in the simulator"}
-_SELF_TESTS: Final = {True: "refused, as it must be", False: "NOT REFUSED", None: "not reached"}
+_SELF_TESTS: Final = {True: "refused, as it must be", False: "NOT REFUSED", None: "not replayed"}
 _STYLES: Final = {"accepted": "green", "refused": "red", "unchecked": "yellow"}
 _VARYING: Final = re.compile(r"\b(?![45]\d\d\b)\w*\d\w*")
 """A pattern for words with digits, such as keys, ports and ids, other than HTTP error statuses."""

@@ -20,8 +20,9 @@ Texts = Mapping[str, str]
 class ClusterTlc:
     """An implementation of `tlc.Replayer` that runs TLC on the workers of a Dask cluster."""
 
-    def __init__(self, cluster: DaskCluster) -> None:
+    def __init__(self, cluster: DaskCluster, *, is_depth_first: bool = False) -> None:
         self._cluster = cluster
+        self._is_depth_first = is_depth_first
 
     def replay(self, module: Path, libraries: Sequence[Path], heap_mb: int, timeout_s: float | None) -> tlc.TlcResult:
         """Send a trace module, its configuration and its libraries to a Dask worker, and return TLC's result there.
@@ -29,14 +30,19 @@ class ClusterTlc:
         Raises CannotCheck if the cluster fails, or if the worker cannot start TLC.
         """
         modules = {f"{name}.tla": text for name, text in module_texts(libraries).items()}
-        arguments = (module.name, _texts(module.parent), modules, heap_mb, timeout_s)
+        arguments = (module.name, _texts(module.parent), modules, heap_mb, timeout_s, self._is_depth_first)
         return self._cluster.call(RemoteCall(f"a partition of the trace ({module.stem})", replay_texts, arguments))
+
+    def depth_first(self) -> "ClusterTlc":
+        return ClusterTlc(self._cluster, is_depth_first=True)
 
     def stop(self) -> None:
         self._cluster.stop()
 
 
-def replay_texts(name: str, beside: Texts, libraries: Texts, heap_mb: int, timeout_s: float | None) -> tlc.TlcResult:
+def replay_texts(
+    name: str, beside: Texts, libraries: Texts, heap_mb: int, timeout_s: float | None, is_depth_first: bool
+) -> tlc.TlcResult:
     """Write TLA+ files to a scratch directory on a Dask worker, run the worker's TLC, and return its result.
 
     Args:
@@ -47,7 +53,7 @@ def replay_texts(name: str, beside: Texts, libraries: Texts, heap_mb: int, timeo
     Raises:
         CannotCheck: The worker cannot find or start TLC.
     """
-    tool = tlc.locate()
+    tool = tlc.locate().depth_first() if is_depth_first else tlc.locate()
     with tempfile.TemporaryDirectory(prefix="checker-") as scratch:
         folders = Path(scratch) / "beside", Path(scratch) / "libraries"
         for folder, texts in zip(folders, (beside, libraries), strict=True):

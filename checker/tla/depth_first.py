@@ -7,20 +7,22 @@ import tempfile
 import zipfile
 from dataclasses import replace
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from checker.errors import CannotCheck
 from checker.tla import class_archive, tlc_patch
 from checker.tla.features import REMEDY
-from checker.tla.tlc import Tool
 from checker.tla.user_cache import process_cache, user_cache
+
+if TYPE_CHECKING:
+    from checker.tla.tlc import Tool
 
 _OWN_STACK: Final = "tlc2/tool/queue/StateDeque.class"
 _USE_OWN_STACK: Final = "-Dtlc2.tool.queue.IStateQueue=StateDeque"
 _PATCHES: Final = {tlc_patch.MEMORY_QUEUE: tlc_patch.as_stack, tlc_patch.MODEL_CHECKER: tlc_patch.with_memory_queue}
 
 
-def depth_first(tool: Tool) -> Tool:
+def depth_first(tool: "Tool") -> "Tool":
     """Return a copy of a tool that always explores the newest unexplored state next. Use it with one worker.
 
     Raises:
@@ -37,7 +39,7 @@ def depth_first(tool: Tool) -> Tool:
     return replace(tool, java_options=class_archive.java_options(tool.java, tool.jars)) if tool.java_options else tool
 
 
-def _patch(tool: Tool, jar: zipfile.ZipFile, folder: Path) -> Path:
+def _patch(tool: "Tool", jar: zipfile.ZipFile, folder: Path) -> Path:
     """Return a jar with the tool's own patch and the classes for a depth-first search. It is written only once."""
     if zipfile.is_zipfile(patch := folder / f"depth-first-{tool.digest}.jar"):
         return patch

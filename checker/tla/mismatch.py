@@ -10,6 +10,7 @@ from typing import Final
 _MISMATCH: Final = re.compile(
     r"(?:Attempted to (?:check equality|compare|access|select|check if (?:the value|element|non-)"
     r"|apply (?:a function|function|record|tuple|the record|the operator DOMAIN|EXCEPT)|evaluate a CASE)"
+    r"|Attem(?:pt|tp)ed to compute cardinality"  # the bundled TLC misspells this message
     r"|In applying the function|The (?:\w+ )?argument of \S+ should be|In computing next states, TLC encountered a CASE"
     r"|A non-function \(|Cannot cast tlc2\.value)"
     r".*?(?=\nline \d+, col|\nThe error occurred when|\nThe behavior up to|\Z)",
@@ -23,4 +24,6 @@ def mismatch(error: str | None) -> str | None:
     For example: `Attempted to check equality of string "on" with non-string: 7`.
     """
     found = _MISMATCH.search(error or "")
-    return " ".join(found[0].replace("tlc2.value.impl.", "").split()) if found else None
+    if found is None:
+        return None
+    return " ".join(found[0].replace("tlc2.value.impl.", "").replace("which is not", " which is not").split())

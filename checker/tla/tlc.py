@@ -36,6 +36,7 @@ from checker.tla import (
     tlc_config,
     tlc_defects,
 )
+from checker.tla.depth_first import depth_first
 from checker.tla.features import Features
 from checker.tla.libraries import COMMUNITY, module_texts, write_modules
 from checker.tla.resident import ResidentTlc
@@ -134,6 +135,10 @@ class Tool:
             libraries=libraries,
         )
 
+    def depth_first(self) -> "Tool":
+        """Return a copy of this tool that searches depth first. Raises CannotCheck if its TLC cannot do that."""
+        return depth_first(self)
+
     def stop(self) -> None:
         """Kill all TLC processes that this process has started, and abort any run in this tool's long-lived JVM."""
         stop_all()
@@ -161,6 +166,9 @@ class Replayer(Protocol):
         Raises:
             CannotCheck: A file is missing, the configuration needs a newer TLC, or TLC cannot be started.
         """
+
+    def depth_first(self) -> "Replayer":
+        """Return a replayer whose TLC runs in the same place, but searches depth first."""
 
     def stop(self) -> None:
         """Abort all replays in progress, for a caller that was interrupted. The caller must ignore their results."""

@@ -25,8 +25,8 @@ Getter = Callable[[Record], Any]
 class BrokenRule:
     """A violation by one event of an invariant, a property, or one of the manifest's rules on causes.
 
-    `position` is the event's position in its key's trace, from 0. `rule` is "causes", "carries", "begins", "invariant"
-    or "property", and `text` is the explanation for the user.
+    `position` is the event's position in its key's trace, from 0. `rule` is "causes", "carries", "begins", "invariant",
+    "property" or, for a value that TLC cannot compare or apply, "mismatch". `text` is the explanation for the user.
     """
 
     position: int

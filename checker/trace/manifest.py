@@ -275,6 +275,7 @@ class Manifest:
         enabled: The expressions that show in an explanation what a node could have done instead.
         named_nodes: Whether TLC sees the nodes' names instead of the numbers 1, 2, 3 and so on.
         branching: Whether a trace may fit several behaviours of the spec.
+        is_depth_first: Whether TLC looks for only one of those behaviours, instead of following them all.
         vary_fields: Whether an accepted run is replayed with altered values, to find fields without effect
             (checker/replay/variation.py).
         tlc_jar: The jar whose parser reads the modules, or None for the default.
@@ -306,6 +307,7 @@ class Manifest:
     spec: Spec | None
     named_nodes: bool
     branching: bool
+    is_depth_first: bool
     vary_fields: bool
     tlc_jar: Path | None = None
     also: "tuple[Manifest, ...]" = ()
@@ -361,8 +363,8 @@ class _KindFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     name: str
-    canary: tuple[Canary, ...]
     event: dict[str, _KindFile]
+    canary: tuple[Canary, ...] = ()
     trace_module: str | None = None
     spec: Spec | None = None
     split_by: str | None = None
@@ -520,6 +522,7 @@ def read(path: Path, libraries: Sequence[Path] = (), tlc_jar: Path | None = None
         vary_fields=file.vary_fields,
         named_nodes=file.nodes == "names" if file.nodes else file.spec is not None,
         branching=file.branching or any(len(kind.steps) > 1 for kind in file.event.values()),
+        is_depth_first=file.branching and file.spec is not None,
     )
     _raise_any(path, (*errors, *_errors_of(manifest)))
     return _beside(manifest, [read(path.parent / other, libraries, tlc_jar) for other in file.also])

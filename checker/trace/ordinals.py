@@ -175,19 +175,19 @@ class Ordinals:
     def another(self, name: str, ordinal: int) -> int:
         """Return the number that encodes a different value of the domain `name`, for corrupting a field.
 
-        The value need not occur in any event. An enum or a node wraps around, so the result equals `ordinal` if such a
-        domain has only one value.
+        The value need not occur in any event. An enum or a node wraps around. If such a domain has only one value, the
+        result stands for an invented second value (`UNKNOWN` in checker/replay/trace_data.py).
         """
         domain, table = self._domains[name], self.tables[name]
         if isinstance(table, Literals):
             return table.another(ordinal)
         match domain.type:
             case "enum":
-                return (ordinal + 1) % len(domain.values)
+                return (ordinal + 1) % max(len(domain.values), 2)
             case "bool":
                 return 1 - ordinal
             case "node":
-                return ordinal % len(self.nodes) + 1
+                return ordinal % max(len(self.nodes), 2) + 1
             case _:
                 return ordinal + 1
 
