@@ -11,6 +11,7 @@ import typer
 from checker.cli.options import AsJson, Libraries, TlcJar
 from checker.errors import CannotCheck
 from checker.new_spec import outline as outlines
+from checker.new_spec.proposal import Proposal
 from checker.new_spec.skeleton import MANIFEST, RUN, Skeleton
 from checker.new_spec.walk import walk
 from checker.progress import Progress
@@ -40,6 +41,10 @@ def new_spec_command(
         list[str] | None,
         typer.Option(metavar="NAME=VALUE", help="Give a constant of the spec this value, written in TLA+."),
     ] = None,
+    log: Annotated[
+        Path | None,
+        typer.Option(metavar="FILE", help="Propose a manifest for this NDJSON log, instead of writing a first run."),
+    ] = None,
     library: Libraries = None,
     tlc_jar: TlcJar = None,
     as_json: AsJson = False,
@@ -50,7 +55,7 @@ def new_spec_command(
     that TLC must refuse.
 
     Each action of the next-state relation becomes a kind of event. The first run is a behaviour that TLC found, and
-    shows what your program has to log.
+    shows what your program has to log. If your program already writes a log, name it with --log.
 
     Example: checker new-spec Lock.tla --constant 'Client={"a", "b"}'
     """
@@ -59,15 +64,17 @@ def new_spec_command(
         raise CannotCheck(f"{folder}: exists and is not empty; name another folder with --out")
     tool = tlc.locate(tlc_jar)
     outline = outlines.read(tool.parser, module, config, _constants(constant or ()), library or ())
+    proposal = Proposal(outline, log) if log else None
+    outline = proposal.outline if proposal else outline
     with Progress("new-spec", "TLC simulates the spec"):
         steps, notes = walk(tool, outline)
     outline = replace(outline, notes=[*outline.notes, *notes])
-    files = Skeleton(outline, steps).files(folder)
+    files = proposal.files(folder, steps) if proposal else Skeleton(outline, steps).files(folder)
     _write(files)
     events = [action.name for action in outline.actions]
     guessed = {name: outline.constants[name] for name in outline.guessed}
     jar = ["--tlc-jar", str(tlc_jar)] if tlc_jar else []
-    verify = shlex.join(["checker", "verify", str(folder / RUN), "--manifest", str(folder / MANIFEST), *jar])
+    verify = shlex.join(["checker", "verify", str(log or folder / RUN), "--manifest", str(folder / MANIFEST), *jar])
     if as_json:
         written = sorted(map(str, files))
         echo_json({"files": written, "events": events, "guessed": guessed, "notes": outline.notes, "next": verify})

@@ -18,6 +18,7 @@ _ASSIGNED: Final = re.compile(r"(\w+)\s*(=|<-)\s*(?:\[\s*(\w+)\s*\])?")
 _STRING: Final = re.compile(r'"(?:[^"\\\n]|\\.)*"')
 _STRING_OR_WORD: Final = re.compile(r'"[^"]*"|\w+')
 _NOTHING: Final = re.compile(r"(?i:nil|none|null|nobody|nothing)|No[A-Z]\w*")
+_OUTSIDER: Final = re.compile(r"\s*CHOOSE\s+(\w+)\s*:\s*(?:\1\s*\\notin|~\s*\(\s*\1\s*\\in)\b")
 _TRANSLATED: Final = "{}.tla here is a copy with the translation of its PlusCal; renew it if the algorithm changes"
 _ARITHMETIC: Final = r"(?:\.\.|[<>]=|=<|(?<![-<>=:])[<>](?![<>])|[+*%]|-(?!>)|\\[lg]eq|\\div)"
 
@@ -51,6 +52,7 @@ class Outline:
     source: Source
     specification: str
     init: Sequence[str]
+    next: str
     actions: Sequence[Action]
     constants: Mapping[str, str]
     guessed: Sequence[str]
@@ -91,6 +93,8 @@ def read(
     assigned = {
         name: value for name, value in assigned.items() if name != value or name in (*source.constants, *source.levels)
     }
+    assigned = _outsiders(source) | assigned | {name: name for name, value in given.items() if name == value}
+    given = {name: value for name, value in given.items() if name != value}
     guessed = {name: _guess(name, source) for name in source.constants if name not in {**assigned, **replaced, **given}}
     # An action that the configuration replaces must be called, not copied.
     opaque = replace(source, definitions={n: d for n, d in source.definitions.items() if n not in {*replaced, *given}})
@@ -110,6 +114,7 @@ def read(
         source=source,
         specification=specification,
         init=whole.init,
+        next=whole.next,
         actions=actions,
         constants=guessed | loggable | replaced | dict(given),
         guessed=list(guessed),
@@ -182,6 +187,19 @@ def _constants(config: str) -> tuple[dict[str, str], dict[str, str]]:
     return found["="], found["<-"]
 
 
+def _outsiders(source: Source) -> dict[str, str]:
+    r"""Return a model value for each definition like `CHOOSE v : v \notin S`, which TLC cannot evaluate.
+
+    The keys are those of a manifest's `spec.constants`.
+    """
+    found = {}
+    for name, definition in source.definitions.items():
+        if not definition.parameters and _OUTSIDER.match(definition.body):
+            instance, _, own = name.rpartition("!")
+            found[f"{definition.module}!{own}" if instance else own] = own
+    return found
+
+
 def _loggable(values: Mapping[str, str], strings: Collection[str]) -> tuple[dict[str, str], dict[str, str]]:
     """Replace the model values in the values of constants by strings or null, so that a program can log them.
 
@@ -211,7 +229,9 @@ def _guess(name: str, source: Source) -> str:
     text = "\n".join(definition.body for definition in source.definitions.values())
     if re.search(rf"{_ARITHMETIC}\s*{name}\b|\b{name}\s*{_ARITHMETIC}", text):
         return "3"
-    if re.search(rf"(\\in|\\subseteq|SUBSET|Cardinality\(|Seq\()\s*{name}\b|\b{name}\s*(->|\\cup|\\union)", text):
+    if re.search(
+        rf"(\\in|\\notin|\\subseteq|SUBSET|Cardinality\(|Seq\()\s*{name}\b|\b{name}\s*(->|\\cup|\\union)", text
+    ):
         return "{" + ", ".join(f'"{name[0].lower()}{number}"' for number in (1, 2, 3)) + "}"
     return name
 

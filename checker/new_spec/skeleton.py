@@ -8,7 +8,7 @@ import json
 import os
 import re
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -48,28 +48,18 @@ class Skeleton:
         Raises CannotCheck if no step sets a value that a canary, which is a deliberately wrong trace, could corrupt.
         """
         outline = self._outline
-        templates = Environment(
-            loader=PackageLoader("checker", "new_spec"),
-            undefined=StrictUndefined,
-            trim_blocks=True,
-            keep_trailing_newline=True,
-        )
-        templates.filters["toml"] = _toml
-        manifest = templates.get_template("manifest.toml.j2").render(
-            outline=outline,
-            libraries=[os.path.relpath(library.resolve(), folder.resolve()) for library in outline.folders],
-            observed={_field(name): name + "[e.node]" * (name in self._per_node) for name in outline.source.variables},
+        files = mapping_files(
+            outline,
+            folder,
+            "manifest.toml.j2",
+            {action: self._fields(action) for action in outline.actions},
+            observed={
+                field_name(name): name + "[e.node]" * (name in self._per_node) for name in outline.source.variables
+            },
             events={each.name: [f for f in self._fields(each).values() if f != "node"] for each in outline.actions},
             arguments={each.name: self._arguments(each) for each in outline.actions},
             canaries=self._canaries(),
         )
-        operators = {
-            f"Replay{action.name}({_event_name(action)})": hanging(self._replay(action), 4)
-            for action in outline.actions
-        }
-        module = templates.get_template("Trace.tla.j2").render(module=outline.module, operators=operators)
-        files = {folder / MANIFEST: manifest, folder / f"{outline.module}Trace.tla": module}
-        files |= {folder / f"{name}.tla": text for name, text in outline.translations.items()}
         for event in self._events():
             path = folder / RUN / "traces" / f"{event['node']}.1.ndjson"
             files[path] = files.get(path, "") + json.dumps(event) + "\n"
@@ -81,7 +71,7 @@ class Skeleton:
         The first that ranges over the nodes becomes `node`.
         """
         node = next((name for name, members in action.bounds if members.strip() == self._node_set), None)
-        return {name: "node" if name == node else _field(name) for name, _ in action.bounds}
+        return {name: "node" if name == node else field_name(name) for name, _ in action.bounds}
 
     def _arguments(self, action: Action) -> dict[str, str]:
         """Return the TLA+ of each argument that Next computes for an action, by the name of an optional event field.
@@ -92,18 +82,12 @@ class Skeleton:
         names = {"e": "traceBound"} | {name: f"e.{field}" for name, field in fields.items()}
         found: dict[str, str] = {}
         for parameter, argument in arguments(source, action.formula):
-            field = _field(parameter)
-            while field in (*fields.values(), *map(_field, source.variables), *found):
+            field = field_name(parameter)
+            while field in (*fields.values(), *map(field_name, source.variables), *found):
                 field = f"arg_{field}"
             if argument not in fields:
                 found[field] = renamed(argument, names)
         return found
-
-    def _replay(self, action: Action) -> str:
-        fields = self._fields(action)
-        formulas = [f"{name} \\in {hanging(members, len(name) + 5)}" for name, members in action.bounds]
-        formulas.append(action.formula)
-        return renamed(conjunction(formulas), {name: f"{_event_name(action)}.{each}" for name, each in fields.items()})
 
     def _node(self, step: Taken) -> str:
         named = [step.parameters[name] for name, field in self._fields(step.action).items() if field == "node"]
@@ -115,7 +99,7 @@ class Skeleton:
     def _changes(self, step: Taken) -> dict[str, Any]:
         node = self._node(step)
         changed = {name: value for name, value in step.after.items() if value != step.before[name]}
-        return {_field(name): value[node] if name in self._per_node else value for name, value in changed.items()}
+        return {field_name(name): value[node] if name in self._per_node else value for name, value in changed.items()}
 
     def _events(self) -> Iterator[dict[str, Any]]:
         counts: Counter[str] = Counter()
@@ -156,6 +140,44 @@ class Skeleton:
         return [*canaries, *parameters.items()]
 
 
+def mapping_files(
+    outline: Outline, folder: Path, template: str, fields: Mapping[Action, Mapping[str, str]], **context: object
+) -> dict[Path, str]:
+    """Return the text of the manifest and of its modules in `folder`, by path.
+
+    Args:
+        template: The name of the manifest's template, which also gets `context`.
+        fields: For each action, the event's field for each parameter that is logged. TLC chooses the other parameters.
+    """
+    templates = Environment(
+        loader=PackageLoader("checker", "new_spec"),
+        undefined=StrictUndefined,
+        trim_blocks=True,
+        keep_trailing_newline=True,
+    )
+    templates.filters["toml"] = _toml
+    libraries = [os.path.relpath(library.resolve(), folder.resolve()) for library in outline.folders]
+    manifest = templates.get_template(template).render(outline=outline, libraries=libraries, **context)
+    operators = {
+        f"Replay{action.name}({_event_name(action)})": hanging(_replay(action, own), 4)
+        for action, own in fields.items()
+    }
+    module = templates.get_template("Trace.tla.j2").render(module=outline.module, operators=operators)
+    files = {folder / MANIFEST: manifest, folder / f"{outline.module}Trace.tla": module}
+    return files | {folder / f"{name}.tla": text for name, text in outline.translations.items()}
+
+
+def _replay(action: Action, fields: Mapping[str, str]) -> str:
+    formulas = [action.formula]
+    for name, members in reversed(action.bounds):
+        bound = f"{name} \\in {hanging(members, len(name) + 5)}"
+        if name in fields:
+            formulas.insert(0, bound)
+        else:
+            formulas = [f"\\E {hanging(bound, 3)} :\n    {hanging(conjunction(formulas), 4)}"]
+    return renamed(conjunction(formulas), {name: f"{_event_name(action)}.{each}" for name, each in fields.items()})
+
+
 def _nodes(outline: Outline) -> tuple[str | None, list[str]]:
     """Guess which constant is the spec's set of nodes, and return its name and its members.
 
@@ -176,7 +198,8 @@ def _event_name(action: Action) -> str:
     return "traceEvent" if "e" in dict(action.bounds) or re.search(r"\be\b", action.formula) else "e"
 
 
-def _field(name: str) -> str:
+def field_name(name: str) -> str:
+    """Return the name of the event field for a variable or parameter of the spec."""
     return f"spec_{name}" if name in COMMON_FIELDS or not name[0].isalpha() else name
 
 

@@ -1,6 +1,7 @@
 """What `checker new-spec` writes runs at once, and refuses a trace that is wrong."""
 
 import json
+import os
 import shlex
 from pathlib import Path
 
@@ -9,7 +10,7 @@ from typer.testing import CliRunner
 
 from checker.cli.main import app
 from checker.new_spec import outline
-from checker.tests.relay_logs import RELAY
+from checker.tests.relay_logs import RELAY, Line, line, write_log
 from checker.tla import tlc
 
 SPEC = RELAY / "Relay.tla"
@@ -58,9 +59,9 @@ CONSTANTS P = {p1, p2} Nil = Nil NoValue = NoValue Top <- [Base]Small""",
 }
 
 
-def new_spec(module: Path, folder: Path) -> list[str]:
+def new_spec(module: Path, folder: Path, *options: str) -> list[str]:
     """Run the command, and return the arguments of the one that it suggests."""
-    result = CliRunner().invoke(app, ["new-spec", str(module), "--out", str(folder), "--json"])
+    result = CliRunner().invoke(app, ["new-spec", str(module), "--out", str(folder), "--json", *options])
     assert result.exit_code == 0, result.output
     return shlex.split(json.loads(result.stdout)["next"])[1:]
 
@@ -135,6 +136,40 @@ def test_a_constant_that_breaks_the_spec_is_reported_with_the_error_of_tlc(tmp_p
     assert result.exit_code == 2 and "integer" in result.output and "Server was guessed" in result.output
 
 
+@pytest.mark.deep
+def test_a_value_that_is_chosen_outside_a_set_becomes_a_model_value(tmp_path: Path) -> None:
+    (tmp_path / "Inner.tla").write_text("---- MODULE Inner ----\nGone == CHOOSE v : ~(v \\in {1})\n====")
+    chosen = "Node\nI == INSTANCE Inner\nFree == CHOOSE v : v \\notin Node"
+    (tmp_path / "Cache.tla").write_text(CACHE.replace("Node, Free", chosen).replace('"old"', "I!Gone"))
+    result = CliRunner().invoke(app, new_spec(tmp_path / "Cache.tla", tmp_path / "out"))
+    assert result.exit_code == 0, result.output
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize(
+    ("lines", "wrong"),
+    [
+        (
+            [line("a", "raise", 1), line("a", "send", args=["a", "b"]), line("b", "got", 1), line("b", "raise", 2)],
+            line("a", "raise", 3),
+        ),
+        ([{"op": "Send"}, {"op": "Receive"}], {"op": "Receive"}),
+        ([{"coin": 2}, {"term": {"s1": 0, "s2": 1, "s3": 0}}], {"coin": 0}),
+    ],
+    ids=["nodes and arguments", "only names", "only variables"],
+)
+def test_a_proposed_manifest_accepts_its_log_until_a_wrong_line(tmp_path: Path, lines: list[Line], wrong: Line) -> None:
+    verify = new_spec(SPEC, tmp_path / "out", "--log", str(write_log(tmp_path, lines)))
+    write_log(tmp_path, [*lines, wrong])
+    verdict = json.loads(CliRunner().invoke(app, [*verify, "--json"]).stdout)
+    [trace] = (check for check in verdict["checks"] if check["name"] == "trace")
+    assert ([each["event"]["line"] for each in trace["anomalies"]], trace["reasons"]) == ([len(lines) + 1], [])
+
+
+def test_a_constant_that_is_given_its_own_name_is_a_model_value() -> None:
+    assert outline.read(tlc.locate().parser, SPEC, None, {"MaxTerm": "MaxTerm"}, ()).model_values == ["MaxTerm"]
+
+
 def test_constants_come_from_the_options_the_configuration_or_their_use(tmp_path: Path) -> None:
     config = tmp_path / "model.cfg"
     config.write_text("CONSTANTS Server = {x, y}\n  Nil = Nil MaxTerm = 2\nINVARIANT Bounded\nCHECK_DEADLOCK FALSE\n")
@@ -155,6 +190,7 @@ def test_constants_come_from_the_options_the_configuration_or_their_use(tmp_path
         ([str(RELAY.parent / "toy" / "Lock.tla")], "has no definition of Init"),
         ([str(SPEC), "--constant", "Nil"], "write NAME=VALUE"),
         ([str(SPEC), "--config", "missing.cfg"], "no such file"),
+        ([str(SPEC), "--log", os.devnull], "no record names an action or a variable"),
         ([str(SPEC), "--tlc-jar", "missing.jar"], "no such file"),
         ([str(SPEC), "--out", str(RELAY)], "is not empty"),
     ],
