@@ -18,7 +18,7 @@ from checker.verify import Options, verify
 
 def verify_command(
     directories: Annotated[
-        list[Path], typer.Argument(metavar="DIR", help="A run directory, the trace folders of all nodes, or a log.")
+        list[Path], typer.Argument(metavar="PATH", help="A run directory, the trace folders of all nodes, or logs.")
     ],
     manifest: ManifestFile = None,
     trace_module: Annotated[
@@ -33,7 +33,7 @@ def verify_command(
         str | None,
         typer.Option(
             metavar="VARIABLE",
-            help="Take the trace module's position in the log from this variable.",
+            help="Take the number of the trace module's next event from this variable or expression.",
             show_default="the one that indexes the log",
         ),
     ] = None,
@@ -41,7 +41,10 @@ def verify_command(
     next_name: Annotated[
         str | None,
         typer.Option(
-            "--next", metavar="NAME", help="In an audit, compare steps with this relation.", show_default="Next"
+            "--next",
+            metavar="NAME",
+            help="In an audit, compare steps with this relation.",
+            show_default="that of Spec, or Next",
         ),
     ] = None,
     waivers: Annotated[

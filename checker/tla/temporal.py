@@ -112,7 +112,7 @@ def _parts(source: Source, formula: str, bound: frozenset[str], inside: frozense
         yield Part("unrecognised", formula)
     elif not _is_temporal(source, formula):
         yield Part("initial", formula)
-    elif operator not in inside and (body := _expanded(source, operator, arguments, bound)):
+    elif operator not in inside and (body := expanded(source, operator, arguments, bound)):
         for part in _parts(source, body, bound, inside | {operator}):
             yield replace(part, is_rewritten=part.is_rewritten or bool(arguments))
     elif isinstance(junction := outermost(formula), Junction) and junction.operator == AND:
@@ -125,7 +125,7 @@ def _parts(source: Source, formula: str, bound: frozenset[str], inside: frozense
         yield Part(_kind(source, formula, inside), formula)
 
 
-def _expanded(source: Source, operator: str, arguments: Sequence[str], bound: frozenset[str]) -> str | None:
+def expanded(source: Source, operator: str, arguments: Sequence[str], bound: frozenset[str]) -> str | None:
     """Return an operator's body with its arguments substituted, or None if textual substitution would be unsafe."""
     definition = source.definitions.get(operator)
     if definition is None or len(definition.parameters) != len(arguments) or "\n" in "".join(arguments):

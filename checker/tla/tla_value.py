@@ -97,10 +97,11 @@ def _value(tokens: list[str], at: int) -> tuple[Value, int]:
 
 
 def _field(tokens: list[str], at: int) -> tuple[tuple[Value, Value], int]:
-    if tokens[at + 1] != "|->":
-        raise ValueError(tokens[at + 1])
-    value, end = _value(tokens, at + 2)
-    return (Text(tokens[at]), value), end
+    arrow = tokens.index("|->", at + 1)
+    if "\\" in (name := "".join(tokens[at:arrow])):  # TLC prints any key from JSON as it is, such as trace-id
+        raise ValueError(name)
+    value, end = _value(tokens, arrow + 1)
+    return (Text(name), value), end
 
 
 def _operand(tokens: list[str], at: int) -> tuple[Value, int]:

@@ -22,7 +22,7 @@ from checker.errors import CannotCheck
 from checker.progress import Notify
 from checker.replay.probe import verbatim
 from checker.scope import counted
-from checker.tla import temporal, tla_source
+from checker.tla import temporal, tla_source, tlc_config
 from checker.tla.literals import CORRUPTION, as_json
 from checker.tla.sany import Level
 from checker.tla.tla_formula import OR, Exists, Junction, one_line, outermost
@@ -30,7 +30,7 @@ from checker.tla.tla_source import Source
 from checker.tla.tla_value import Set, parse
 from checker.trace_module.log import Log, fields_of, kind_field, kind_of
 from checker.trace_module.module import TraceModule, variables_behind
-from checker.trace_module.search import POSITION, Additions, Outcome, outcome_of, run_tlc, search
+from checker.trace_module.search import NOTES, POSITION, Additions, Outcome, outcome_of, run_tlc, search
 from checker.verdict import Anomaly, Check
 
 AUDIT: Final = "audit"
@@ -43,6 +43,7 @@ GAPS: Final = {
     "swap": "The logs are accepted if each event of this kind is swapped with the event that follows it.",
     "action": "No step of the accepted behaviours is a step of this action.",
     "step": "At an event of this kind, the module takes a step that the spec does not allow.",
+    "override": "The configuration replaces this part of the spec, so steps were compared with the replacement.",
     "init": "The module begins in a state that the spec does not allow.",
 }
 """The meaning of each sort of gap. A gap's name is its sort and its subject, such as `field Vote.term`."""
@@ -76,7 +77,7 @@ def spec_formulas(module: TraceModule, given: str | None) -> temporal.Specificat
         if source.levels.get(name) == Level.ACTION:
             init = name.removesuffix("Next") + "Init"
             found = temporal.Specification([init] if init in source.levels else [], name, ())
-        if found and position.isdisjoint(variables_behind(source, str(found.next))):
+        if found and (given or position.isdisjoint(variables_behind(source, str(found.next)))):
             return found
     problem = f"--next is {given!r}, which is no" if given else f"{module.name} has no obvious"
     raise CannotCheck(f"{problem} next-state relation of the spec; name the one without the position with --next")
@@ -126,16 +127,14 @@ class Audit:
         # One run usually confirms all of these. It cannot be left out, because a module may compare whole records.
         words = set(re.findall(r"\w+", self.module.text))
         unnamed = {each for each in fields if not words.issuperset(re.findall(r"\w+", each[1]))}
-        is_confirmed = self._is_noticed(_corruptions(unnamed, kind_path)) is False
+        is_confirmed = not self._is_noticed(_corruptions(unnamed, kind_path))
         changes: dict[tuple[str, str], list[Change]] = {}
         for kind, path in fields:
             is_known = is_confirmed and (kind, path) in unnamed
             changes[kind, f"field {kind}.{path}"] = [] if is_known else _corruptions({(kind, path)}, kind_path)
         for kind in dict(fields):
             for sort, change in {"drop": _dropped, "repeat": _repeated, "swap": _swapped}.items():
-                own = partial(change, partial(_has_kind, kind, kind_path))
-                if any(own(log.records) != log.records for log, _ in self.accepted):
-                    changes[kind, f"{sort} {kind}"] = [own]
+                changes[kind, f"{sort} {kind}"] = [partial(change, partial(_has_kind, kind, kind_path))]
         results = {}
         for key, result in zip(changes, self.pool.map(self._is_noticed, changes.values()), strict=True):
             results[key] = result
@@ -144,12 +143,15 @@ class Audit:
         for (kind, name), result in sorted(results.items()):
             if isinstance(result, str):
                 self._undecided[name] = result
-            elif not result:
+            elif result is False or (result is None and name.startswith("field")):
                 self._gaps[name if kind in checked else f"event {kind}"] = ""
 
-    def _is_noticed(self, changes: Sequence[Change]) -> bool | str:
-        """Return whether the module refuses any log with one of the changes, or the reason why that is unknown."""
-        failure = ""
+    def _is_noticed(self, changes: Sequence[Change]) -> bool | str | None:
+        """Return whether the module refuses any log with one of the changes, or the reason why that is unknown.
+
+        The result is None if the changes never reach the module's events, for example because the module sorts them.
+        """
+        failure, has_effect = "", False
         for log, baseline in sorted(self.accepted, key=lambda each: each[1].length):
             tried = [log.records]
             for records in (change(log.records) for change in changes):
@@ -168,12 +170,18 @@ class Audit:
                 is_filtered = len(records) == len(log.records) and outcome.length != baseline.length
                 if outcome.refused_at is not None or is_filtered:
                     return True
-        return failure or False
+                has_effect |= any(_event(outcome, at) != _event(baseline, at) for at in outcome.events)
+        return failure or (False if has_effect else None)
 
     def _audit_steps(self, kind_path: str) -> None:
         """Find the actions that the accepted behaviours do not take, and their steps outside the spec."""
         self.notify("comparing the steps with the spec")
-        actions = list(_actions(self.module.source, str(self.spec.next), ""))
+        source = self.module.source
+        used = source.used_by(re.findall(r"\w+(?:!\w+)*", " ".join([*self.spec.init, str(self.spec.next)])))
+        for name in sorted(used.intersection(tlc_config.assignments(self.module.config))):
+            if source.levels[name] > Level.CONSTANT:
+                self._gaps[f"override {name}"] = ""
+        actions = list(_actions(source, str(self.spec.next)))
         logs, taken = [log for log, _ in self.accepted], set()
         try:
             outcomes = list(self.pool.map(partial(self._noted_path, [text for _, text in actions]), logs))
@@ -185,7 +193,7 @@ class Audit:
                 if note > 0:
                     taken.add(actions[note - 1][0])
                 elif note < 0:
-                    kind = kind_of(as_json(parse(outcome.events.get(-note, "<<>>"))), kind_path)
+                    kind = kind_of(_event(outcome, -note), kind_path)
                     self._gaps.setdefault(f"step {kind}", f"An example is event {-note} of {log.file}.")
                 else:
                     self._gaps.setdefault("init", f"An example is {log.file}.")
@@ -207,31 +215,43 @@ class Audit:
         outcome = search(self.module, log, self.timeout_s, additions)
         if outcome.refused_at is not None:
             raise CannotCheck(f"{log.file}, event {outcome.refused_at}: {outcome.mismatch or outcome.broken}")
-        if min(_notes(outcome), default=0) < 0:
-            strict = search(self.module, log, self.timeout_s, replace(additions, after="(IsAllowed__ = TRUE)"))
+        if min(_notes(outcome), default=1) <= 0:
+            additions = replace(additions, before=f"0 \\notin {NOTES}", after="(IsAllowed__ = TRUE)")
+            strict = search(self.module, log, self.timeout_s, additions)
             return strict if strict.refused_at is None else outcome
         return outcome
+
+
+def _event(outcome: Outcome, position: int) -> object:
+    return as_json(parse(outcome.events.get(position, "<<>>")))
 
 
 def _notes(outcome: Outcome) -> Sequence[int]:
     return cast(Sequence[int], cast(Set, parse(outcome.notes)).members)
 
 
-def _actions(source: Source, formula: str, quantifiers: str) -> Iterator[tuple[str, str]]:
-    """Yield the name and the closed formula of each action of a next-state relation."""
-    name = (tla_source.call(formula) or (one_line(formula),))[0]
+def _actions(
+    source: Source, formula: str, prefix: str = "", inside: frozenset[str] = frozenset()
+) -> Iterator[tuple[str, str]]:
+    """Yield the name and the closed formula of each action of a next-state relation.
+
+    `prefix` has the enclosing quantifiers and guards, and `inside` the bound names and the enclosing definitions.
+    """
+    name, arguments = tla_source.call(formula) or (one_line(formula), [])
     match outermost(formula):
-        case Junction(operator, parts) if operator == OR or len(parts) == 1:
+        case Junction(operator, parts) if operator == OR:
             for part in parts:
-                yield from _actions(source, part, quantifiers)
+                yield from _actions(source, part, prefix, inside)
+        case Junction(_, (*guards, last)) if not any(map(source.is_action, guards)):
+            yield from _actions(source, last, prefix + "".join(f"{verbatim(each)} /\\ " for each in guards), inside)
         case Exists(bounds, body):
             bound = "".join(f"\\E {each} \\in {verbatim(members)} : " for each, members in bounds)
-            yield from _actions(source, body, quantifiers + bound)
+            yield from _actions(source, body, prefix + bound, inside.union(dict(bounds)))
         case _ if source.is_action(formula):
-            called = None if quantifiers else source.definitions.get(formula.strip())
-            inner = list(_actions(source, called.body, "")) if called else []
-            is_group = any(each in source.levels for each, _ in inner)
-            yield from inner if is_group else [(name, quantifiers + verbatim(formula))]
+            called = name not in inside and temporal.expanded(source, name, arguments, inside.difference(source.levels))
+            inner = list(_actions(source, called, prefix, inside | {name})) if called else []
+            is_group = (len(inner) > 1 or not inside) and any(each in source.levels for each, _ in inner)
+            yield from inner if is_group else [(name, prefix + verbatim(formula))]
 
 
 def _has_kind(kind: str, kind_path: str, record: Any) -> bool:

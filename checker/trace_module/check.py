@@ -4,15 +4,15 @@ import os
 import time
 from collections.abc import Sequence
 from concurrent.futures import Executor, ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
+from typing import Final
 
 from checker.errors import CannotCheck
 from checker.progress import Notify
 from checker.scope import Detail, Scope, counted
 from checker.tla import tlc
-from checker.tla.depth_first import depth_first
 from checker.trace_module.audit import AUDIT, Audit, read_waivers, spec_formulas
 from checker.trace_module.log import Log, read_log
 from checker.trace_module.module import TraceModule, read_module
@@ -20,6 +20,9 @@ from checker.trace_module.refusal import explain
 from checker.trace_module.search import Outcome, search
 from checker.verdict import TRACE, Check, ReplayDetails, Verdict
 from checker.verify import Options
+
+_COMPOSITION: Final = "-Dtlc2.tool.impl.Tool.cdot=true"
+"""The option with which a current TLC composes actions, as modules do for events that stand for several steps."""
 
 
 @dataclass(frozen=True)
@@ -44,7 +47,8 @@ def verify_logs(
     began_s, run = time.monotonic(), str(files[0]) if len(files) == 1 else counted(len(files), "log")
     with ThreadPoolExecutor(options.jvms or os.cpu_count()) as pool:
         try:
-            tool = depth_first(tlc.locate(options.tlc_jar))
+            tool = tlc.locate(options.tlc_jar).depth_first()
+            tool = replace(tool, java_options=(*tool.java_options, _COMPOSITION))
             module = read_module(tool, wanted.trace_module, wanted.config, wanted.position, options.libraries)
             checks = _checks(module, files, wanted, pool, options.timeout_s, notify)
         except CannotCheck as error:

@@ -22,6 +22,7 @@ from checker.trace_module.log import Log, read_json
 
 LOG_FILE: Final = "log.json"
 _READ: Final = re.compile(r"\b(nd)?JsonDeserialize\s*\((?![^()]*\)\s*==)")
+_EXIT: Final = re.compile(r'TLCSet\s*\(\s*"exit"\s*,\s*TRUE\s*\)')
 _CONFIG: Final = re.compile(r'TLCGet\s*\(\s*"config"\s*\)')
 _CONFIG_VALUE: Final = '[mode |-> "bfs", worker |-> 1]'
 """The result of `TLCGet("config")` for a TLC that lacks it. A current TLC also says "bfs" for a depth-first search."""
@@ -84,20 +85,21 @@ def substitutes(
 class Inputs:
     """The files that TLC needs for one trace module, whose sequence of events is the expression `events`.
 
-    The module may read further JSON files. They are looked for in the working directory, and then in `folder`.
+    The module may read further JSON files. They are looked for in the working directory, and then beside `file`.
 
     Raises:
         CannotCheck: The events come from several files.
     """
 
-    def __init__(self, tool: Tool, libraries: Sequence[Path], source: Source, folder: Path, events: str) -> None:
+    def __init__(self, tool: Tool, libraries: Sequence[Path], source: Source, file: Path, events: str) -> None:
         self.tool = tool
         self.libraries = libraries
         self._source = source
-        self._folder = folder
+        self._folder = file.parent
         self._others: dict[Path, bool] = {}
         """Whether each further file has one value on each line, by its absolute path."""
         texts = {name: without_comments(text[max(text.find("----"), 0) :]) for name, text in source.texts.items()}
+        texts[file.stem] = re.sub(r"\bLOCAL(?=\s+(?!INSTANCE)\w)", "     ", texts[file.stem])  # the search extends it
         self._environment = _variables_in(" ".join(texts.values()))
         of_log = self._reads_of_log(events)
         self.has_lines = of_log[0].has_lines
@@ -126,6 +128,10 @@ class Inputs:
         are_branches = len(reading) == 1 and len(re.findall(r"\bELSE\b", reading[0])) >= len(reads) - 1
         if len(arguments) > 1 and not are_branches:
             raise CannotCheck(f"{events} depends on several files ({', '.join(arguments)}); merge them into one log")
+        names = set(filter(str.isidentifier, tla_source.NAME.findall(" ".join(arguments))))
+        defined = {*self._source.levels, *self._source.constants, *re.findall(r"(\w+)\s*==", " ".join(reading))}
+        if bound := names - defined - {"IF", "THEN", "ELSE", "DOMAIN", "CASE", "OTHER"}:
+            raise CannotCheck(f"the name of the log depends on {min(bound)}; let {events} read one file directly")
         return reads
 
     def _adapted(self, text: str) -> str:
@@ -134,6 +140,7 @@ class Inputs:
             padding = re.sub(r"\S", " ", text[read.span])  # TLC's messages keep their line numbers
             padding = padding if "\n" in padding else padding[len(argument) :]
             text = text[: read.span.start] + argument + padding + text[read.span.stop :]
+        text = _EXIT.sub(lambda found: "TRUE" + re.sub(r"\S", " ", found[0][4:]), text)  # the search ends itself
         return _CONFIG.sub(_CONFIG_VALUE, text) if self.tool.features.missing_modules else text
 
     def _located(self, read: Read) -> str:

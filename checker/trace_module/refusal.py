@@ -19,12 +19,13 @@ from checker.tla.tla_value import Value, differences, parse
 from checker.trace_module.inputs import text_behind
 from checker.trace_module.log import Log, fields_of, kind_field, kind_of
 from checker.trace_module.module import TraceModule, variables_behind
-from checker.trace_module.search import POSITION, Additions, Outcome, run_tlc
+from checker.trace_module.search import POSITION, REGISTER, Additions, Outcome, run_tlc
 from checker.verdict import Anomaly, Conjunct, RefusedEvent, ShownEvent
 
 STATES_MAX: Final = 10
 """The number of states at a refused event in which the nearest attempt is looked for."""
 EARLIER_SHOWN: Final = 3
+_INVERTED: Final = "if this violation is how the module signals success, remove the formula from the configuration"
 
 
 def explain(module: TraceModule, log: Log, outcome: Outcome, timeout_s: float | None) -> Anomaly:
@@ -34,7 +35,11 @@ def explain(module: TraceModule, log: Log, outcome: Outcome, timeout_s: float | 
     events = {at: as_json(parse(text)) for at, text in outcome.events.items() if at <= position}
     kind, line = kind_of(events.get(position, {}), field), _lines(log, events).get(position, 0)
     if outcome.broken:
-        found = Evaluated(state=dict(outcome.state), reason=f"{outcome.broken} is violated")
+        watched = {*variables_behind(module.source, outcome.broken)} & {
+            *variables_behind(module.source, module.position)
+        }
+        note = _INVERTED if watched and position >= outcome.length else ""
+        found = Evaluated(state=dict(outcome.state), note=note, reason=f"{outcome.broken} is violated")
     elif outcome.mismatch:
         found = Evaluated(state=dict(outcome.state), reason=f"its values do not fit the spec: {outcome.mismatch}")
     else:
@@ -118,14 +123,15 @@ def _nearest_attempt(
     for is_thorough in (True, False):  # see `probe.probe`
         copy = _EventCopy(module, kind, others, is_thorough=is_thorough)
         consumes = f"({copy.formula(module.next)} /\\ ({module.position})' > {position})"
-        # Register 0 holds the highest position so far, and from here on also counts the states at that position.
-        counts = f'TLCSet(0, TLCGet(0) + 1) /\\ (TLCGet(0) >= {position + STATES_MAX} => TLCSet("exit", TRUE))'
+        # From the highest position on, the register also counts the states at that position.
+        count = f"TLCGet({REGISTER})"
+        counts = f'TLCSet({REGISTER}, {count} + 1) /\\ ({count} >= {position + STATES_MAX} => TLCSet("exit", TRUE))'
         probed = f"Probed__ == {POSITION} = {position} => ({probe.attempts_at('1', presenter, consumes)} /\\ {counts})"
         result = run_tlc(module, log, timeout_s, Additions("\n".join([*copy.definitions, probed]), "(Probed__ = TRUE)"))
         if result.error is None:
             if states := probe.dead_ends(result.printed).get(1):
                 return probe.nearest_attempt(presenter, copy, states)
-            return Evaluated(reason="a step allows it, but a constraint of the configuration excludes that step")
+            return Evaluated(reason="a step consumes it, but breaks a constraint or does not lead to the final state")
     return Evaluated(note=f"TLC could not look into the action: {result.error}")
 
 

@@ -16,7 +16,7 @@ from checker.errors import CannotCheck
 from checker.replay.probe import verbatim
 from checker.tla import counterexample, tlc_config
 from checker.tla.mismatch import mismatch
-from checker.tla.tlc import TlcResult
+from checker.tla.tlc import TEMPORAL, TlcResult
 from checker.trace_module.log import Log
 from checker.trace_module.module import TraceModule
 
@@ -24,6 +24,8 @@ MODULE: Final = "TraceSearch__"
 POSITION: Final = "position__"
 NOTES: Final = "notes__"
 """A history variable: the set of the notes that the steps of a path have left. It does not distinguish states."""
+REGISTER: Final = 9999
+"""The register of TLC that holds the highest position so far. Modules and the probe use lower numbers."""
 HEAP_MB: Final = 4096
 _PRINTED: Final = re.compile(r'<<\s*"(start|reached|end)__",\s*(-?\d+),\s*(.*?)\s*>>', re.DOTALL)
 _TEMPLATE: Final = r"""---- MODULE {module} ----
@@ -32,13 +34,13 @@ VARIABLES position__, notes__
 Length__ == Len({events})
 {definitions}
 Init__ == {init} /\ position__ = ({position}) /\ notes__ = {first_notes}
-    /\ TLCSet(0, 0) /\ PrintT(<<"start__", position__, Length__>>)
+    /\ TLCSet({register}, 0) /\ PrintT(<<"start__", position__, Length__>>)
 Reached__ ==
-    IF position__ > TLCGet(0)
-    THEN TLCSet(0, position__) /\ PrintT(<<"reached__", position__, {events}[position__]>>)
+    IF position__ > TLCGet({register}) /\ position__ <= Length__
+    THEN TLCSet({register}, position__) /\ PrintT(<<"reached__", position__, {events}[position__]>>)
     ELSE TRUE
 Next__ ==
-    IF position__ > Length__
+    IF position__ > Length__ /\ {goal}
     THEN PrintT(<<"end__", position__, notes__>>) /\ TLCSet("exit", TRUE) /\ FALSE
     ELSE Reached__ /\ {before} /\ {next} /\ position__' = ({position})' /\ {after}
         /\ notes__' = notes__ \cup {notes}
@@ -93,7 +95,9 @@ def run_tlc(module: TraceModule, log: Log, timeout_s: float | None, additions: A
     """Run the search, and return TLC's result. Raises CannotCheck if TLC cannot be started."""
     text = _TEMPLATE.format(
         module=MODULE,
+        register=REGISTER,
         name=module.name,
+        goal=" /\\ ".join(map(verbatim, module.goals)) or "TRUE",
         events=module.events,
         position=module.position,
         init=" /\\ ".join(map(verbatim, module.init)),
@@ -128,15 +132,21 @@ def outcome_of(module: TraceModule, result: TlcResult) -> Outcome:
     starts, events, ends = printed.values()
     steps = counterexample.parse(result.behaviour).steps
     states = [each.values for each in steps if each.values.get(POSITION, "").isdecimal()]
-    misfit = (mismatch(result.error) or result.false_formula) if states else None
+    misfit = (mismatch(result.error) or result.false_formula) if states or events else None
     if result.error and not misfit:
         progress = f"; the search had reached event {max(events):,}" if events else ""
         raise CannotCheck((mismatch(result.error) or result.false_formula or result.error) + progress)
+    if result.violated == TEMPORAL:
+        raise CannotCheck(f"one of {', '.join(module.properties)} needs liveness; name only its safety in PROPERTY")
+    if min(starts, default=1) < 1:
+        raise CannotCheck(f"{module.position} begins at {min(starts)}; give the next event's number with --position")
     if not starts or not (events or ends or result.violated):
         raise CannotCheck(f"{module.name} has no initial state that leads to an event; check its Init and constants")
     if (length := int(starts[max(starts)])) < max(*starts, 1):
         raise CannotCheck(f"{module.name} finds no event to check: {module.events} has the length {length}")
-    if result.violated or misfit:  # a violation belongs to the step that led to the last state
+    if not states and misfit:  # the bundled TLC prints no states for an error in a standard operator
+        refused_at: int | None = max(events)
+    elif result.violated or misfit:  # a violation belongs to the step that led to the last state
         refused_at = int((states if misfit else states[:-1] or states)[-1][POSITION]) if states else 1
     else:
         refused_at = None if ends else max(events)

@@ -3,14 +3,13 @@
 from pathlib import Path
 
 from checker.tla import tlc
-from checker.tla.depth_first import depth_first
 
 
 def search(folder: Path, invariant: str) -> tlc.TlcResult:
     body = f"VARIABLE s\nInit == s = {{}}\nNext == \\E n \\in 1..10 : s' = s \\cup {{n}}\nHolds == {invariant}"
     (folder / "M.tla").write_text(f"---- MODULE M ----\nEXTENDS Integers\n{body}\n====\n")
     (folder / "M.cfg").write_text("INIT Init NEXT Next INVARIANT Holds")
-    return depth_first(tlc.locate()).replay(folder / "M.tla", (), 256, None)
+    return tlc.locate().depth_first().replay(folder / "M.tla", (), 256, None)
 
 
 def test_the_deepest_state_is_found_along_one_path(tmp_path: Path) -> None:

@@ -97,6 +97,11 @@ def test_a_position_may_count_the_consumed_events(tmp_path: Path, body: str) -> 
         (COUNTS + '\nStop == i > Len(Log) => TLCSet("exit", TRUE)', "CONSTRAINT Stop", "accepted"),
         (COUNTS + "\nSmall == x' < 2", "ACTION_CONSTRAINT Small", "refused"),
         (COUNTS + "\nSmall == [][x' < 2]_x /\\ <>(x = 9)", "PROPERTY Small", "refused"),
+        (COUNTS + r" /\ x < 1 /\ (i < Len(Log) => Log[i + 1].x > 0)", "", "refused"),
+        (COUNTS + "\nx2[n \\in {1}] == x\nSmall == i > 1 => x2[1] < 2", "INVARIANT Small", "refused"),
+        (COUNTS + "\nDone == <>(i > Len(Log) /\\ x = 3)", "PROPERTY Done", "refused"),
+        (COUNTS + r""" /\ TLCSet(0, 9) /\ (i' > Len(Log) => TLCSet("exit", TRUE))""", "", "accepted"),
+        ("Rd(f) == ndJsonDeserialize(f)\n" + COUNTS.replace("ndJsonDeserialize", "Rd"), "", "unchecked"),
         (COUNTS.replace("x = 0", "x \\in {}"), "", "unchecked"),
     ],
 )
