@@ -23,3 +23,9 @@ def spec_file(name: str | Path) -> Path:
     Raises ValueError unless `name` begins with `spec/`.
     """
     return specs() / Path(name).relative_to("spec")
+
+
+def are_ours(*paths: Path) -> bool:
+    """Return whether all of these files and folders are among the specs and examples that come with Amberio."""
+    folders = specs(), package_directory("amberio_examples")
+    return all(any(map(path.resolve().is_relative_to, folders)) for path in paths)

@@ -7,7 +7,7 @@ import msgspec
 from msgspec.structs import force_setattr
 
 LISTED_MAX: Final = 20  # names in one line; the JSON has all
-_HOW: Final = "`checker tlc install`, or --tlc-jar"
+PROVISIONAL: Final = "provisional: this TLC is known to give wrong results; run `checker tlc install`"
 
 
 class Detail(str):
@@ -39,19 +39,15 @@ class Release(msgspec.Struct, frozen=True):
     version: str
     defects: tuple[Defect, ...] = ()
 
-    def lines(self) -> Iterator[str]:
-        """Yield lines for a report: TLC's version, and then a warning for each known bug that has no workaround."""
-        harmless = ", ".join(f"#{each.issue} ({each.neutralised_by})" for each in self.defects if each.neutralised_by)
-        yield f"TLC {self.version}" + (f"; known defects neutralised: {harmless}" if harmless else "")
-        for each in self.defects:
-            if not each.neutralised_by:
-                yield f"WARNING: in this TLC, {each.effect} (tlaplus issue {each.issue}); {each.remedy}: {_HOW}"
+    @property
+    def is_outdated(self) -> bool:
+        """Whether the release has any known defect. Workarounds do not count, because it will have unknown ones too."""
+        return bool(self.defects)
 
-    def limits(self) -> Iterator[str]:
-        """Yield a sentence for each defect that is not neutralised."""
-        for each in self.defects:
-            if not each.neutralised_by:
-                yield f"this TLC has a bug that can falsify the verdict ({each.effect}); {each.remedy}: {_HOW}"
+    def lines(self) -> Iterator[str]:
+        """Yield a line for a report, with TLC's version and its known defects."""
+        issues = ", ".join(f"#{issue}" for issue in sorted(each.issue for each in self.defects))
+        yield f"TLC {self.version}" + (f" is outdated; its defects include {issues}" if self.is_outdated else "")
 
 
 class Unconstrained(msgspec.Struct, frozen=True):
@@ -82,6 +78,7 @@ class SpecScope(msgspec.Struct, frozen=True):
         not_checked: The reason for each omission, by the name of what was omitted.
         covers_specification: Whether Init, Next and every other conjunct of the specification except fairness were
             checked.
+        is_ours: Whether the spec comes with Amberio (see `resources.are_ours`).
     """
 
     name: str
@@ -91,6 +88,7 @@ class SpecScope(msgspec.Struct, frozen=True):
     unconstrained: Unconstrained = Unconstrained()
     details: tuple[str, ...] = ()
     """The keys of `not_checked` whose reason was given as a `Detail`."""
+    is_ours: bool = False
 
     def __post_init__(self) -> None:
         details = (name for name, reason in self.not_checked.items() if isinstance(reason, Detail))
@@ -123,10 +121,26 @@ class Scope(msgspec.Struct, frozen=True):
     """The limits of a verdict: the release of TLC that gave it, and what was and was not checked of each spec.
 
     `tlc` has several releases only if the workers of a Dask cluster have different ones.
+
+    The constructor computes `provisional`, and ignores a given value. It is a warning if an outdated TLC has checked a
+    spec that is not ours, and otherwise "". Our own specs are exempt, because they were also checked with a current TLC.
     """
 
     tlc: list[Release] = []
     specs: list[SpecScope] = []
+    provisional: str = ""
+
+    def __post_init__(self) -> None:
+        is_provisional = any(each.is_outdated for each in self.tlc) and not all(each.is_ours for each in self.specs)
+        force_setattr(self, "provisional", PROVISIONAL if is_provisional else "")
+
+    def qualified(self, result: str) -> str:
+        """Return the line that states a result, followed by the warning if the result is provisional."""
+        return f"{result} ({self.provisional})" if self.provisional else result
+
+    def exit_code(self, usual: int, is_strict: bool) -> int:
+        """Return 2 for a provisional result if `is_strict` is true, and otherwise the result's usual exit code."""
+        return 2 if is_strict and self.provisional else usual
 
     def lines(self) -> list[str]:
         """Return lines for a report that name the release of TLC, and what was and was not checked of each spec."""
@@ -135,8 +149,7 @@ class Scope(msgspec.Struct, frozen=True):
 
     def limits(self) -> Iterator[str]:
         """Yield a sentence for each gap in what TLC has checked. Fields and variables are counted, not listed."""
-        parts: list[Release | SpecScope] = [*self.tlc, *self.specs]
-        yield from (limit for part in parts for limit in part.limits())
+        yield from (limit for spec in self.specs for limit in spec.limits())
         gaps = [each.unconstrained for each in self.specs]
         counts = {
             "logged field": sum(len(each.unread_fields + each.ineffective_fields) for each in gaps),

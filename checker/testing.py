@@ -16,6 +16,7 @@ import itertools
 import json
 import threading
 import time
+import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -29,7 +30,11 @@ from checker.report import as_text
 from checker.verdict import Verdict
 from checker.verify import Options, verify
 
-__all__ = ["Call", "HistoryRecorder", "assert_history", "assert_trace"]
+__all__ = ["Call", "HistoryRecorder", "ProvisionalWarning", "assert_history", "assert_trace"]
+
+
+class ProvisionalWarning(UserWarning):
+    """The warning that a run was accepted by an outdated TLC. Make it an error to get the effect of `--strict`."""
 
 
 @dataclasses.dataclass
@@ -185,7 +190,8 @@ def assert_history(history: History, model: Model | str, deadline_s: float = 60.
 def assert_trace(run: Path, manifest: Path | None = None, options: Options | None = None) -> Verdict:
     """Assert that the events of a run conform to a TLA+ spec, and return the accepting verdict.
 
-    The function makes the same checks as `checker verify`, and waits until TLC has finished.
+    The function makes the same checks as `checker verify`, and waits until TLC has finished. It issues a
+    ProvisionalWarning if the accepting verdict is provisional.
 
     Args:
         run: A directory that has the nodes' trace files in `traces/`, or a log that the manifest describes.
@@ -202,10 +208,17 @@ def assert_trace(run: Path, manifest: Path | None = None, options: Options | Non
     return _accepted(verify(run, dataclasses.replace(options, manifest=manifest or options.manifest)), None)
 
 
+def warn_if_provisional(verdict: Verdict) -> None:
+    """Issue a ProvisionalWarning if the verdict is provisional, because a test that passes prints no verdict."""
+    if verdict.scope.provisional:
+        warnings.warn(f"the verdict on {verdict.run} is {verdict.scope.provisional}", ProvisionalWarning, stacklevel=2)
+
+
 def _accepted(verdict: Verdict, history: History | None) -> Verdict:
     __tracebackhide__ = True
     if verdict.status != "accepted":
         raise AssertionError(f"\n{as_text(verdict, history)}")
+    warn_if_provisional(verdict)
     return verdict
 
 

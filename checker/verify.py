@@ -22,7 +22,7 @@ from checker.replay.coverage import never_taken
 from checker.replay.explain import EXPLAINED_MAX, RefusedKey, explain
 from checker.replay.replay import Replay, Replayed
 from checker.run_file import RunFile, earlier_parts, manifest_of, recognised_manifest, unstopped
-from checker.scope import Detail, Scope
+from checker.scope import Detail, Scope, Unconstrained
 from checker.session import Session
 from checker.tla import tlc
 from checker.trace import manifest as manifests
@@ -60,7 +60,7 @@ class Options:
         resume: The checkpoint file from which to continue.
         checkpoint: The file to which the new checkpoint is written, unless the piece could not be checked.
         more_dirs: The trace folders of further nodes.
-        is_brief: Whether a refusal names only its first false condition, and the verdict omits the scope of the specs.
+        is_brief: Whether a refusal names only its first false condition, and the verdict lists no unconstrained fields.
         session: A cache that supplies TLC and the manifests, in place of `tlc_jar`, `cluster` and `libraries`.
     """
 
@@ -145,7 +145,7 @@ class _Verification:
     def run(self, tool: tlc.Replayer, jvms: int) -> None:
         """Run all checks. Raises CannotCheck."""
         if isinstance(tool, tlc.Tool):  # a cluster's workers report theirs with each outcome
-            self._scope.tlc.append(tool.release)
+            self._scope = Scope([tool.release])
         options = self._options
         if options.more_dirs and not all(map(_has_only_traces, (self._run_dir, *options.more_dirs))):
             raise CannotCheck("several directories must be the trace folders of one cluster; check runs one at a time")
@@ -299,9 +299,8 @@ class _Verification:
         _add_details(self._details, replay, replayed)
         self._notes += replayed.notes
         self.checks.append(Check(TRACE, reasons=list(replayed.reasons)))
-        if not self._options.is_brief:
-            with self._stage("scope"):
-                _add_scope(self._scope, replay, replayed)
+        with self._stage("scope"):
+            self._scope = _extended_scope(self._scope, replay, replayed, self._options.is_brief)
         with self._stage("explain"):
             in_full = 0 if self._options.is_brief else EXPLAINED_MAX
             self.checks.append(Check(TRACE, _refusals(replay, replayed, in_full, self._notes)))
@@ -356,11 +355,12 @@ def _add_details(details: ReplayDetails, replay: Replay, replayed: Replayed) -> 
     details.never_taken = never_taken(details.coverage)
 
 
-def _add_scope(scope: Scope, replay: Replay, replayed: Replayed) -> None:
-    scope.tlc.extend(sorted(replayed.releases.difference(scope.tlc), key=str))
-    if replayed.reasons and not replay.broken_rules:
-        return  # nothing was checked for certain
-    found = unconstrained.find(replay, is_accepted=not (replayed.refused or replay.broken_rules))
+def _extended_scope(scope: Scope, replay: Replay, replayed: Replayed, is_brief: bool) -> Scope:
+    releases = [*scope.tlc, *sorted(replayed.releases.difference(scope.tlc), key=str)]
+    is_refused = bool(replayed.refused or replay.broken_rules)
+    if replayed.reasons and not is_refused:
+        return Scope(releases, scope.specs)  # nothing was checked for certain
+    found = Unconstrained() if is_brief else unconstrained.find(replay, is_accepted=not is_refused)
     checks = replay.driver.checks
     skipped: dict[str, str] = (
         {} if replay.manifest.vary_fields else {"the effect of each field": Detail("vary_fields is false")}
@@ -368,7 +368,8 @@ def _add_scope(scope: Scope, replay: Replay, replayed: Replayed) -> None:
     if replay.traces.states:
         skipped["the initial states of resumed keys"] = "they are from the checkpoint"
         checks = msgspec.structs.replace(checks, covers_specification=False)
-    scope.specs.append(msgspec.structs.replace(checks, not_checked=checks.not_checked | skipped, unconstrained=found))
+    checks = msgspec.structs.replace(checks, not_checked=checks.not_checked | skipped, unconstrained=found)
+    return Scope(releases, [*scope.specs, checks])
 
 
 def _refusals(replay: Replay, replayed: Replayed, in_full: int, notes: list[str]) -> list[Anomaly]:

@@ -17,6 +17,7 @@ from checker.bucket.calls import calls_of
 from checker.bucket.log import BucketLog, Execute, Return
 from checker.bucket.replay import TLC_TIMEOUT_S
 from checker.errors import CannotCheck
+from checker.scope import Scope
 from checker.trace import manifest as manifests
 from checker.trace.logs import load_logs
 from checker.verdict import Check
@@ -58,8 +59,8 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
 
 def check_protocol(
     logs: Sequence[BucketLog], manifest: Path, directory: Path, set_up: BucketLog | None = None
-) -> list[Check]:
-    """Replay logs against the spec of a manifest, and return a check for each log, in the same order.
+) -> tuple[list[Check], Scope]:
+    """Replay logs against the spec of a manifest, and return a check for each log, in order, and their scope.
 
     Args:
         directory: The folder for the mapped log, to which refusals refer. It is created if necessary.
@@ -82,7 +83,7 @@ def check_protocol(
     limits = [limit for limit in verdict.limits if limit not in traces.notes]  # those count one batch's records
     if traces.notes:
         limits.append(f"the requests that the manifest ignores were not checked against {mapping.name}")
-    return [
+    checks = [
         Check(
             PROTOCOL,
             anomalies := [replace(each, key="") for each in verdict.anomalies if each.key == str(number)],
@@ -93,6 +94,7 @@ def check_protocol(
         )
         for number in range(len(logs))
     ]
+    return checks, verdict.scope
 
 
 def _records(schedule: int, log: BucketLog) -> Iterator[Record]:

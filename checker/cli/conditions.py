@@ -8,7 +8,7 @@ from typing import Annotated, NamedTuple
 import typer
 from rich.table import Table
 
-from checker.cli.options import AsJson, ManifestFile, Timeout, TlcJar
+from checker.cli.options import AsJson, ManifestFile, Strict, Timeout, TlcJar
 from checker.progress import Progress
 from checker.replay.conditions import ConditionPart, evaluated, parts
 from checker.run_file import RunFile, manifest_of
@@ -39,6 +39,7 @@ def conditions_command(
     timeout_s: Timeout = 900.0,
     as_json: AsJson = False,
     tlc_jar: TlcJar = None,
+    is_strict: Strict = False,
 ) -> None:
     """Show which conditions of a spec runs have exercised.
 
@@ -61,17 +62,20 @@ def conditions_command(
     counts = Counter(place for _, own in reached for place in own)
     scenarios = by_scenario(reached)
     never = [part for part in found if not counts[part.place]]
+    scope = spec.scope(tool.release)
     if as_json:
         counted = [
             {"action": each.operator, "conjunct": each.conjunct, "part": each.text, "runs": counts[each.place]}
             for each in found
         ]
-        echo_json({"runs": len(runs), "parts": counted, "scenarios": [row._asdict() for row in scenarios]})
+        rows = [row._asdict() for row in scenarios]
+        echo_json({"runs": len(runs), "parts": counted, "scenarios": rows, "scope": scope})
     else:
         console.print(_table(found, counts))
         console.print(_scenario_table(scenarios))
-        console.print(f"{len(found) - len(never)} of {len(found)} parts of conditions evaluated in {len(runs)} runs")
-    raise typer.Exit(1 if never else 0)
+        total = f"{len(found) - len(never)} of {len(found)} parts of conditions evaluated in {len(runs)} runs"
+        console.print(scope.qualified(total))
+    raise typer.Exit(scope.exit_code(1 if never else 0, is_strict))
 
 
 def by_scenario(runs: Sequence[tuple[RunFile, Set[Hashable]]]) -> list[ScenarioRow]:

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 from rich.console import Console
 
-from checker.cli.options import AsJson, ManifestFile, Timeout, TlcJar, Workers
+from checker.cli.options import AsJson, ManifestFile, Strict, Timeout, TlcJar, Workers
 from checker.errors import CannotCheck
 from checker.progress import Progress
 from checker.replay.explore import End, Ends, Explored, ends_of, explore
@@ -32,6 +32,7 @@ def explore_command(
     timeout_s: Timeout = 900.0,
     as_json: AsJson = False,
     tlc_jar: TlcJar = None,
+    is_strict: Strict = False,
 ) -> None:
     """Search a spec onwards from where a run ended.
 
@@ -60,7 +61,7 @@ def explore_command(
         echo_json(explored)
     else:
         _summarize(console, found, chosen, explored)
-    raise typer.Exit(0 if explored.violated is None else 1)
+    raise typer.Exit(explored.scope.exit_code(0 if explored.violated is None else 1, is_strict))
 
 
 def _chosen(found: Ends, count: int, seed: int) -> list[End]:
@@ -76,9 +77,9 @@ def _summarize(console: Console, found: Ends, chosen: list[End], explored: Explo
             console.print(state + "\n")
     if found.refused:
         console.print(f"note: {len(found.refused)} traces were refused and have no end state")
-    console.print(*explored.tlc.lines(), sep="\n")
+    console.print(*explored.scope.lines(), sep="\n")
     result = "nothing is violated" if explored.violated is None else f"{explored.violated} is violated"
     console.print(
         f"{explored.distinct:,} distinct states from {len(chosen)} of {len(found.ends)} end states in "
-        f"{explored.seconds:.1f} s: {result}",
+        f"{explored.seconds:.1f} s: {explored.scope.qualified(result)}",
     )

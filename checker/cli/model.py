@@ -12,7 +12,7 @@ import typer
 from rich.console import Console
 
 from checker import resources
-from checker.cli.options import AsJson, Libraries, Timeout, TlcJar, Workers
+from checker.cli.options import AsJson, Libraries, Strict, Timeout, TlcJar, Workers
 from checker.errors import CannotCheck
 from checker.modelcheck import standalone
 from checker.modelcheck.model import (
@@ -28,6 +28,7 @@ from checker.modelcheck.model import (
 from checker.modelcheck.results import LongRunRecorder
 from checker.progress import Progress
 from checker.report.counterexample import as_html
+from checker.scope import Scope
 from checker.terminal import Terminal, echo_json
 from checker.tla import counterexample, tlc
 from checker.untrusted import replace_file
@@ -68,6 +69,7 @@ def model_command(
     ] = False,
     as_json: AsJson = False,
     tlc_jar: TlcJar = None,
+    is_strict: Strict = False,
 ) -> None:
     """Model-check a module, or a spec and its mutants.
 
@@ -89,12 +91,12 @@ def model_command(
         run = partial(check, tool, suite, models, mutants, workers=workers or os.cpu_count() or 1, timeout_s=timeout_s)
         names = [*(f"model {model.name}" for model in models), *(f"spec mutant {mutant.name}" for mutant in mutants)]
         report = _show(console, names, run, LongRunRecorder(specs, spec, suite) if record else None)
-    report = msgspec.structs.replace(report, models=[_reported(each, tool, reports) for each in report.models])
+    report = msgspec.structs.replace(report, models=[_reported(each, report.scope, reports) for each in report.models])
     if as_json:
         echo_json(report)
     else:
         _summarize(console, report, is_standalone=module is not None)
-    raise typer.Exit(report.exit_code)
+    raise typer.Exit(report.scope.exit_code(report.exit_code, is_strict))
 
 
 def _chosen(suite: Suite, only: list[str] | None, deep: bool) -> tuple[list[BoundedModel], list[SpecMutant]]:
@@ -130,17 +132,18 @@ def _show(
         return run(seen=seen)
 
 
-def _reported(result: ModelResult, tool: tlc.Tool, folder: Path) -> ModelResult:
+def _reported(result: ModelResult, scope: Scope, folder: Path) -> ModelResult:
     """Write an HTML page for a model's counterexample, if any, and return the result with the page's path."""
     if not result.behaviour:
         return result
     about = [
         f"{result.distinct_states:,} distinct states in {result.seconds:.1f} s",
-        *tool.release.lines(),
+        *(line for release in scope.tlc for line in release.lines()),
         *result.notes,
     ]
     behaviour = counterexample.parse(result.behaviour)
-    page = as_html(result.model, result.problem or result.error or "", behaviour, about, is_refuted=not result.error)
+    problem = scope.qualified(result.problem or result.error or "")
+    page = as_html(result.model, problem, behaviour, about, is_refuted=not result.error)
     file = folder / f"{result.model}.html"
     try:
         folder.mkdir(parents=True, exist_ok=True)
@@ -186,7 +189,7 @@ def _summarize(console: Console, report: SuiteResult, *, is_standalone: bool) ->
         totals.append(f"spec mutants: {_passed(report.mutants)} refuted")
     if report.unbroken:
         totals.append(f"invariants and properties without a spec mutant: {len(report.unbroken)}")
-    console.print(f"\n{'; '.join(totals)}")
+    console.print(report.scope.qualified(f"\n{'; '.join(totals)}"))
 
 
 def _passed(results: Sequence[ModelResult | SpecMutantResult]) -> str:

@@ -18,6 +18,12 @@ TlcJar = Annotated[
         show_default="the one that `checker tlc` shows",
     ),
 ]
+Strict = Annotated[
+    bool,
+    typer.Option(
+        "--strict/--no-strict", help="Exit with 2 if the result is provisional, because an outdated TLC has given it."
+    ),
+]
 Timeout = Annotated[
     float, typer.Option("--timeout", min=1, metavar="SECONDS", help="Stop each run of TLC after this time.")
 ]

@@ -11,7 +11,7 @@ import typer
 from checker.cli.options import AsJson, TlcJar
 from checker.errors import CannotCheck
 from checker.progress import Progress
-from checker.scope import Release
+from checker.scope import PROVISIONAL, Release
 from checker.terminal import echo, echo_json
 from checker.tla import features, installation, tlc
 from checker.tla.installation import Wanted
@@ -153,5 +153,8 @@ def _lines(status: Status) -> Iterator[str]:
     for each in status.downloads:
         yield f"{each.name} {each.release}: SHA-256 {each.sha256}, verified against {each.verified_by}"
     yield from (f"lacks {each}" for each in status.lacks)
-    if status.lacks and status.origin == "bundled":
-        yield "`checker tlc install` downloads a current release, which has all of that"
+    for defect in status.release.defects:
+        remedy = f"the checker uses {defect.neutralised_by}" if defect.neutralised_by else defect.remedy
+        yield f"tlaplus issue {defect.issue}: {defect.effect}; {remedy}"
+    if status.release.is_outdated:
+        yield f"results on your own specs are {PROVISIONAL}"

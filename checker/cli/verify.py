@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from checker.cli.options import AsJson, Libraries, ManifestFile, Timeout, TlcJar, Verbose
+from checker.cli.options import AsJson, Libraries, ManifestFile, Strict, Timeout, TlcJar, Verbose
 from checker.errors import CannotCheck
 from checker.progress import Progress
 from checker.report import REPORT_FILE, as_junit, echo_verdict, write_reports
@@ -34,6 +34,7 @@ def verify_command(
         Path | None, typer.Option("--junit", metavar="FILE", help="Also write the JUnit report to this file.")
     ] = None,
     tlc_jar: TlcJar = None,
+    is_strict: Strict = False,
     libraries: Libraries = None,
     seed_order: Annotated[
         int | None,
@@ -107,4 +108,4 @@ def verify_command(
         echo_verdict(verdict, evidence.history, evidence.run, (out or run) / REPORT_FILE, is_verbose=is_verbose)
     else:
         echo_verdict(verdict, is_verbose=is_verbose)
-    raise typer.Exit(exit_code)
+    raise typer.Exit(verdict.scope.exit_code(exit_code, is_strict))

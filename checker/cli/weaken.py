@@ -11,7 +11,7 @@ from typing import Annotated
 import typer
 from rich.console import Console
 
-from checker.cli.options import AsJson, ManifestFile, Timeout, TlcJar
+from checker.cli.options import AsJson, ManifestFile, Strict, Timeout, TlcJar
 from checker.errors import CannotCheck
 from checker.modelcheck.model import BoundedModel, find_models, module_folders
 from checker.modelcheck.weaken import (
@@ -62,6 +62,7 @@ def weaken_command(
     timeout_s: Timeout = 300.0,
     as_json: AsJson = False,
     tlc_jar: TlcJar = None,
+    is_strict: Strict = False,
 ) -> None:
     """Weaken a spec, and see whether anything notices.
 
@@ -70,8 +71,9 @@ def weaken_command(
     Example: checker weaken runs/corpus --only Accept
     """
     console = Terminal(stderr=as_json, markup=False)
+    original = manifests.read(manifest_of(runs[0], manifest), tlc_jar=tlc_jar)
     with tempfile.TemporaryDirectory(prefix="weaken-") as scratch:
-        spec = _snapshot(manifests.read(manifest_of(runs[0], manifest), tlc_jar=tlc_jar), Path(scratch, "modules"))
+        spec = _snapshot(original, Path(scratch, "modules"))
         every = weakenings(spec)
         chosen = _chosen(every, only, sample, seed)
         tool = tlc.locate(tlc_jar)
@@ -80,12 +82,12 @@ def weaken_command(
         oracles = Oracles(corpora, ModelOracle(tool, models, timeout_s), each, jobs or os.cpu_count() or 1)
         results = _check(console, oracles, chosen)
     survivors = read_survivors(spec.path.parent / "survivors.toml")
-    result = report(results, chosen, survivors, whole=len(chosen) == len(every))
+    result = report(results, chosen, survivors, original.scope(tool.release), whole=len(chosen) == len(every))
     if as_json:
         echo_json(result)
     else:
         _summarize(console, result)
-    raise typer.Exit(result.exit_code)
+    raise typer.Exit(result.scope.exit_code(result.exit_code, is_strict))
 
 
 def _check(console: Console, oracles: Oracles, chosen: list[Weakening]) -> list[WeakeningResult]:
@@ -146,7 +148,9 @@ def _summarize(console: Console, result: WeakeningReport) -> None:
     console.print(
         f"\n{len(result.results)} weakenings: {result.killed} noticed ({by_corpus} by the corpus, {by_models} by the "
         f"models), {len(result.results) - result.killed} survive; "
-        + ("each of them is explained" if not result.problems else f"{len(result.problems)} faults"),
+        + result.scope.qualified(
+            "each of them is explained" if not result.problems else f"{len(result.problems)} faults"
+        ),
     )
 
 

@@ -27,6 +27,7 @@ from pathlib import Path
 import msgspec
 
 from checker.errors import CannotCheck
+from checker.resources import are_ours
 from checker.scope import Scope, SpecScope
 from checker.tla import tlc, tlc_config
 from checker.tla.libraries import module_texts, write_modules
@@ -68,8 +69,13 @@ class BoundedModel:
         """The summary for reports of what a complete search of this model does and does not check."""
         checked = self.checks + self.postconditions
         if self.check_deadlock is False:
-            return SpecScope(self.name, checked, {tlc.DEADLOCK: "switched off"}, covers_specification=True)
-        return SpecScope(self.name, (*checked, tlc.DEADLOCK), {}, covers_specification=True)
+            return SpecScope(self.name, checked, {tlc.DEADLOCK: "switched off"}, True, is_ours=self.is_ours)
+        return SpecScope(self.name, (*checked, tlc.DEADLOCK), {}, True, is_ours=self.is_ours)
+
+    @property
+    def is_ours(self) -> bool:
+        """Whether the configuration and all modules that it can use come with Amberio."""
+        return are_ours(self.config, *self.directories)
 
     @property
     def checks(self) -> tuple[str, ...]:
@@ -454,7 +460,10 @@ def check(
             check_mutant(tool, suite.model(mutant.model), mutant, workers=workers, timeout_s=timeout_s)
         )
         seen(mutant_results[-1])
-    scope = Scope([tool.release], [model.scope for model in models])
+    mutated = (
+        SpecScope(each.name, (each.breaks,), {}, True, is_ours=suite.model(each.model).is_ours) for each in mutants
+    )
+    scope = Scope([tool.release], [*(model.scope for model in models), *mutated])
     failed = (suite.model(result.model) for result in model_results if result.violated or result.error)
     unproven = {name for model in failed for name in model.checks}
     return SuiteResult(

@@ -31,6 +31,7 @@ from checker.modelcheck.model import BoundedModel
 from checker.modelcheck.weakenings import Weakening, switched, weakened
 from checker.replay.driver import driver_of, source_of
 from checker.replay.trace_data import data_module
+from checker.scope import Scope
 from checker.tla import tla_source, tlc
 from checker.tla.libraries import module_texts, write_modules
 from checker.tla.tlc_config import sections
@@ -122,6 +123,7 @@ class WeakeningReport(msgspec.Struct, frozen=True):
 
     results: list[WeakeningResult]
     problems: list[str]
+    scope: Scope
 
     @property
     def killed(self) -> int:
@@ -501,7 +503,12 @@ class Oracles:
 
 
 def report(
-    results: Sequence[WeakeningResult], weakenings: Sequence[Weakening], survivors: Iterable[Survivor], *, whole: bool
+    results: Sequence[WeakeningResult],
+    weakenings: Sequence[Weakening],
+    survivors: Iterable[Survivor],
+    scope: Scope,
+    *,
+    whole: bool,
 ) -> WeakeningReport:
     """Return a report that compares the results of weakening a spec with the explanations in survivors.toml.
 
@@ -529,4 +536,4 @@ def report(
     killed = sum(one.killed for one in results)
     if whole and killed < KILLED_SHARE_MIN * len(results):
         problems.append(f"only {killed} of {len(results)} are noticed; it must be {KILLED_SHARE_MIN:.0%}")
-    return WeakeningReport(list(results), problems)
+    return WeakeningReport(list(results), problems, scope)

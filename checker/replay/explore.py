@@ -22,7 +22,7 @@ from typing import Final
 from checker.errors import CannotCheck
 from checker.replay.driver import source_of
 from checker.replay.replay import ENDING, Replay, printed_ends, printing_ends
-from checker.scope import Release
+from checker.scope import Scope
 from checker.tla import tlc
 from checker.trace.behaviours import behaviours_of, read_traces
 from checker.trace.manifest import Manifest
@@ -69,7 +69,7 @@ class Explored:
     violated: str | None
     key: str
     behaviour: tuple[str, ...]
-    tlc: Release
+    scope: Scope
 
 
 def ends_of(tool: tlc.Tool, manifest: Manifest, run: Path, *, timeout_s: float | None = None) -> Ends:
@@ -144,7 +144,8 @@ def explore(
     key = ""
     if outcome.violated is not None and outcome.behaviour and (began := _BEGAN.search(outcome.behaviour[0])):
         key = chosen[int(began[1]) - 1].key
-    return Explored(outcome.distinct, outcome.seconds, outcome.violated, key, tuple(outcome.behaviour), tool.release)
+    scope = manifest.scope(tool.release)
+    return Explored(outcome.distinct, outcome.seconds, outcome.violated, key, tuple(outcome.behaviour), scope)
 
 
 def _ends_module(ends: Ends, chosen: Sequence[End], states: int) -> Iterator[str]:

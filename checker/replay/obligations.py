@@ -100,9 +100,8 @@ def of_mapping(manifest: Manifest, spec: Spec, source: Source) -> Obligations:
     for name in spec.constants:
         if name not in source.constants:
             not_checked[f"the definition of {name}"] = _REPLACED
-    return Obligations(
-        first, step, whole.subscript, properties, SpecScope(manifest.name, tuple(checked), not_checked, is_covered)
-    )
+    checks = SpecScope(manifest.name, tuple(checked), not_checked, is_covered, is_ours=manifest.is_ours)
+    return Obligations(first, step, whole.subscript, properties, checks)
 
 
 def of_trace_module(manifest: Manifest, source: Source, config: str) -> SpecScope:
@@ -123,7 +122,7 @@ def of_trace_module(manifest: Manifest, source: Source, config: str) -> SpecScop
     not_checked = {name: gap for name, gap in gaps.items() if gap}
     not_checked |= {name: _NEEDS_MODEL for name in properties if name not in safety}
     not_checked["deadlock"] = Detail(_NEEDS_MODEL)
-    return SpecScope(manifest.name, checked, not_checked, not any(gaps.values()))
+    return SpecScope(manifest.name, checked, not_checked, not any(gaps.values()), is_ours=manifest.is_ours)
 
 
 def replaced_definitions(source: Source, config: str) -> dict[str, str]:

@@ -63,12 +63,13 @@ def as_text(
         "report": str(report or ""),
     }
     summary = [summary_line(label, text, columns) for label, text in rows.items() if text]
+    last = verdict.scope.qualified(f"{_HEADINGS[verdict.status]}: {conclusion(verdict)}")
     paragraphs = [
         "\n".join(_verbose_lines(verdict, history)) if is_verbose else "",
         *(_anomalies(check, history.faults if history else ()) for check in verdict.checks),
         "\n".join(_promise_lines(verdict)),
         "\n".join(f"could not check: {reason}" for reason in verdict.reasons),
-        "\n".join([*summary, summary_line("verdict", f"{_HEADINGS[verdict.status]}: {conclusion(verdict)}")]),
+        "\n".join([*summary, summary_line("verdict", last)]),
     ]
     return printable("\n\n".join(filter(None, paragraphs)))
 
@@ -102,7 +103,7 @@ def as_junit(verdict: Verdict) -> bytes:
     """Return a verdict as JUnit XML, with one test case for each check.
 
     A refused check is a failure, and an unchecked one is an error. Either is marked as skipped instead if the check is
-    not required.
+    not required. A provisional verdict has one more test case, which is skipped with the warning.
     """
     name = printable(verdict.run or "checker")
     suite = ElementTree.Element("testsuite", name=name, time=str(verdict.stages.get("total", 0.0)))
@@ -112,6 +113,9 @@ def as_junit(verdict: Verdict) -> bytes:
             tag = "skipped" if not check.is_required else "failure" if check.status == "refused" else "error"
             text = _anomalies(check, ()) or "\n".join(check.reasons)
             ElementTree.SubElement(case, tag, message=printable(result(check))).text = printable(text)
+    if verdict.scope.provisional:
+        case = ElementTree.SubElement(suite, "testcase", classname=name, name="current TLC")
+        ElementTree.SubElement(case, "skipped", message=verdict.scope.provisional)
     ElementTree.SubElement(suite, "system-out").text = printable("\n".join(verdict.scope.lines()))
     for attribute, tag in {"tests": "testcase", "failures": "failure", "errors": "error", "skipped": "skipped"}.items():
         suite.set(attribute, str(len(list(suite.iter(tag)))))

@@ -3,6 +3,9 @@
 Defects of evaluation are found by running TLC on an example of each. If there is one, TLC runs again with the class
 from checker/tla/tlc_patch.py, and a defect counts as neutralised only if its example is then right. A race cannot be
 provoked reliably, so its fix is looked for in the jar. The result is cached by the jar's digest.
+
+The list of defects is a sample, and will never be complete. A jar that has any of them is therefore outdated, whether
+or not the defect is neutralised.
 """
 
 import re
@@ -24,19 +27,43 @@ LIVENESS_RACE: Final = Defect(
     971, "several workers can miss a violation of liveness", "use TLA+ tools 1.7.4 or later", "one worker for liveness"
 )
 FORCED_EVALUATION: Final = "forced evaluation"
-_OF_EVALUATION: Final = (
-    Defect(1145, "an EXCEPT on a lazy function is lost in a sequence", "use a TLC built in March 2025 or later"),
-    Defect(1302, "an EXCEPT on a lazy function corrupts its copies", "use a TLC built in March 2026 or later"),
-)
-_EXAMPLES: Final = r"""---- MODULE Defects ----
+_PROBED: Final = {
+    Defect(604, "a true property of liveness is refuted", "use a current TLC"): "No error has been found",
+    Defect(725, "ENABLED of an instantiated action is wrong", "use a current TLC"): "<<725, TRUE>>",
+    Defect(798, "states are lost if operators pass on a primed variable", "use a current TLC"): "<<798, TRUE>>",
+    Defect(1145, "an EXCEPT on a lazy function is lost in a sequence", "use a current TLC"): "<<1145, TRUE>>",
+    Defect(1302, "an EXCEPT on a lazy function corrupts its copies", "use a current TLC"): "<<1302, TRUE>>",
+}
+"""The defects that `_EXAMPLES` provokes, each with the text that TLC prints if it does not have the defect."""
+_EXAMPLES: Final = {
+    "Defects.tla": r"""---- MODULE Defects ----
 EXTENDS Integers, Sequences, TLC
 ASSUME PrintT(<<1145, Tail([[i \in 1..2 |-> 0] EXCEPT ![2] = 7])[1] = 7>>)
 ASSUME \E f \in {[[s \in SUBSET {1} |-> <<>>] EXCEPT ![{}] = ({} :> <<>>)]} :
        \E g \in {[f EXCEPT ![{1}] = <<7>>]} :
            PrintT(<<1302, DOMAIN TLCEval(f) = DOMAIN TLCEval(g)>>)
+VARIABLES count, ticks, items
+Q == INSTANCE Queue WITH head <- count, count <- ticks, queue <- items
+Sorted(s) == s \in [1..2 -> 3..4] /\ \A i \in 1..2 : s[i] = i + 2
+Valid(s) == Sorted(s)
+Good(s) == LET copy == s IN Valid(copy)
+Init == count = 0 /\ ticks = 0 /\ items = <<1, 2>>
+Next == Good(items') /\ UNCHANGED <<count, ticks>>
+Spec == Init /\ [][Next]_<<count, ticks, items>>
+Report == PrintT(IF items = <<1, 2>> THEN <<725, ~Q!CanDrop>> ELSE <<798, items = <<3, 4>> >>)
+Holds == FALSE ~> count = 1
 ====
-"""
-_CACHE_FORMAT: Final = 1  # raise it when the examples or the patch change
+""",
+    "Queue.tla": r"""---- MODULE Queue ----
+EXTENDS Sequences
+VARIABLES head, count, queue
+Drop == count' = 7 /\ head' = 1 /\ queue' = SelectSeq(queue, LAMBDA item : item # head') /\ queue' = <<1, 2>>
+CanDrop == ENABLED Drop
+====
+""",
+    "Defects.cfg": "SPECIFICATION Spec INVARIANT Report PROPERTY Holds\n",
+}
+_CACHE_FORMAT: Final = 2  # raise it when the examples or the patch change
 _RELEASE, _PATCH = "release.json", "forced-evaluation.jar"
 
 RunTlc = Callable[[Path, Path | None], str]
@@ -86,8 +113,8 @@ def _read(folder: Path) -> tuple[Release, Path | None]:
 
 def _probe(jar: Path, scratch: Path, run: RunTlc) -> Release:
     module, patch = scratch / "Defects.tla", scratch / _PATCH
-    module.write_text(_EXAMPLES, encoding="utf-8")
-    module.with_suffix(".cfg").touch()
+    for name, text in _EXAMPLES.items():
+        (scratch / name).write_text(text, encoding="utf-8")
     with zipfile.ZipFile(patch, "w") as archive:
         archive.writestr(f"{LAZY_FUNCTION}.class", with_forced_evaluation(_class_file(jar, LAZY_FUNCTION)))
     output = run(module, None)
@@ -104,7 +131,7 @@ def _probe(jar: Path, scratch: Path, run: RunTlc) -> Release:
 
 
 def _shown(output: str) -> list[Defect]:
-    return [defect for defect in _OF_EVALUATION if f"<<{defect.issue}, TRUE>>" not in output]
+    return [defect for defect, expected in _PROBED.items() if expected not in output]
 
 
 def _class_file(jar: Path, name: str) -> bytes:

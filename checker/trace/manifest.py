@@ -19,6 +19,8 @@ from typing import Any, Final, Literal, get_args, get_origin
 import msgspec
 
 from checker.errors import CannotCheck
+from checker.resources import are_ours
+from checker.scope import Release, Scope, SpecScope
 from checker.trace import otlp
 from checker.trace.mapping import Conjuncts, Field, Log, Observed, Order, Selector, Spec, Step, Transition, Where
 from checker.trace.slots import HashName
@@ -315,6 +317,15 @@ class Manifest:
     @property
     def search_path(self) -> tuple[Path, ...]:
         return self.modules, *self.libraries
+
+    @property
+    def is_ours(self) -> bool:
+        """Whether the manifest and all modules that it can use come with Amberio."""
+        return are_ours(self.path, *self.search_path)
+
+    def scope(self, release: Release) -> Scope:
+        """Return the scope of a result other than a verdict. It names only the spec and the release of TLC."""
+        return Scope([release], [SpecScope(self.name, (), {}, covers_specification=False, is_ours=self.is_ours)])
 
     @property
     def has_values(self) -> bool:

@@ -8,7 +8,7 @@ from typing import Annotated, Final
 import typer
 from botocore.exceptions import BotoCoreError, ClientError
 
-from checker.cli.options import Verbose
+from checker.cli.options import Strict, Verbose
 from checker.errors import CannotCheck
 from checker.progress import Notify, Progress
 from checker.verdict import Verdict
@@ -83,6 +83,7 @@ def app_command(
     runs: Runs = RUNS,
     as_json: AsJson = False,
     is_verbose: Verbose = False,
+    is_strict: Strict = False,
 ) -> None:
     """Find the bugs of an application that keeps its state in S3.
 
@@ -113,7 +114,7 @@ def app_command(
                 notify=progress.notify,
             )
         )
-    exit_with(verdict, as_json, is_verbose)
+    exit_with(verdict, as_json, is_verbose, is_strict)
 
 
 async def check_application(

@@ -26,6 +26,7 @@ def check_app(tmp_path_factory: pytest.TempPathFactory) -> Callable[..., "Verdic
             check_app("tests/app.py", pairs=False, options={"table": "events"})
     """
     from checker.report import REPORT_FILE, as_text
+    from checker.testing import warn_if_provisional
     from tracegen.cli.app import check_application
     from tracegen.core.errors import HarnessError
 
@@ -37,6 +38,7 @@ def check_app(tmp_path_factory: pytest.TempPathFactory) -> Callable[..., "Verdic
             raise pytest.fail.Exception(f"could not check: {error}", pytrace=False) from None
         if verdict.status != "accepted":
             pytest.fail(as_text(verdict, report=Path(verdict.run, REPORT_FILE)), pytrace=False)
+        warn_if_provisional(verdict)
         return verdict
 
     return check

@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final, NoReturn
 
 import typer
 
-from checker.cli.options import Verbose
+from checker.cli.options import Strict, Verbose
 from checker.errors import CannotCheck
 from checker.history import read_history
 from checker.progress import Notify, Progress
@@ -75,6 +75,7 @@ def run_command(
     checks: Annotated[bool, typer.Option("--check/--no-check", help="Check the run, or only record it.")] = True,
     as_json: AsJson = False,
     is_verbose: Verbose = False,
+    is_strict: Strict = False,
     faults: Annotated[
         str | None,
         _rotation_option(
@@ -139,7 +140,7 @@ def run_command(
         raise HarnessError(f"--out {out}: already exists; name a directory that does not exist")
     run_paths = RunPaths(out) if out else new_run(runs, f"{found.name}-{found.seed}")
     if checks:
-        exit_with(checked_run(loaded, found, run_paths, backend=backend, keep=keep), as_json, is_verbose)
+        exit_with(checked_run(loaded, found, run_paths, backend=backend, keep=keep), as_json, is_verbose, is_strict)
     with _running(loaded, found) as notify:
         report = run_interruptibly(record(loaded, found, run_paths, backend=backend, keep=keep, notify=notify))
     if as_json:
@@ -215,7 +216,7 @@ def checked_run(
         )
 
 
-def exit_with(verdict: Verdict, as_json: bool, is_verbose: bool) -> NoReturn:
+def exit_with(verdict: Verdict, as_json: bool, is_verbose: bool, is_strict: bool = False) -> NoReturn:
     """Print the verdict of a run, and exit with its code."""
     if as_json:
         echo_json(verdict)
@@ -226,7 +227,7 @@ def exit_with(verdict: Verdict, as_json: bool, is_verbose: bool) -> NoReturn:
             echo("\n".join([*describe_run(report), describe_times(report.stages | {"check": verdict.stages["total"]})]))
         history, run_file = read_history(run_paths.root), RunFile.read(run_paths.root)
         echo_verdict(verdict, history, run_file, run_paths.html, is_verbose=is_verbose)
-    raise typer.Exit(verdict.exit_code)
+    raise typer.Exit(verdict.scope.exit_code(verdict.exit_code, is_strict))
 
 
 @contextmanager

@@ -1,4 +1,4 @@
-"""The known defects of the bundled TLC are found, and change no result."""
+"""The known defects of the bundled TLC are found, and those with a workaround change no result."""
 
 from dataclasses import replace
 from functools import partial
@@ -40,15 +40,15 @@ def test_liveness_is_checked_by_one_worker(tmp_path: Path, formula: str, expecte
     assert expected in "".join(run(tlc.locate(), tmp_path, body, "SPECIFICATION Spec PROPERTY P", workers=2).log)
 
 
-def test_a_jar_is_probed_once_and_a_defect_that_remains_is_a_warning(
+def test_a_jar_is_probed_once_and_a_patch_without_effect_is_not_used(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     tool = tlc.locate()
     assert [each.issue for each in tool.release.defects if each.neutralised_by] == [1145, 1302, 971]
+    assert [each.issue for each in tool.release.defects if not each.neutralised_by] == [604, 725, 798]
     monkeypatch.setattr(tlc_defects, "with_forced_evaluation", lambda class_file: class_file)
     release, patch = tlc_defects.examine(tool.jar, tool.digest, tmp_path, partial(tlc._probe, tool))
-    _, warning, _ = release.lines()
-    assert patch is None and warning.startswith("WARNING") and "1145" in warning and "--tlc-jar" in warning
+    assert patch is None and [each.issue for each in release.defects if each.neutralised_by] == [971]
     assert tlc_defects.examine(tool.jar, tool.digest, tmp_path, lambda *_: pytest.fail("probed again")) == (
         release,
         None,

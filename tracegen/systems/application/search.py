@@ -21,7 +21,7 @@ from checker.bucket.protocol import PROTOCOL, check_protocol
 from checker.bucket.replay import TLC_TIMEOUT_S, LogResult, check_logs
 from checker.history import Fault
 from checker.progress import Progress
-from checker.scope import counted
+from checker.scope import Scope, counted
 from checker.tla import tlc
 from checker.verdict import Anomaly, Check
 from tracegen.core.calling import call, together
@@ -86,6 +86,7 @@ class SearchResults:
         unconfirmed: A message for each failed trial that did not become a finding.
         ending: The reason why schedules were left untried, or "" if none were.
         never_times_out: Whether a client outwaited a withheld response, so that no further ones were withheld.
+        scope: The scope of the check against the application's own spec, if it has one.
     """
 
     plan: Plan | None = None
@@ -98,6 +99,7 @@ class SearchResults:
     unconfirmed: list[str] = field(default_factory=list)
     ending: str = "the search was aborted"
     never_times_out: bool = False
+    scope: Scope = field(default_factory=Scope)
     tlc_s: float = 0.0
 
 
@@ -298,7 +300,9 @@ class Search(Workload):
         trials = [each for each in trials if manifest and checks[each.number][-1].name != PROTOCOL]
         if trials:
             logs, directory = [each.log for each in trials], Path(mkdtemp(dir=self._runner.directory), PROTOCOL)
-            found = await call(check_protocol, logs, manifest, directory, self._set_up_log, timeout_s=None)
+            found, scope = await call(check_protocol, logs, manifest, directory, self._set_up_log, timeout_s=None)
+            if scope.specs:
+                self._results.scope = scope
             for trial, check in zip(trials, found, strict=True):
                 checks[trial.number].append(check)
         return trials

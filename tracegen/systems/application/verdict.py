@@ -37,6 +37,7 @@ def search_verdict(
         ],
         about={"application": description.version or description.name},
         notes=[*_coverage(results, settings), Detail(f"time per schedule: {_times(results)}")],
+        scope=results.scope,
     )
 
 
