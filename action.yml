@@ -8,6 +8,9 @@ inputs:
   packages:
     description: Further Python packages, such as the driver that a plug-in imports, separated by spaces.
     default: ""
+  install-tlc:
+    description: Whether to install a current TLC, or the one that tlc.lock pins. An outdated TLC gives no verdict on your spec.
+    default: "true"
   reports:
     description: The directory for the JUnit file, the summary and the HTML report.
     default: amberio-reports
@@ -35,12 +38,26 @@ runs:
         "$PYTHON" -m venv --without-pip "$place/venv"
         "$place/uv/bin/uv" pip install --python "$place/venv" --constraint "$GITHUB_ACTION_PATH/ci/requirements.lock" \
           -- "$GITHUB_ACTION_PATH" "${packages[@]}"
+    - if: inputs.install-tlc != 'false'
+      uses: actions/cache@v4
+      with:
+        path: ${{ runner.temp }}/amberio/cache/tlc
+        key: amberio-tlc-${{ runner.os }}-${{ runner.arch }}-${{ hashFiles('tlc.lock') }}
+    - name: Install TLC
+      if: inputs.install-tlc != 'false'
+      shell: bash
+      env:
+        # The token raises the rate limit. That of an Enterprise Server must not be sent to github.com.
+        GITHUB_TOKEN: ${{ github.server_url == 'https://github.com' && github.token || '' }}
+      run: |
+        AMBERIO_CACHE_DIR=$RUNNER_TEMP/amberio/cache "$RUNNER_TEMP/amberio/venv/bin/checker" tlc install
     - name: Check
       shell: bash
       env:
         AMBERIO_COMMAND: ${{ inputs.command }}
         AMBERIO_REPORTS: ${{ inputs.reports }}
       run: |
+        export AMBERIO_CACHE_DIR=$RUNNER_TEMP/amberio/cache
         "$RUNNER_TEMP/amberio/venv/bin/python" -P -m tracegen.cli.ci_job "$AMBERIO_COMMAND" "$AMBERIO_REPORTS"
     - if: always() && inputs.artifact != ''
       uses: actions/upload-artifact@v4

@@ -1,10 +1,17 @@
 # Gates a merge on `checker verify`, `tracegen run` or `tracegen app`.
 # A job extends .amberio and sets (see docs/verify/gating.md):
-#   AMBERIO_SOURCE    where Amberio comes from: git+URL@COMMIT, a wheel, or a directory
-#   AMBERIO_COMMAND   `checker verify ...`, `tracegen run --system ...` or `tracegen app ...`
-#   AMBERIO_PACKAGES  optional: further Python packages, separated by spaces
+#   AMBERIO_SOURCE       where Amberio comes from: git+URL@COMMIT, a wheel, or a directory
+#   AMBERIO_COMMAND      `checker verify ...`, `tracegen run --system ...` or `tracegen app ...`
+#   AMBERIO_PACKAGES     optional: further Python packages, separated by spaces
+#   AMBERIO_INSTALL_TLC  optional: "false" if the job is not to install a current TLC
 .amberio:
   image: python:3.11
+  variables:
+    AMBERIO_CACHE_DIR: $CI_PROJECT_DIR/.amberio-cache
+  cache:
+    key: {prefix: amberio-tlc, files: [tlc.lock]}
+    paths: [.amberio-cache/tlc/]
+    when: always
   script:
     - |
       read -ra packages <<< "$(tr '\n' ' ' <<< "${AMBERIO_PACKAGES-}")"
@@ -13,6 +20,7 @@
       python3 -m pip install --quiet --target "$place/uv" uv
       python3 -m venv --without-pip "$place/venv"
       "$place/uv/bin/uv" pip install --python "$place/venv" -- "${AMBERIO_SOURCE:?is not set}" "${packages[@]}"
+      if [ "${AMBERIO_INSTALL_TLC-}" != false ]; then "$place/venv/bin/checker" tlc install; fi
     - |
       "${TMPDIR:-/tmp}/amberio-$CI_JOB_ID/venv/bin/python" -P -m tracegen.cli.ci_job "$AMBERIO_COMMAND" amberio-reports
   artifacts:

@@ -14,7 +14,7 @@ from checker.progress import Progress
 from checker.scope import PROVISIONAL, Release
 from checker.terminal import echo, echo_json
 from checker.tla import features, installation, tlc
-from checker.tla.installation import Wanted
+from checker.tla.installation import LATEST, LOCK_FILE, TOOLS_RELEASE, Wanted
 from checker.tla.libraries import COMMUNITY, module_texts
 
 _WHY: Final = {
@@ -48,8 +48,14 @@ def tlc_command(
         typer.Argument(help="The action to take: status, install or uninstall."),
     ] = "status",
     release: Annotated[
-        str, typer.Option(metavar="TAG", help="Install this release of tlaplus/tlaplus.", rich_help_panel=_INSTALL)
-    ] = installation.TOOLS_RELEASE,
+        str | None,
+        typer.Option(
+            metavar="TAG",
+            help="Install this release of tlaplus/tlaplus.",
+            show_default=f"the locked one, or {TOOLS_RELEASE}",
+            rich_help_panel=_INSTALL,
+        ),
+    ] = None,
     sha256: Annotated[
         str | None,
         typer.Option(
@@ -57,9 +63,14 @@ def tlc_command(
         ),
     ] = None,
     community_release: Annotated[
-        str,
-        typer.Option(metavar="TAG", help="Install this release of tlaplus/CommunityModules.", rich_help_panel=_INSTALL),
-    ] = installation.LATEST,
+        str | None,
+        typer.Option(
+            metavar="TAG",
+            help="Install this release of tlaplus/CommunityModules.",
+            show_default=f"the locked one, or {LATEST}",
+            rich_help_panel=_INSTALL,
+        ),
+    ] = None,
     community_sha256: Annotated[
         str | None,
         typer.Option(
@@ -85,15 +96,20 @@ def tlc_command(
     `install` downloads the TLA+ tools and the Community Modules into your cache, verifies the checksums that their
     releases publish, and makes them the default. `uninstall` returns to the bundled TLC, which is from 2020.
 
+    `install` also writes the checksums to tlc.lock in the current directory. Commit that file: where it exists, the
+    command installs exactly the same jars. Delete the file to upgrade.
+
     Example: checker tlc install
              checker tlc status
     """
     if action == "install":
-        tools = Wanted("tlaplus/tlaplus", "tla2tools.jar", release, sha256)
-        community = Wanted("tlaplus/CommunityModules", tlc.COMMUNITY_JARS[0], community_release, community_sha256)
+        tools = Wanted("tlaplus/tlaplus", "tla2tools.jar", TOOLS_RELEASE, release, sha256)
+        community = Wanted(
+            "tlaplus/CommunityModules", tlc.COMMUNITY_JARS[0], LATEST, community_release, community_sha256
+        )
         with Progress("tlc", "downloading"):
             installation.install(tools, community, api_url, _try_out)
-        done = "installed"
+        done = f"installed, and pinned in {LOCK_FILE}"
     elif action == "uninstall":
         done = "uninstalled" if installation.uninstall() else "nothing was installed"
     status = _status(tlc.locate(tlc_jar))

@@ -3,6 +3,9 @@
 Releases come from GitHub's REST API, or from a mirror of it. A file is kept only if it has the SHA-256 that the user
 gave, or else the checksum that its release publishes. The record that names the files is written last, so an
 installation that fails or is interrupted leaves the previous one in use.
+
+Upstream replaces the files of its default release, so a tag does not identify a jar. An installation therefore writes
+its checksums to a lock file in the current directory. Where that file exists, no other jars are installed.
 """
 
 import hashlib
@@ -16,7 +19,7 @@ import urllib.request
 from collections.abc import Callable
 from http.client import HTTPException
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Annotated, Final, NamedTuple
 
 import msgspec
 
@@ -33,19 +36,21 @@ GitHub lists it as a pre-release, so asking for "latest" would not find it.
 LATEST: Final = "latest"
 TIMEOUT_S: Final = 60.0
 FILE_BYTES_MAX: Final = 200 * 2**20
+LOCK_FILE: Final = Path("tlc.lock")
 _RECORD: Final = "installed.json"
 
 
 class Wanted(NamedTuple):
     """A file to download from a GitHub release.
 
-    `release` is a tag or "latest". `sha256` is the expected checksum, or None to use the checksum that the release
-    publishes.
+    `release` is the tag or "latest" that the user has asked for, and `sha256` is the checksum that the user expects. If
+    one is None, it comes from the lock file. Without that file, `default_release` and its published checksum are used.
     """
 
     repository: str
     name: str
-    release: str
+    default_release: str
+    release: str | None = None
     sha256: str | None = None
 
 
@@ -61,12 +66,26 @@ class Download(msgspec.Struct, frozen=True):
     def path(self) -> Path:
         return _folder() / self.sha256 / self.name
 
+    def is_intact(self) -> bool:
+        """Return whether the file is in the cache, and has its checksum."""
+        return self.path.is_file() and hashlib.sha256(self.path.read_bytes()).hexdigest() == self.sha256
+
 
 class Installation(msgspec.Struct, frozen=True):
     """The jars that `checker tlc install` has made the default."""
 
     tools: Download
     community: Download
+
+
+class _Pin(msgspec.Struct):
+    release: str
+    sha256: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{64}$")]
+
+
+class _Lock(msgspec.Struct):
+    tools: _Pin
+    community: _Pin
 
 
 class _Asset(msgspec.Struct):
@@ -85,6 +104,7 @@ def current() -> Installation | None:
     """Return the jars that `checker tlc install` has downloaded, or None if nothing is installed.
 
     Raises CannotCheck if the installation is damaged, so that the checker does not silently fall back to an older TLC.
+    It is also an error if the lock file names other jars.
     """
     record = _folder() / _RECORD
     if not os.path.exists(record):  # noqa: PTH110 # which does not raise if the cache cannot be read at all
@@ -92,30 +112,37 @@ def current() -> Installation | None:
     try:
         found = msgspec.json.decode(record.read_bytes(), type=Installation)
         for each in (found.tools, found.community):
-            if hashlib.sha256(each.path.read_bytes()).hexdigest() != each.sha256:
-                raise ValueError(f"{each.path} has changed")
+            if not each.is_intact():
+                raise ValueError(f"{each.path} is missing or has changed")
     except (OSError, ValueError) as error:
         raise CannotCheck(
             f"the TLC in {_folder()} is damaged ({error}); run `checker tlc install` again, or `checker tlc uninstall`"
         ) from error
+    if _read_lock() not in (None, _lock_of(found)):
+        raise CannotCheck(f"the installed TLC is not the one that {LOCK_FILE} names; run `checker tlc install`")
     return found
 
 
 def install(tools: Wanted, community: Wanted, api_url: str, try_out: Callable[[Installation], None]) -> Installation:
     """Download the TLA+ tools and the Community Modules, verify their checksums, and make them the default.
 
-    After any error, the previous installation stays in use.
+    The lock file is written unless it exists. After any error, the previous installation stays in use.
 
     Args:
-        api_url: The base URL of GitHub's REST API, or of a mirror.
+        api_url: The base URL of GitHub's REST API, or of a mirror. All requests use HTTPS unless this URL does not.
         try_out: A test of the new installation, which rejects it by raising an exception.
 
     Raises:
-        CannotCheck: A download failed, or its checksum is missing or wrong.
-        OSError: The user's cache could not be written.
+        CannotCheck: A download failed, its checksum is missing or wrong, or the lock file names other jars.
+        OSError: The user's cache or the lock file could not be written.
     """
-    new = Installation(_download(tools, api_url), _download(community, api_url))
+    if lock := _read_lock():
+        new = Installation(_locked(tools, lock.tools, api_url), _locked(community, lock.community, api_url))
+    else:
+        new = Installation(_download(tools, api_url), _download(community, api_url))
     try_out(new)
+    if not lock:
+        _write(LOCK_FILE, msgspec.json.format(msgspec.json.encode(_lock_of(new))) + b"\n")
     _write(_folder() / _RECORD, msgspec.json.encode(new))
     return new
 
@@ -135,18 +162,46 @@ def _folder() -> Path:
     return user_cache() / "tlc"
 
 
+def _read_lock() -> _Lock | None:
+    if not os.path.lexists(LOCK_FILE):
+        return None
+    try:
+        return msgspec.json.decode(LOCK_FILE.read_bytes(), type=_Lock)
+    except (OSError, ValueError) as error:
+        raise CannotCheck(f"{LOCK_FILE}: cannot be read ({error}); restore the file, or delete it") from error
+
+
+def _lock_of(installed: Installation) -> _Lock:
+    return _Lock(*(_Pin(each.release, each.sha256) for each in (installed.tools, installed.community)))
+
+
+def _locked(wanted: Wanted, pin: _Pin, api_url: str) -> Download:
+    """Return the file that the lock file names. It is downloaded only if the cache does not have it."""
+    advice = f"{LOCK_FILE} pins {wanted.name} {pin.release} by its checksum; to install another jar, delete that file"
+    if _Pin(wanted.release or pin.release, (wanted.sha256 or pin.sha256).lower()) != pin:
+        raise CannotCheck(advice)
+    download = Download(wanted.name, pin.release, pin.sha256, f"the SHA-256 in {LOCK_FILE}")
+    if not download.is_intact():
+        try:
+            _download(wanted._replace(release=pin.release, sha256=pin.sha256), api_url)
+        except CannotCheck as error:
+            raise CannotCheck(f"{error}. {advice}") from error
+    return download
+
+
 def _download(wanted: Wanted, api_url: str) -> Download:
-    which = LATEST if wanted.release == LATEST else f"tags/{urllib.parse.quote(wanted.release, safe='')}"
+    tag = wanted.release or wanted.default_release
+    which = LATEST if tag == LATEST else f"tags/{urllib.parse.quote(tag, safe='')}"
     url = f"{api_url.rstrip('/')}/repos/{wanted.repository}/releases/{which}"
     try:
-        release = msgspec.json.decode(_get(url), type=_Release)
+        release = msgspec.json.decode(_get(url, api_url), type=_Release)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise CannotCheck(f"{url}: is not a release of GitHub's API ({error}); check --api-url") from error
     asset = next((each for each in release.assets if each.name == wanted.name), None)
     if asset is None:
         raise CannotCheck(f"{wanted.repository} {release.tag_name} has no file {wanted.name}; name another release")
     algorithm, expected, source = _checksum(wanted, release, asset)
-    content = _get(asset.browser_download_url)
+    content = _get(asset.browser_download_url, api_url)
     if (actual := hashlib.new(algorithm, content).hexdigest()) != expected.lower():
         raise CannotCheck(
             f"{asset.browser_download_url}: its checksum is {actual}, but {source} is {expected}; nothing was "
@@ -174,14 +229,23 @@ def _checksum(wanted: Wanted, release: _Release, asset: _Asset) -> tuple[str, st
     )
 
 
-def _get(url: str) -> bytes:
-    if not url.startswith(("http://", "https://")):
-        raise CannotCheck(f"{url!r} is not an http or https URL; check --api-url")
+class _HttpsOnly(urllib.request.BaseHandler):
+    """A handler that refuses requests and redirections without HTTPS. It allows HTTP only if `api_url` uses HTTP."""
+
+    def __init__(self, api_url: str) -> None:
+        self._schemes = ("https://", "http://") if api_url.startswith("http://") else ("https://",)
+
+    def default_open(self, request: urllib.request.Request) -> None:
+        if not request.full_url.startswith(self._schemes):
+            raise CannotCheck(f"{request.full_url!r} is not an HTTPS address, so it is not used; check --api-url")
+
+
+def _get(url: str, api_url: str) -> bytes:
     try:
         request = urllib.request.Request(url)
         if url.startswith(f"{API_URL}/") and (token := os.environ.get(TOKEN_VARIABLE)):
             request.add_unredirected_header("Authorization", f"Bearer {token}")
-        with urllib.request.urlopen(request, timeout=TIMEOUT_S) as response:
+        with urllib.request.build_opener(_HttpsOnly(api_url)).open(request, timeout=TIMEOUT_S) as response:
             content: bytes = response.read(FILE_BYTES_MAX + 1)
     except urllib.error.HTTPError as error:
         remedy = {404: "name another release", 403: f"if that is a rate limit, set ${TOKEN_VARIABLE}"}

@@ -174,7 +174,7 @@ def assert_reports(folder: Path, verdict: str) -> str:
 
 @pytest.mark.deep
 def test_the_action_reports_each_verdict(source: Path, tmp_path: Path) -> None:
-    install, check = (step for step in ACTION["runs"]["steps"] if "run" in step)
+    install, _, check = (step for step in ACTION["runs"]["steps"] if "run" in step)
     job_summary = tmp_path / "job-summary"
 
     def run(step: Any, command: str = "", exit_code: int = 0) -> None:
@@ -188,7 +188,8 @@ def test_the_action_reports_each_verdict(source: Path, tmp_path: Path) -> None:
 
     run(install)
     write_manifest(tmp_path, UNSPLIT)
-    verify = "checker verify relay.ndjson --manifest relay.toml"
+    strict = "checker verify relay.ndjson --manifest relay.toml"
+    verify = f"{strict} --no-strict"  # the test cannot download a current TLC
     hostile = verify + ' "; touch injected; " $(touch injected)'
     cases = [("accepted", verify, 1), ("refused", verify, 7), ("could not check", hostile, 1)]
     for exit_code, (verdict, command, term) in enumerate(cases):
@@ -196,13 +197,15 @@ def test_the_action_reports_each_verdict(source: Path, tmp_path: Path) -> None:
         run(check, command, exit_code)
         assert assert_reports(tmp_path / "amberio-reports", verdict) == job_summary.read_text()
     assert not (tmp_path / "injected").exists()
+    run(check, strict, 2)
+    assert "provisional" in job_summary.read_text()
 
 
 @pytest.mark.deep
 def test_the_template_reports_each_verdict_on_a_new_system(wheel: Path, shell: Shell, tmp_path: Path) -> None:
     install, check = TEMPLATE["script"]
     runner = {"CI_JOB_ID": 1, "TMPDIR": tmp_path, "PATH": f"{Path(sys.executable).parent}:{os.defpath}"}
-    bash(install, tmp_path, runner | {"AMBERIO_SOURCE": wheel, "UV_CONSTRAINT": LOCK})
+    bash(install, tmp_path, runner | {"AMBERIO_SOURCE": wheel, "UV_CONSTRAINT": LOCK, "AMBERIO_INSTALL_TLC": "false"})
     shell("tracegen new-system mine; cp -r mine liar")
     shell("sed -i 's/return int(text) if text else None/return -1/' liar/system.py")
     system = "tracegen run --system {} --faults none --seconds 1"

@@ -3,7 +3,8 @@
     python -P -m tracegen.cli.ci_job "checker verify runs/ci" REPORTS
 
 However the command ends, the directory REPORTS gets a JUnit file and a summary in Markdown, which is also appended to
-$GITHUB_STEP_SUMMARY. The exit code is the command's, but never 0 without a verdict.
+$GITHUB_STEP_SUMMARY. The exit code is the command's, but never 0 without a verdict. The command runs with --strict,
+unless it has --no-strict.
 """
 
 import os
@@ -59,9 +60,9 @@ def run_job(command: str, reports: Path) -> int:
 def _arguments(command: str, reports: Path) -> list[str]:
     match words := shlex.split(command):
         case ["checker", "verify", *_]:
-            return [*words, f"--out={reports}"]
+            return [*words[:2], "--strict", *words[2:], f"--out={reports}"]
         case ["tracegen", "run" | "app", *_]:
-            return [*words, f"--runs={reports}"]
+            return [*words[:2], "--strict", *words[2:], f"--runs={reports}"]
     raise ValueError("it must begin with `checker verify`, `tracegen run` or `tracegen app`")
 
 

@@ -14,7 +14,9 @@ import pytest
 from typer.testing import CliRunner
 
 from checker.cli.main import app
-from checker.tla import tlc, user_cache
+from checker.errors import CannotCheck
+from checker.tla import installation, tlc, user_cache
+from checker.tla.installation import LOCK_FILE
 
 pytestmark = pytest.mark.deep
 
@@ -83,6 +85,7 @@ def test_an_installation_is_used_until_it_is_damaged_or_removed(releases: Releas
     assert code == 0 and "against the SHA-1 in the release notes" in output and "the SHA-256 of the release" in output
     assert checker("model", "Uses.tla")[0] == 0
 
+    LOCK_FILE.unlink()
     releases.publish(COMMUNITY, "CommunityModules-deps.jar", jar_of({"SequencesExt.tla": "not TLA+"}))
     code, output = releases.install()
     assert code == 2 and "does not work with the Community Modules" in output
@@ -117,4 +120,34 @@ def test_nothing_is_installed_unless_it_is_verified(
         releases.publish(TOOLS, "tla2tools.jar", jar_of(MODULES), has_digest=flaw != "no checksum")
     code, output = releases.install(*options)
     assert code == 2 and expected in output
-    assert tlc.locate().origin == "bundled"
+    assert tlc.locate().origin == "bundled" and not LOCK_FILE.exists()
+
+
+def test_only_the_jars_of_the_lock_file_are_installed_and_used(
+    releases: Releases, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("checker.tla.tlc._examined", lambda tool, where: tool)
+    monkeypatch.setattr("checker.cli.tlc._try_out", lambda new: None)
+    assert releases.install()[0] == 0
+    lock = LOCK_FILE.read_text()
+    assert "to install another jar, delete" in releases.install("--release", "v9")[1]
+    checker("tlc", "uninstall")
+    assert "verified against the SHA-256 in tlc.lock" in releases.install()[1]
+
+    releases.publish(TOOLS, "tla2tools.jar", b"replaced by upstream")
+    assert releases.install("--api-url", "http://127.0.0.1:1")[0] == 0, "the cache has the jars"
+    checker("tlc", "uninstall")
+    code, output = releases.install()
+    assert code == 2 and "its checksum is" in output and LOCK_FILE.read_text() == lock
+
+    LOCK_FILE.unlink()
+    assert releases.install()[0] == 0
+    LOCK_FILE.write_text(lock)
+    assert "not the one that tlc.lock names" in checker("tlc")[1]
+    LOCK_FILE.write_text("<<<<<<< HEAD")
+    assert "tlc.lock: cannot be read" in releases.install()[1]
+
+
+def test_github_cannot_send_a_download_to_plain_http(releases: Releases) -> None:
+    with pytest.raises(CannotCheck, match="not an HTTPS address"):
+        installation._get(f"{releases.url}/tla2tools.jar", installation.API_URL)
