@@ -37,6 +37,7 @@ HEAP_MB = 4096
 SMALL_STATES_MAX = 12_500  # a few seconds of TLC
 MUTANTS_FILE = "mutants.toml"
 _COUNT = re.compile(r"^\\\*\s*distinct states:\s*([\d,]+)\s*$", re.MULTILINE)
+_UNEXPLORED = re.compile(r"^[\d,]+ states generated, .* ([1-9][\d,]*) states left on queue", re.MULTILINE)
 _MODULE = re.compile(r"^\\\*\s*module:\s*(\w+)\s*$", re.MULTILINE)
 
 
@@ -59,6 +60,8 @@ class BoundedModel:
     check_deadlock: bool | None = None
     """Whether a deadlock is an error. None means that no file sets this option, and has the same effect as True."""
     postconditions: tuple[str, ...] = ()
+    has_only_assumptions: bool = False
+    """Whether the configuration names no behaviour and nothing to check on one, but the spec has an ASSUME."""
     is_standalone: bool = False
     libraries: tuple[Path, ...] = ()
     notes: tuple[str, ...] = ()
@@ -68,6 +71,9 @@ class BoundedModel:
     def scope(self) -> SpecScope:
         """The summary for reports of what a complete search of this model does and does not check."""
         checked = self.checks + self.postconditions
+        if self.has_only_assumptions:
+            omitted = {"behaviours": f"{self.config.name} names none"}
+            return SpecScope(self.name, ("the assumptions",), omitted, False, is_ours=self.is_ours)
         if self.check_deadlock is False:
             return SpecScope(self.name, checked, {tlc.DEADLOCK: "switched off"}, True, is_ours=self.is_ours)
         return SpecScope(self.name, (*checked, tlc.DEADLOCK), {}, True, is_ours=self.is_ours)
@@ -330,6 +336,13 @@ def check_model(tool: tlc.Tool, model: BoundedModel, *, workers: int, timeout_s:
             problem += "; for the behaviour that leads there, run `checker tlc install`"
     elif outcome.error is not None:
         error = outcome.error
+    elif not outcome.distinct and not model.has_only_assumptions:
+        error = (
+            f"the model has no states, so nothing was checked; {model.config.name} must name a SPECIFICATION or INIT "
+            "that some state satisfies, with its constants and constraints"
+        )
+    elif left := _UNEXPLORED.search("\n".join(outcome.log)):
+        error = f'TLC stopped before it had explored {left[1]} of the states that it found; remove any TLCSet("exit")'
     elif model.states is None and not model.is_standalone:
         problem = f"{model.config.name} promises no number of states: add \\* distinct states: {outcome.distinct}"
     elif model.states not in (None, outcome.distinct):

@@ -14,7 +14,7 @@ from typing import Final
 from checker.errors import CannotCheck
 from checker.modelcheck.model import BoundedModel, Suite, read_model
 from checker.tla import pluscal, tlc, tlc_config
-from checker.tla.libraries import dependencies, module_texts, write_modules
+from checker.tla.libraries import dependencies, module_texts, without_comments, write_modules
 from checker.untrusted import replace_file
 
 _EMBEDDED_CONFIG: Final = r"(?s)-{{4,}}\s*CONFIG\s+{name}\s*-{{4,}}(.*?)(?:={{4,}}|\Z)"
@@ -76,6 +76,9 @@ class Reader:
         if translations:
             module = self._beside(module, {name: each.module for name, each in translations.items()})
         model = read_model(config, self.libraries)
+        if used.keys() <= {"CONSTANT", "CHECK_DEADLOCK"}:
+            code = "\n".join(map(without_comments, texts.values()))
+            model = replace(model, has_only_assumptions=bool(re.search(r"\bASSUM(E|PTION)\b", code)))
         return replace(model, name=config.stem, module=module, is_standalone=True, notes=tuple(notes))
 
     def _translated(self, texts: dict[str, str]) -> tuple[dict[str, pluscal.Translation], list[str]]:

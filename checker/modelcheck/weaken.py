@@ -295,11 +295,11 @@ class Corpus:
                 is_short=sum(map(self._events, tried.values())) <= tlc.SHORT_STATES_MAX,
                 timeout_s=self._timeout_s,
             )
-        if outcome.error is not None:
+        if error := outcome.error or (outcome.violated and f"{outcome.violated} is violated"):  # TLC stopped there
             found = _SWITCHED.search(outcome.behaviour[-1]) if outcome.behaviour else None
             if found is None or int(found[1]) == BASELINE:
-                raise CannotCheck(f"the corpus cannot be replayed: {outcome.error}")
-            raise _NoVerdict(int(found[1]), outcome.error.partition("\n")[0])
+                raise CannotCheck(f"the corpus cannot be replayed: {error}")
+            raise _NoVerdict(int(found[1]), error.partition("\n")[0])
         reached: dict[tuple[int, int], list[int]] = {}
         for line in outcome.printed:
             if match := _REACHED.match(line):

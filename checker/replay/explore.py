@@ -123,7 +123,7 @@ def explore(
     """Search the spec for violations with TLC, starting from the `chosen` final states of recorded traces.
 
     The search is breadth first, and stops after about `states` distinct states. Raises CannotCheck if the manifest
-    names no `explore` module, or if TLC fails or times out.
+    names no `explore` module, or if TLC fails, times out or finds no state.
     """
     if manifest.explore is None:
         raise CannotCheck(f"{manifest.path}: names no module to explore with; add explore = a module's name")
@@ -141,6 +141,10 @@ def explore(
         )
     if outcome.error is not None:
         raise CannotCheck(f"{manifest.explore}: {outcome.error}")
+    if outcome.violated is None and not outcome.distinct:
+        raise CannotCheck(
+            f"{manifest.explore}: has no initial state, so nothing was searched; build one from each of Ends"
+        )
     key = ""
     if outcome.violated is not None and outcome.behaviour and (began := _BEGAN.search(outcome.behaviour[0])):
         key = chosen[int(began[1]) - 1].key

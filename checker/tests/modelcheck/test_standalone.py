@@ -98,6 +98,22 @@ def test_each_configuration_in_a_folder_is_checked_as_far_as_the_bundled_tlc_can
     assert "Initial predicate hour 0" in page_of(found["ClockBegins"])
 
 
+@pytest.mark.deep
+@pytest.mark.parametrize(
+    ("body", "config", "error"),
+    [
+        ("ASSUME TRUE\nInit == x \\in {}\nNext == x' = x", "INIT Init NEXT Next", "the model has no states"),
+        ("\\* no ASSUME", "", "the model has no states"),
+        ('Init == x \\in {1, 2, 3}\nNext == x\' = x /\\ TLCSet("exit", TRUE)', "INIT Init NEXT Next", "TLC stopped"),
+    ],
+)
+def test_a_model_that_was_not_searched_does_not_pass(body: str, config: str, error: str) -> None:
+    Path("M.tla").write_text(f"---- MODULE M ----\nEXTENDS TLC\n{'VARIABLE x' if config else ''}\n{body}\n====\n")
+    Path("M.cfg").write_text(config)
+    code, found = models("M.tla")
+    assert code == 2 and found["M"]["error"].startswith(error), found
+
+
 @pytest.mark.gate
 def test_new_spec_translates_pluscal_and_makes_an_event_of_each_label() -> None:
     Path("Race.tla").write_text(ALGORITHM)

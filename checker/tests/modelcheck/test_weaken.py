@@ -168,6 +168,14 @@ def test_a_weakening_under_which_tlc_fails_is_noticed_and_the_others_are_checked
     assert "the corpus accepts 'given by another'" in result.output
 
 
+def test_a_violation_under_one_weakening_does_not_count_for_the_others(corpus: LockRun) -> None:
+    module, config = (corpus.manifest.with_name(f"LockTrace.{suffix}") for suffix in ("tla", "cfg"))
+    module.write_text(module.read_text().replace("\n====", "\nMade == cursor > 1 => fence > 0\n====", 1))
+    config.write_text(f"{config.read_text()}INVARIANT Made\n")
+    output = weaken(corpus, "--only", "Make: UNCHANGED fence", "--only", "Give: TRUE").output
+    assert output.count("Made is violated") == 1 and "the corpus accepts 'given by another'" in output
+
+
 def test_the_longer_traces_are_tried_if_the_shortest_notice_nothing(
     corpus: LockRun, monkeypatch: pytest.MonkeyPatch
 ) -> None:
