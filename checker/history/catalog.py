@@ -52,6 +52,12 @@ _MODELS: Final[tuple[Model, ...]] = (
     SharedCache(),
     *map(AppendLists, Isolation),
     *map(RwRegisters, Isolation),
+    *(
+        model(level, has_sessions=True)
+        for model in (AppendLists, RwRegisters)
+        for level in Isolation
+        if level < Isolation.STRICT_SERIALIZABLE  # which implies the order of sessions
+    ),
 )
 BUILT_IN: Final = {model.name: model for model in _MODELS} | {
     "append": AppendLists(Isolation.SERIALIZABLE),

@@ -1,23 +1,25 @@
 """Finds and classifies cycles of dependencies between transactions.
 
-G0, G1c, G-single and G2 are Adya's (Weak Consistency, MIT, 1999); G-nonadjacent and the suffix -realtime are Elle's
-(Kingsbury and Alvaro, PVLDB 14, 2020). Snapshot isolation allows exactly the cycles that have two rw edges in a row
-(Cerone and Gotsman, Analysing Snapshot Isolation, JACM 65, 2018).
+G0, G1c, G-single and G2 are Adya's (Weak Consistency, MIT, 1999); G-nonadjacent and the suffixes -process and -realtime
+are Elle's (Kingsbury and Alvaro, PVLDB 14, 2020). Snapshot isolation allows exactly the cycles that have two rw edges
+in a row (Cerone and Gotsman, Analysing Snapshot Isolation, JACM 65, 2018). A strong-session level also counts the order
+of each client's transactions as a dependency (Daudjee and Salem, ICDE 2004).
 """
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
 from enum import IntEnum
 from functools import partial
-from itertools import count, pairwise
+from itertools import count, pairwise, product
 from typing import Final, Literal, NamedTuple
 
+from checker.errors import CannotCheck
 from checker.history.model import Value
 from checker.operations import Operation
 
 STARTS_MAX: Final = 8  # transactions of a cycle from which a shorter one is sought
-Kind = Literal["ww", "wr", "rw", "realtime", "onward"]
-_COSTS: Final[dict[Kind, int]] = {"onward": 0, "ww": 10, "wr": 11, "realtime": 12, "rw": 13}
+Kind = Literal["ww", "wr", "rw", "process", "realtime", "onward"]
+_COSTS: Final[dict[Kind, int]] = {"onward": 0, "process": 1, "ww": 10, "wr": 11, "realtime": 12, "rw": 13}
 
 
 class Isolation(IntEnum):
@@ -28,10 +30,9 @@ class Isolation(IntEnum):
     SERIALIZABLE = 3
     STRICT_SERIALIZABLE = 4
 
-    @property
-    def label(self) -> str:
-        """The level as it is spelled in a model's name, such as "snapshot-isolation"."""
-        return self.name.lower().replace("_", "-")
+    def label(self, has_sessions: bool) -> str:
+        """Return the level as it is spelled in a model's name, such as "strong-session-snapshot-isolation"."""
+        return ("strong-session-" if has_sessions else "") + self.name.lower().replace("_", "-")
 
 
 class Dependency(NamedTuple):
@@ -58,16 +59,17 @@ def forbidden_cycles(edges: Sequence[Dependency], level: Isolation) -> Iterator[
     from them.
     """
     views: list[Callable[[Sequence[Dependency]], Iterable[_Arc]]] = [
-        partial(_only, {"ww"}),
-        partial(_only, {"ww", "wr"}),
+        partial(_only, {"process", "ww"}),
+        partial(_only, {"process", "ww", "wr"}),
         _without_adjacent_rw,
-        partial(_only, {"ww", "wr", "rw", "onward"}),
+        partial(_only, {"process", "ww", "wr", "rw", "onward"}),
         partial(_only, set(_COSTS)),
     ]
     for component in _components(views[-1](_reachable_from_cycles(edges))):
         own = [edge for _, _, edge in component]
-        for view in views[: level + 1]:
-            if found := _components(view(own)):
+        of_values = [edge for edge in own if edge.kind != "process"]  # a cycle without sessions is more severe
+        for some, view in product([own] if of_values == own else [of_values, own], views[: level + 1]):
+            if found := _components(view(some)):
                 yield from (_without_junctions(_short_cycle(arcs)) for arcs in found)
                 break
 
@@ -97,6 +99,25 @@ def real_time(
         yield Dependency(now, number, "onward")
 
 
+def session_order(transactions: Sequence[Operation], committed: Collection[int]) -> Iterator[Dependency]:
+    """Yield edges that order each committed transaction after the previous successful one of its client.
+
+    A transaction of unknown outcome precedes nothing, because it may commit after its client has moved on. The
+    arguments are those of `real_time`. Raises CannotCheck if two transactions of one client overlap.
+    """
+    last: dict[str, int] = {}
+    for number in sorted(committed):
+        each = transactions[number]
+        if each.client in last:
+            if each.invoke_us <= (before := transactions[last[each.client]]).latest_us:
+                raise CannotCheck(
+                    f"{before} and {each} of {each.client} overlap; give each session a client of its own"
+                )
+            yield Dependency(last[each.client], number, "process")
+        if each.outcome == "ok":
+            last[each.client] = number
+
+
 def cycle_name(cycle: Sequence[Dependency]) -> str:
     """Return the name of the anomaly that a cycle shows, such as "G1c" or "G-single-realtime"."""
     kinds = [edge.kind for edge in cycle]
@@ -106,7 +127,7 @@ def cycle_name(cycle: Sequence[Dependency]) -> str:
         name = "G-single"
     else:
         name = "G2" if ("rw", "rw") in pairwise([*kinds, kinds[0]]) else "G-nonadjacent"
-    return f"{name}-realtime" if "realtime" in kinds else name
+    return name + "".join(f"-{order}" for order in ("process", "realtime") if order in kinds)
 
 
 def _reachable_from_cycles(edges: Sequence[Dependency]) -> list[Dependency]:
@@ -138,9 +159,9 @@ def _without_adjacent_rw(edges: Sequence[Dependency]) -> Iterator[_Arc]:
     all other edges.
     """
     for edge in edges:
-        if edge.kind in ("ww", "wr", "rw"):
+        if edge.kind in ("process", "ww", "wr", "rw"):
             yield (edge.source, False), (edge.target, edge.kind == "rw"), edge
-        if edge.kind in ("ww", "wr", "onward"):
+        if edge.kind in ("process", "ww", "wr", "onward"):
             yield (edge.source, True), (edge.target, edge.kind == "onward"), edge
 
 
@@ -181,7 +202,10 @@ def _short_cycle(component: Sequence[_Arc]) -> list[Dependency]:
 
 
 def _without_junctions(cycle: Sequence[Dependency]) -> list[Dependency]:
+    """Return a cycle without its junctions, and without the transactions that a session merely passes through."""
     joined: list[Dependency] = []
-    for edge in cycle:
-        joined.append(joined.pop()._replace(target=edge.target, value=edge.value) if edge.kind == "onward" else edge)
+    start = next(at for at, edge in enumerate(cycle) if edge.kind != "process")
+    for edge in (*cycle[start:], *cycle[:start]):
+        continues = edge.kind == "onward" or (edge.kind == "process" and joined[-1].kind == "process")
+        joined.append(joined.pop()._replace(target=edge.target, value=edge.value) if continues else edge)
     return joined

@@ -18,6 +18,7 @@ _LOG_LINE: Final = re.compile(
 _BETWEEN_JSON: Final = re.compile(r"[\s,\[\]]*")
 _CLOSERS: Final = {"VECTOR_START": "]", "LIST_START": ")", "MAP_START": "}", "SET_START": "}"}
 _WITHOUT_VALUE: Final = ("TAG", "MAP_NAMESPACE_TAG", "CARET")
+_as_json: Final = json.JSONEncoder(sort_keys=True).encode
 DEPTH_MAX: Final = 100
 
 
@@ -159,6 +160,8 @@ def _values(text: str, *, is_unwrapped: bool) -> Iterator[tuple[int, Any]]:
                 value = dict(zip(keys, value[1::2], strict=True))
             elif is_unwrapped and not opened:
                 continue
+            elif kind == "SET_START":  # equal sets must become equal lists
+                value.sort(key=None if all(type(item) is int for item in value) else _as_json)
         if opened and not opened[-1].kind:
             opened.pop()
         elif not opened or (is_unwrapped and len(opened) == 1 and opened[0].kind != "MAP_START"):

@@ -12,7 +12,7 @@ from itertools import count, pairwise
 from typing import Any, ClassVar, Literal
 
 from checker.errors import CannotCheck
-from checker.history.cycles import Dependency, Isolation, cycle_name, forbidden_cycles, real_time
+from checker.history.cycles import Dependency, Isolation, cycle_name, forbidden_cycles, real_time, session_order
 from checker.history.model import Model, Signature, Value
 from checker.operations import Operation, brief
 from checker.verdict import Anomaly
@@ -21,15 +21,20 @@ _Steps = list[tuple[Literal["append", "read"], Value, Value | list[Value] | None
 
 
 class AppendLists(Model):
-    """The model that checks transactions of list appends and list reads against an isolation level, as Elle does."""
+    """The model that checks transactions of list appends and list reads against an isolation level, as Elle does.
+
+    If `has_sessions` is true, the transactions of each client must also take effect in the order in which it sent them.
+    """
 
     functions: ClassVar = {"txn": Signature(_Steps, _Steps)}
     per_key = False
 
-    def __init__(self, level: Isolation) -> None:
+    def __init__(self, level: Isolation, has_sessions: bool = False) -> None:
         self._level = level
-        self.name = f"append:{level.label}"
-        self.promise = f"Transactions keep the isolation level {level.label.replace('-', ' ')}."
+        self._has_sessions = has_sessions
+        label = level.label(has_sessions)
+        self.name = f"append:{label}"
+        self.promise = f"Transactions keep the isolation level {label.replace('-', ' ')}."
 
     def is_evidence(self, operation: Operation) -> bool:
         return any(
@@ -38,7 +43,7 @@ class AppendLists(Model):
         )
 
     def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
-        return _Analysis(operations, self._level).anomalies()
+        return _Analysis(operations, self._level, self._has_sessions).anomalies()
 
 
 @dataclass(slots=True)
@@ -59,9 +64,10 @@ class _List:
 
 
 class _Analysis:
-    def __init__(self, transactions: Sequence[Operation], level: Isolation) -> None:
+    def __init__(self, transactions: Sequence[Operation], level: Isolation, has_sessions: bool) -> None:
         self._transactions = transactions
         self._level = level
+        self._has_sessions = has_sessions
         self._lists = defaultdict[Value, _List](_List)
         self._junctions = count(len(transactions))
         self._committed = {number for number, each in enumerate(transactions) if each.outcome == "ok"}
@@ -82,6 +88,8 @@ class _Analysis:
             edges += [edge for edge in self._dependencies(key, known) if edge.source != edge.target]
         if self._level == Isolation.STRICT_SERIALIZABLE:
             edges += real_time(self._transactions, self._committed, next(self._junctions))
+        if self._has_sessions:
+            edges += session_order(self._transactions, self._committed)
         yield from map(self._explain, forbidden_cycles(edges, self._level))
 
     def _record(self, number: int, transaction: Operation) -> Iterator[Anomaly]:
@@ -209,6 +217,8 @@ class _Analysis:
             if edge.value not in self._lists[edge.key].order:
                 return f"{observer} read the append of {source} to {edge.key}, but not {value}, which {target} appended"
             return f"{source} appended to {edge.key} before {target} appended {value}, as the read of {observer} shows"
+        if edge.kind == "process":
+            return f"one client ran {source} and then {target}"
         if edge.kind == "wr":
             return f"{source} appended {value} to {edge.key}, and {target} read it"
         if edge.kind == "rw":

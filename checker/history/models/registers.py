@@ -6,8 +6,10 @@ Nothing can come between the links of a chain, which therefore acts as one value
 what the value was not, are left to the search.
 """
 
+import json
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterator, Mapping, Sequence
+from functools import cached_property
 from typing import Any, ClassVar, Final
 
 from msgspec.structs import replace
@@ -20,18 +22,19 @@ from checker.history.sequential import SequentialModel
 from checker.operations import Operation, brief
 from checker.verdict import Anomaly
 
+_Content = Value | list[Any] | dict[str, Any]
 _UNSEEN: Final = object()  # stands for every value that no operation mentions again
 
 
 class Register(SequentialModel):
     """The model in which each key is a linearizable register, initially None, with `read` and `write`.
 
-    The check is much faster if no value is written twice to a key.
+    A value is an integer, a string, a list or a map. The check is much faster if no value is written twice to a key.
     """
 
     name = "register"
     promise = "Each key is a linearizable register."
-    functions: ClassVar = {"read": Signature(result=Value | None), "write": Signature(Value)}
+    functions: ClassVar = {"read": Signature(result=_Content | None), "write": Signature(_Content)}
 
     def step(self, state: Value | None, function: str, argument: Any) -> tuple[Hashable, object]:
         return (state, state) if function == "read" else (argument, ...)
@@ -43,6 +46,7 @@ class Register(SequentialModel):
         return operation.function == "read" and operation.result is not None
 
     def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
+        operations = list(map(_with_hashable_values, operations))
         accesses = [
             Access(is_write, each.argument if is_write else each.result, each.invoke_us, each.latest_us, each)
             for each in operations
@@ -63,7 +67,7 @@ class CasRegister(Register):
 
     name = "cas-register"
     promise = "Each key is a linearizable register with compare-and-set."
-    functions: ClassVar = {**Register.functions, "cas": Signature(tuple[Value | None, Value], bool)}
+    functions: ClassVar = {**Register.functions, "cas": Signature(tuple[_Content | None, _Content], bool)}
 
     def step(self, state: Value | None, function: str, argument: Any) -> tuple[Hashable, object]:
         if function == "cas":
@@ -76,6 +80,7 @@ class CasRegister(Register):
         return super().is_evidence(operation)
 
     def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
+        operations = list(map(_with_hashable_values, operations))
         writes = [each for each in operations if each.outcome != "failed" and not self.is_read_only(each)]
         writers = {_value(each): each for each in writes}
         if len(writers) == len(writes):
@@ -206,6 +211,44 @@ class _Chains:
             if before and after and before.latest_us < each.invoke_us and each.latest_us < after.invoke_us:
                 text = f"#{each.id} failed, but the register held {brief(_seen(each))} before and after it."
                 yield Anomaly("false-conflict", text, (before, each, after))
+
+
+class _Compound:
+    """A mixin for a list or a map that is hashed and compared by its JSON text, in which `true` differs from 1."""
+
+    @cached_property
+    def _text(self) -> str:
+        return json.dumps(self, sort_keys=True)
+
+    def __hash__(self) -> int:
+        return hash(self._text)
+
+    def __eq__(self, other: object) -> bool:
+        return self._text == (
+            other._text if isinstance(other, _Compound) else json.dumps(other, sort_keys=True, default=repr)
+        )
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+
+class _List(_Compound, list[Any]):  # type: ignore[misc] # a list has no hash
+    pass
+
+
+class _Map(_Compound, dict[str, Any]):  # type: ignore[misc] # a dict has no hash
+    pass
+
+
+def _hashable(value: object) -> object:
+    return _List(value) if isinstance(value, (list, tuple)) else _Map(value) if isinstance(value, dict) else value
+
+
+def _with_hashable_values(operation: Operation) -> Operation:
+    argument = (
+        list(map(_hashable, operation.argument)) if operation.function == "cas" else _hashable(operation.argument)
+    )
+    return replace(operation, argument=argument, result=_hashable(operation.result))
 
 
 def _is_failed_cas(operation: Operation) -> bool:

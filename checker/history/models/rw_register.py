@@ -3,8 +3,9 @@
 A read identifies the transaction that wrote its value, but nothing shows the whole order of a register's versions. The
 model uses only what is certain: the initial state comes first, and a write follows the version that its transaction has
 read. For strict serializability, a write also follows the versions that were read or written by transactions that had
-already returned. Every reported anomaly is therefore real, but some go unnoticed, because the full problem is
-NP-complete (Papadimitriou, JACM 26, 1979). The model `append` finds more.
+already returned; a strong-session level uses only those of the same client. Every reported anomaly is therefore real,
+but some go unnoticed, because the full problem is NP-complete (Papadimitriou, JACM 26, 1979). The model `append` finds
+more.
 """
 
 from collections import defaultdict
@@ -13,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import Any, ClassVar, Final, Literal
 
 from checker.errors import CannotCheck
-from checker.history.cycles import Dependency, Isolation, cycle_name, forbidden_cycles, real_time
+from checker.history.cycles import Dependency, Isolation, cycle_name, forbidden_cycles, real_time, session_order
 from checker.history.model import Model, Signature, Value
 from checker.operations import Operation, brief
 from checker.verdict import Anomaly
@@ -23,15 +24,20 @@ TRANSACTION: Final = Signature(_Steps, _Steps)
 
 
 class RwRegisters(Model):
-    """The model that checks transactions of register reads and writes against an isolation level, as Elle does."""
+    """The model that checks transactions of register reads and writes against an isolation level, as Elle does.
+
+    If `has_sessions` is true, the transactions of each client must also take effect in the order in which it sent them.
+    """
 
     functions: ClassVar = {"txn": TRANSACTION}
     per_key = False
 
-    def __init__(self, level: Isolation) -> None:
+    def __init__(self, level: Isolation, has_sessions: bool = False) -> None:
         self._level = level
-        self.name = f"rw-register:{level.label}"
-        self.promise = f"Transactions on registers keep the isolation level {level.label.replace('-', ' ')}."
+        self._has_sessions = has_sessions
+        label = level.label(has_sessions)
+        self.name = f"rw-register:{label}"
+        self.promise = f"Transactions on registers keep the isolation level {label.replace('-', ' ')}."
 
     def is_evidence(self, operation: Operation) -> bool:
         steps = operation.result
@@ -40,7 +46,7 @@ class RwRegisters(Model):
         )
 
     def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
-        return _Analysis(operations, self._level).anomalies()
+        return _Analysis(operations, self._level, self._has_sessions).anomalies()
 
 
 def steps_of(transaction: Operation) -> Any:
@@ -75,9 +81,10 @@ class _Register:
 
 
 class _Analysis:
-    def __init__(self, transactions: Sequence[Operation], level: Isolation) -> None:
+    def __init__(self, transactions: Sequence[Operation], level: Isolation, has_sessions: bool) -> None:
         self._transactions = transactions
         self._level = level
+        self._has_sessions = has_sessions
         self._registers = defaultdict[Value, _Register](_Register)
         self._committed = {number for number, each in enumerate(transactions) if each.outcome == "ok"}
         self._proofs: dict[int, int] = {}
@@ -100,6 +107,8 @@ class _Analysis:
             edges += [edge for edge in self._dependencies(key, known) if edge.source != edge.target]
         if self._level == Isolation.STRICT_SERIALIZABLE:
             edges += real_time(self._transactions, self._committed, len(self._transactions))
+        if self._has_sessions:
+            edges += session_order(self._transactions, self._committed)
         yield from map(self._explain, forbidden_cycles(edges, self._level))
 
     def _record(self, number: int, transaction: Operation) -> Iterator[Anomaly]:
@@ -172,6 +181,8 @@ class _Analysis:
         ]
         if self._level == Isolation.STRICT_SERIALIZABLE:
             found += self._successions_in_time(known, writers)
+        if self._has_sessions:
+            found[:0] = self._successions_in_sessions(known, writers)  # the last evidence for an edge is shown
         followers = {writer for _, writer, _ in found}
         yield from found
         yield from ((None, writer, None) for writer in writers if writer not in followers)
@@ -197,17 +208,35 @@ class _Analysis:
             before[writer] = list(latest)
             yield from ((value, writer, number) for value, number in latest.items())
 
+    def _successions_in_sessions(self, known: _Register, writers: list[int]) -> Iterator[tuple[Value, int, int]]:
+        """Yield the orderings that sessions imply: a writer follows the version that its client last wrote or read."""
+        versions = {known.written[writer] for writer in writers}
+        latest: dict[str, tuple[Value, int]] = {}
+        for number, value in known.last.items():
+            transaction = self._transactions[number]
+            if number in known.written and number in self._committed and transaction.client in latest:
+                earlier, proof = latest[transaction.client]
+                if earlier != value:
+                    yield earlier, number, proof
+            if transaction.outcome == "ok" and value in versions:
+                latest[transaction.client] = value, number
+
     def _explain(self, cycle: Sequence[Dependency]) -> Anomaly:
         lines = ["Each of these transactions must come before the next, in a cycle:"]
         lines += [f"{self._name(e.source)} → {self._name(e.target)} ({e.kind}): {self._reason(e)}." for e in cycle]
         members = [edge.source for edge in cycle]
-        proofs = [self._evidence[edge][1] for edge in cycle if edge in self._evidence]
-        return self._anomaly(cycle_name(cycle), "\n".join(lines), *members, *(n for n in proofs if n is not None))
+        proofs = {edge: n for edge in cycle if edge in self._evidence and (n := self._evidence[edge][1]) is not None}
+        name = cycle_name(cycle)
+        if self._has_sessions and any(proof != edge.target for edge, proof in proofs.items()):
+            name = name.removesuffix("-process") + "-process"  # only a session shows the order of two versions
+        return self._anomaly(name, "\n".join(lines), *members, *proofs.values())
 
     def _reason(self, edge: Dependency) -> str:
         source, target, value = self._name(edge.source), self._name(edge.target), brief(edge.value)
         if edge.kind == "realtime":
             return f"{source} returned before {target} began"
+        if edge.kind == "process":
+            return f"one client ran {source} and then {target}"
         if edge.kind == "wr":
             return f"{source} wrote {value} to {edge.key}, and {target} read it"
         earlier, proof = self._evidence[edge]

@@ -138,6 +138,8 @@ SYSTEMS = {
         None, lambda r, n, s: [READ, ("write", n), ("cas", [n + r.randint(-2, 1), n])], _register
     ),
     "cas-register repeating": System(None, lambda r, n, s: [READ, ("write", n % 3), ("cas", [s, n % 3])], _register),
+    "register compound": System(None, lambda r, n, s: [READ, ("write", {"n": [n % 5]})], _register),
+    "cas-register compound": System(None, lambda r, n, s: [READ, ("write", [n]), ("cas", [s, {"n": n}])], _register),
     "kv": System("", lambda r, n, s: [("get", None), ("put", f"{n}."), *[("append", f"{n % 4}.")] * 2], _string),
     "counter": System(0, lambda r, n, s: [READ, ("add", r.randint(-2, 5))], lambda s, f, a: (s + (a or 0), s)),
     "set": System([], lambda r, n, s: [READ, ("add", n)], _collection),
@@ -200,7 +202,9 @@ def _choices(left: Sequence[Operation]) -> Iterator[tuple[Operation, list[Operat
     return ((each, [other for other in left if other is not each]) for each in left if each.outcome != "failed")
 
 
-def has_order(system: System, left: Sequence[Operation], state: Any, *, real_time: bool = True) -> bool:
+def has_order(
+    system: System, left: Sequence[Operation], state: Any, *, real_time: bool = True, sessions: bool = False
+) -> bool:
     """Return whether some order of all "ok" operations and any "unknown" ones explains their results."""
     returns = [each.return_us or 0 for each in left if each.outcome == "ok"]
     if not returns:
@@ -210,7 +214,9 @@ def has_order(system: System, left: Sequence[Operation], state: Any, *, real_tim
         fits = (each.outcome == "unknown" or result == each.result) and not (
             real_time and min(returns) < each.invoke_us
         )
-        if fits and has_order(system, rest, after, real_time=real_time):
+        if sessions and any(o.client == each.client and o.outcome == "ok" and o.id < each.id for o in rest):
+            continue
+        if fits and has_order(system, rest, after, real_time=real_time, sessions=sessions):
             return True
     return False
 

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from checker.history import History, Operation, Outcome, check_history, find_model
+from checker.tests.history.reference import as_registers
 
 MANUAL = (Path(__file__).parents[3] / "docs/verify/histories.md").read_text()
 LEVELS = ["read-committed", "snapshot-isolation", "serializable", "strict-serializable"]
@@ -14,7 +15,9 @@ OUTCOMES: dict[str, Outcome] = {"!": "failed", "?": "unknown"}
 # Operations follow each other: "function argument > result". A leading "!" is refused, and "?" unknown.
 OBJECTS = [
     ("register", "stale-read", "write 1; write 2; read > 1"),
+    ("register", "stale-read", 'write {"a":1,"b":[2]}; write [3]; read > {"b":[2],"a":1}'),
     ("register", "garbage-read", "read > 1"),
+    ("register", "garbage-read", "write [1]; read > [true]"),
     ("register", "aborted-read", "!write 1; read > 1"),
     ("register", "future-read", "read > 1; write 1"),
     ("register", "not-linearizable", "write 1; write 1; write 2; read > 1"),
@@ -108,6 +111,26 @@ def test_an_anomaly_of_transactions_is_forbidden_from_its_isolation_level_on(
     found = [list(check_history(find_model(f"append:{level}"), history).anomaly_counts)[:1] for level in LEVELS]
     assert found == [[anomaly] if rank >= LEVELS.index(lowest) else [] for rank in range(len(LEVELS))]
     assert f"`{anomaly}`" in MANUAL
+
+
+@pytest.mark.parametrize("model", ["append", "rw-register"])
+@pytest.mark.parametrize(
+    ("text", "anomalies"),
+    [
+        ("x=1; x+1", ["G1c-process"] * 3),
+        ("x+1; y+1; y=1; x=", ["", "G-single-process", "G-single-process"]),
+        ("x+1; x+2; x=1", ["", "G-single-process", "G-single-process"]),
+        ("?x+1; x=; x=1", [""] * 3),
+    ],
+)
+def test_only_a_strong_session_level_orders_a_clients_transactions(model: str, text: str, anomalies: list[str]) -> None:
+    operations = [transaction(*each) for each in enumerate(text.split("; "))]
+    history = History(operations if model == "append" else list(map(as_registers, operations)))
+    for level, anomaly in zip(LEVELS, anomalies, strict=False):
+        assert check_history(find_model(f"{model}:{level}"), history).status == "accepted"
+        check = check_history(find_model(f"{model}:strong-session-{level}"), history)
+        assert ("".join(check.anomaly_counts), check.reasons) == (anomaly, [])
+        assert all(len(each.witness) <= 3 for each in check.anomalies)
 
 
 def test_a_long_history_is_reduced_to_a_small_witness() -> None:

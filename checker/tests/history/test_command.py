@@ -76,7 +76,7 @@ def test_reports_show_the_witness_and_escape_what_the_system_sent(file: Path) ->
         ('"id": 2', '"id": 1', "ndjson:2: two operations have the id 1"),
         ('"id": 2', "oops", "ndjson:2: JSON is malformed"),
         ('"result"', '"reslut"', "ndjson:3: Object contains unknown field `reslut`"),
-        ('"result": 1', '"result": [1]', "#3 read → [1] has a wrong result"),
+        ('"result": 1', '"result": 1.5', "#3 read → 1.5 has a wrong result"),
         ('"read"', '"get"', "is not in this model, which has read, write"),
         (', "return_us": 600', "", "has return_us None"),
         ('"start_us": 250', '"start_us": "x"', "ndjson:5: Expected `int`"),

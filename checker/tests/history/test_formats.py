@@ -205,3 +205,8 @@ def test_a_command_imports_only_what_it_needs(tmp_path: Path, arguments: str, un
     program = [sys.executable, "-X", "importtime", "-m", *arguments.split()]
     imported = subprocess.run(program, cwd=tmp_path, capture_output=True, text=True, check=False).stderr.split()
     assert "typer" in imported and set(unwanted.split()).isdisjoint(imported)
+
+
+def test_equal_sets_become_equal_lists() -> None:
+    one, other = parse_edn("{:value #{:b #{10 2} :a}} {:value #{:a :b #{2 10}}}")
+    assert one.fields == other.fields == {"value": ["a", "b", [2, 10]]}

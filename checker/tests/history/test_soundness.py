@@ -99,6 +99,15 @@ def test_transactions_are_refused_exactly_if_their_isolation_level_cannot_explai
 
 @settings(max_examples=100)
 @given(randoms)
+def test_strong_sessions_are_refused_only_if_no_order_that_respects_them_explains_the_history(random: Random) -> None:
+    for model, system in [("append", LISTS), ("rw-register", REGISTERS)] * BATCH:
+        name, history = f"{model}:strong-session-serializable", simulate(system, random, 6, clients=1, stale=0.3)
+        if model == "append" or checked(name, history).anomalies:
+            agrees(name, history, partial(has_order, system, state={}, real_time=False, sessions=True))
+
+
+@settings(max_examples=100)
+@given(randoms)
 def test_a_mutex_is_refused_exactly_if_no_order_explains_it(random: Random) -> None:
     for _ in range(BATCH):
         history = [replace(each, outcome="failed") if each.result else each for each in disturbed(MUTEX, random)]
