@@ -123,7 +123,7 @@ class Scope(msgspec.Struct, frozen=True):
     `tlc` has several releases only if the workers of a Dask cluster have different ones.
 
     The constructor computes `provisional`, and ignores a given value. It is a warning if an outdated TLC has checked a
-    spec that is not ours, and otherwise "". Our own specs are exempt, because they were also checked with a current TLC.
+    spec that is not ours, and otherwise "". Our specs are exempt, because they were also checked with a current TLC.
     """
 
     tlc: list[Release] = []

@@ -264,7 +264,7 @@ def test_the_command_gives_the_verdict_in_its_exit_code_in_files_and_in_words(lo
     written = json.loads((out / "verdict.json").read_text())
     assert written["status"] == "refused" and written["checks"][0]["anomalies"][0]["event"]["id"] == event
     suite = ElementTree.fromstring(junit.read_text())
-    assert (suite.get("tests"), suite.get("failures"), suite.get("errors")) == ("2", "1", "0")
+    assert (suite.get("tests"), suite.get("failures"), suite.get("errors")) == ("3", "1", "0")
     assert event in str(suite.find("testcase[@name='trace']/failure").text)  # type: ignore[union-attr]
     assert not (lock.path / "verdict.json").exists()
 

@@ -214,7 +214,9 @@ def has_order(
         fits = (each.outcome == "unknown" or result == each.result) and not (
             real_time and min(returns) < each.invoke_us
         )
-        if sessions and any(o.client == each.client and o.outcome == "ok" and o.id < each.id for o in rest):
+        if sessions and any(
+            o.client == each.client and o.outcome == "ok" and o.invoke_us < each.invoke_us for o in rest
+        ):
             continue
         if fits and has_order(system, rest, after, real_time=real_time, sessions=sessions):
             return True
