@@ -31,6 +31,7 @@ from checker.modelcheck.model import BoundedModel
 from checker.modelcheck.weakenings import Weakening, switched, weakened
 from checker.replay.driver import driver_of, source_of
 from checker.replay.trace_data import data_module
+from checker.scope import Scope
 from checker.tla import tla_source, tlc
 from checker.tla.libraries import module_texts, write_modules
 from checker.tla.tlc_config import sections
@@ -122,6 +123,7 @@ class WeakeningReport(msgspec.Struct, frozen=True):
 
     results: list[WeakeningResult]
     problems: list[str]
+    scope: Scope
 
     @property
     def killed(self) -> int:
@@ -293,11 +295,11 @@ class Corpus:
                 is_short=sum(map(self._events, tried.values())) <= tlc.SHORT_STATES_MAX,
                 timeout_s=self._timeout_s,
             )
-        if outcome.error is not None:
+        if error := outcome.error or (outcome.violated and f"{outcome.violated} is violated"):  # TLC stopped there
             found = _SWITCHED.search(outcome.behaviour[-1]) if outcome.behaviour else None
             if found is None or int(found[1]) == BASELINE:
-                raise CannotCheck(f"the corpus cannot be replayed: {outcome.error}")
-            raise _NoVerdict(int(found[1]), outcome.error.partition("\n")[0])
+                raise CannotCheck(f"the corpus cannot be replayed: {error}")
+            raise _NoVerdict(int(found[1]), error.partition("\n")[0])
         reached: dict[tuple[int, int], list[int]] = {}
         for line in outcome.printed:
             if match := _REACHED.match(line):
@@ -501,7 +503,12 @@ class Oracles:
 
 
 def report(
-    results: Sequence[WeakeningResult], weakenings: Sequence[Weakening], survivors: Iterable[Survivor], *, whole: bool
+    results: Sequence[WeakeningResult],
+    weakenings: Sequence[Weakening],
+    survivors: Iterable[Survivor],
+    scope: Scope,
+    *,
+    whole: bool,
 ) -> WeakeningReport:
     """Return a report that compares the results of weakening a spec with the explanations in survivors.toml.
 
@@ -529,4 +536,4 @@ def report(
     killed = sum(one.killed for one in results)
     if whole and killed < KILLED_SHARE_MIN * len(results):
         problems.append(f"only {killed} of {len(results)} are noticed; it must be {KILLED_SHARE_MIN:.0%}")
-    return WeakeningReport(list(results), problems)
+    return WeakeningReport(list(results), problems, scope)
