@@ -36,7 +36,7 @@ from checker.tla import (
     tlc_config,
     tlc_defects,
 )
-from checker.tla.depth_first import depth_first
+from checker.tla.depth_first import USE_OWN_STACK, stack_patch
 from checker.tla.features import Features
 from checker.tla.libraries import COMMUNITY, module_texts, write_modules
 from checker.tla.resident import ResidentTlc
@@ -137,7 +137,10 @@ class Tool:
 
     def depth_first(self) -> "Tool":
         """Return a copy of this tool that searches depth first. Raises CannotCheck if its TLC cannot do that."""
-        return depth_first(self)
+        if (patch := stack_patch(self.jar, self.digest, self.patch)) is None:
+            return replace(self, java_options=(*self.java_options, USE_OWN_STACK), resident=None)
+        archive = class_archive.java_options(self.java, (patch, self.jar)) if self.java_options else ()
+        return replace(self, patch=patch, java_options=archive, resident=None)
 
     def stop(self) -> None:
         """Kill all TLC processes that this process has started, and abort any run in this tool's long-lived JVM."""
