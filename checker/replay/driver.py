@@ -63,11 +63,13 @@ TraceAccepted == cursor <= Len(Traces[trace]) \/ PrintT(<<"OK", trace>>)
 #
 # A step that changes nothing is generated first, so that it is explored last. Otherwise the search might take each
 # "received a message" for a duplicate, and find out only at the end of the trace that the others never arrived. The
-# states are compared as text, because TLC cannot compare a variable whose type changes.
+# states are compared as text, because TLC cannot compare a variable whose type changes. Records without a name keep the
+# order of their action, because they list what has changed, so that an unlisted change is the less likely choice.
 _UNTIL_ACCEPTED: Final = r"""
 ASSUME TLCSet(9999, 0)
 TraceStutters ==
     /\ cursor > TraceInitial[trace]
+    /\ Kind(Traces[trace][cursor]) \notin TraceNameless
     /\ \E e \in {TraceEvent(cursor)} : TraceReplay(e)
     /\ ToString(TraceVariables') = ToString(TraceVariables)
 TraceSearch ==
@@ -154,13 +156,14 @@ def driver_of(manifest: Manifest) -> Driver:
     ]
     subscript = due.subscript or "TraceVariables"
     in_next = f"IF UNCHANGED {subscript} THEN TRUE ELSE\n    {hanging(due.next, 4)}" if due.next else "TRUE"
+    nameless = ", ".join(f"K_{name}" for name, kind in manifest.kinds.items() if "" in kind.selector.names)
     lines = [
         _head(spec, source.variables),
         with_model_values("\n".join(mapped), spec.model_values),
         f"{IN_NEXT} == {in_next}",
         *(f"{name} ==\n    {hanging(conjunction(parts), 4)}" for name, parts in due.properties.items() if parts),
         _BEHAVIOUR,
-        _UNTIL_ACCEPTED if manifest.is_depth_first else "",
+        f"TraceNameless == {{{nameless}}}{_UNTIL_ACCEPTED}" if manifest.is_depth_first else "",
         "====\n",
     ]
     module = "\n".join(lines)

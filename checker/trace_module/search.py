@@ -3,6 +3,9 @@
 A generated module extends the trace module, and looks at each state just before TLC explores it. Such a state has
 passed the configuration's constraints, invariants and properties. The search ends at the first one whose position is
 past the last event.
+
+Steps are explored in the module's own order, unless the log has only the names of events. Steps that change nothing but
+the position are then explored last, for the reason that checker/replay/driver.py gives.
 """
 
 import re
@@ -15,10 +18,11 @@ from typing import Final
 from checker.errors import CannotCheck
 from checker.replay.probe import verbatim
 from checker.tla import counterexample, tlc_config
+from checker.tla.literals import literal
 from checker.tla.mismatch import mismatch
 from checker.tla.tlc import TEMPORAL, TlcResult
-from checker.trace_module.log import Log
-from checker.trace_module.module import TraceModule
+from checker.trace_module.log import Log, fields_of
+from checker.trace_module.module import TraceModule, variables_behind
 
 MODULE: Final = "TraceSearch__"
 POSITION: Final = "position__"
@@ -39,10 +43,12 @@ Reached__ ==
     IF position__ > TLCGet({register}) /\ position__ <= Length__
     THEN TLCSet({register}, position__) /\ PrintT(<<"reached__", position__, {events}[position__]>>)
     ELSE TRUE
+Step__ == {next}
+Stutters__ == {has_only_names} /\ Step__ /\ ToString(<<{others}>>') = ToString(<<{others}>>)
 Next__ ==
     IF position__ > Length__ /\ {goal}
     THEN PrintT(<<"end__", position__, notes__>>) /\ TLCSet("exit", TRUE) /\ FALSE
-    ELSE Reached__ /\ {before} /\ {next} /\ position__' = ({position})' /\ {after}
+    ELSE Reached__ /\ {before} /\ (Stutters__ \/ Step__) /\ position__' = ({position})' /\ {after}
         /\ notes__' = notes__ \cup {notes}
 View__ == <<position__, {view}>>
 {properties}
@@ -93,6 +99,7 @@ class Outcome:
 
 def run_tlc(module: TraceModule, log: Log, timeout_s: float | None, additions: Additions) -> TlcResult:
     """Run the search, and return TLC's result. Raises CannotCheck if TLC cannot be started."""
+    of_position = variables_behind(module.source, module.position)
     text = _TEMPLATE.format(
         module=MODULE,
         register=REGISTER,
@@ -102,6 +109,8 @@ def run_tlc(module: TraceModule, log: Log, timeout_s: float | None, additions: A
         position=module.position,
         init=" /\\ ".join(map(verbatim, module.init)),
         next=verbatim(module.next),
+        others=", ".join(each for each in module.source.variables if each not in of_position),
+        has_only_names=literal(all(len(list(fields_of(each))) == 1 and each for each in log.records)),
         view=", ".join(tlc_config.names(module.config, "VIEW") or module.source.variables),
         properties="\n".join(f"{name} == {verbatim(text)}" for name, (_, text) in _properties(module).items()),
         **vars(additions),
