@@ -123,10 +123,22 @@ async def check_origin_contents(operator: ModelOperator) -> None:
             if is_complete or (claims.get(f"{name}/{key}") and not state.is_logged(name)):
                 _check_copy(bucket, key, entry)
         if is_complete:
-            expect("deleted objects in the origin", [path for path in held if path.startswith(f"{name}/")], [])
+            await _check_deleted(operator, [path for path in held if path.startswith(f"{name}/")])
             for key, own in bucket.objects.items():
                 lacking = sum(each.id != NULL for each in own) - sum(is_record_of(at, f"{name}/{key}") for at in held)
                 expect(f"the versions of {name}/{key:.50} that the origin lacks", max(lacking, 0), 0)
+
+
+async def _check_deleted(operator: ModelOperator, found: list[str]) -> None:
+    """Fail if deleted objects were `found` at the origin, unless a late write explains them and the nodes undo it.
+
+    A write that arrives late can bring an object back until its deletion is finalized (`Invalidate` in Tiering.tla).
+    """
+    if found and any(each.step.name == "default_origin_late" for each in operator.requests.observed):
+        await asyncio.sleep(EVICTED_S)
+        held = await operator.deployment.archived()
+        found = [path for path in found if KEY_PREFIX + path in held]
+    expect("deleted objects in the origin", found, [])
 
 
 def _check_copy(bucket: Bucket, key: str, entry: OriginEntry | None) -> None:
