@@ -8,6 +8,7 @@ The list of defects is a sample, and will never be complete. A jar that has any 
 or not the defect is neutralised.
 """
 
+import os
 import re
 import tempfile
 import zipfile
@@ -117,6 +118,8 @@ def _probe(jar: Path, scratch: Path, run: RunTlc) -> Release:
         (scratch / name).write_text(text, encoding="utf-8")
     with zipfile.ZipFile(patch, "w") as archive:
         archive.writestr(f"{LAZY_FUNCTION}.class", with_forced_evaluation(_class_file(jar, LAZY_FUNCTION)))
+    # Another process may replace the patch with its own, and a new time would invalidate Java's class archive.
+    os.utime(patch, (jar.stat().st_mtime,) * 2)
     output = run(module, None)
     version = re.search(r"TLC2 Version (.+)", output)
     if version is None:

@@ -3,7 +3,7 @@
 import subprocess
 from pathlib import Path
 
-from checker.tla import class_archive, tlc
+from checker.tla import class_archive, tlc, tlc_defects
 
 
 def test_java_takes_tlc_from_the_archive() -> None:
@@ -18,6 +18,16 @@ def test_java_takes_tlc_from_the_archive() -> None:
         "tlc2.TLC",
     ]
     assert "tlc2.TLC source: shared objects file" in subprocess.run(command, capture_output=True, text=True).stdout
+
+
+def test_a_patch_that_is_made_again_does_not_invalidate_the_archive(tmp_path: Path) -> None:
+    """Two first runs may both make the patch, and Java ignores an archive if the time or size of a jar has changed."""
+    jar, versions = tlc.locate().jar, set()
+    for folder in (tmp_path / "first", tmp_path / "second"):
+        tlc_defects.examine(jar, "digest", folder, lambda module, patch: "TLC2 Version 2.15")
+        (patch,) = folder.rglob("*.jar")
+        versions.add((patch.stat().st_size, patch.stat().st_mtime_ns))
+    assert len(versions) == 1
 
 
 def test_an_archive_that_cannot_be_made_is_not_used_and_leaves_nothing_behind(tmp_path: Path) -> None:
