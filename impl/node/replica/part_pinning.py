@@ -108,6 +108,7 @@ class PartPinning:
         self._uploads = uploads
         self._locate = context.topology.locate
         self._clock = context.clock
+        self._shipping = context.settings.shipping
         self._topology = context.topology
         self._stripes = stripes
         self._grants = grants
@@ -167,7 +168,7 @@ class PartPinning:
             needed = [ref for digest, ref in named.items() if digest not in relied_on]
             if needed:
                 missing = await self._still_missing(slot, needed, rechecks)
-                if is_recovery and head.origin:
+                if is_recovery and self._shipping.is_cache(head.origin):
                     missing = await self._copy_unless_evicted(path, slot, missing, head)
                 await self._have(path, slot, missing, self._source(path, head, own.head), may_be_lost)
             if invalidated := _invalidated(own, head):
