@@ -41,7 +41,7 @@ class Release(msgspec.Struct, frozen=True):
 
     @property
     def is_outdated(self) -> bool:
-        """Whether the release has any known defect. Workarounds do not count, because it will have unknown ones too."""
+        """Whether the release has a known defect, even one with a workaround. Such a release probably has others."""
         return bool(self.defects)
 
     def lines(self) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""Makes any release of TLC search depth first.
+"""Makes TLC search depth first, by an option in current releases and by a patch in older ones.
 
 A trace that leaves choices open needs only one path to its end. A breadth-first search visits all the others first.
 """

@@ -29,7 +29,10 @@ _CONFIG_VALUE: Final = '[mode |-> "bfs", worker |-> 1]'
 
 
 class Read(NamedTuple):
-    """A call of ndJsonDeserialize, if `has_lines` is true, or of JsonDeserialize. `span` locates its argument."""
+    """A place where a module reads a JSON file.
+
+    `has_lines` is true for ndJsonDeserialize and false for JsonDeserialize. `span` locates the call's argument.
+    """
 
     has_lines: bool
     argument: str
