@@ -4,6 +4,7 @@ The result is the same as that of checker/trace/load.py, and messages name the l
 traces, logs are held in memory, and have no sequence numbers: only the spec can notice that a line is missing.
 """
 
+from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
@@ -136,7 +137,7 @@ def load_logs(run: Path, manifest: Manifest) -> Traces:
     _join(entries, manifest, log, notes)
     if others := len(every) - sum(entry.kind is not None for entry in entries):
         notes.append(f"{others:,} of {len(every):,} records are ignored, filtered out, or parts of other events")
-    traces = _LogTraces(manifest, entries)
+    traces = _LogTraces(manifest, _for_each_key(entries, manifest.split_by) if manifest.split_by else entries)
     traces.notes.extend(notes)
     return traces
 
@@ -277,6 +278,47 @@ def _join(entries: Sequence[_Entry], manifest: Manifest, log: Log, notes: list[s
             unused -= 1
     if unused:
         notes.append(f"{unused:,} records began a step that no event completed; they were not replayed")
+
+
+class _Part(msgspec.Struct):
+    """An item in the list of an event that concerns several keys: either one key, or a range of keys."""
+
+    key: str | None = None
+    start: str | None = None
+    stop: str | None = None
+
+    def __post_init__(self) -> None:
+        if (self.key is None) == (self.start is None):
+            raise ValueError("an item needs either `key`, or `start` and perhaps `stop`")
+
+
+def _for_each_key(entries: Sequence[_Entry], split_by: str) -> Sequence[_Entry]:
+    """Replace each event whose field `split_by` is a list with one event for each key that the list covers.
+
+    A range covers those keys that any event of the run names by itself. Raises CannotCheck if a list is malformed.
+    """
+    parts: dict[_Entry, list[_Part]] = {}
+    for entry in (each for each in entries if each.kind and isinstance(each.record.get(split_by), list)):
+        try:
+            parts[entry] = msgspec.convert(entry.record[split_by], list[_Part])
+        except msgspec.ValidationError as error:
+            raise CannotCheck(f"{entry.place}: {split_by!r} is no list of keys and ranges: {error}") from error
+    if not parts:
+        return entries
+    named = {str(each.name_at(split_by, "split_by")) for each in entries if each.kind and each not in parts}
+    keys = sorted(named | {part.key for own in parts.values() for part in own if part.key is not None})
+    expanded = []
+    for entry in entries:
+        if cause := next((each for each in entry.causes if each in parts), None):
+            raise CannotCheck(f"{entry.place}: its cause {cause.place} has several keys; order such logs by [order]")
+        if entry not in parts:
+            expanded.append(entry)
+            continue
+        for part, fields in zip(parts[entry], entry.record[split_by], strict=True):
+            stop = len(keys) if part.stop is None else bisect_left(keys, part.stop)
+            covered = [part.key] if part.start is None else keys[bisect_left(keys, part.start) : stop]
+            expanded += (replace(entry, record=entry.record | fields | {split_by: key}) for key in covered)
+    return expanded
 
 
 def _nodes_of(entry: _Entry, manifest: Manifest) -> Iterator[str | int]:
