@@ -34,7 +34,7 @@ class Summary(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 def summary_of(path: str, head: Head) -> Summary:
     """Return the fields that a listing shows for a head, which must not be deleted."""
-    labels = _labels(head.attributes)
+    labels = labels_of(head.attributes)
     return Summary(path, head.generation, head.version, head.etag or "", head.size_bytes, head.modified_ms, labels)
 
 
@@ -44,7 +44,7 @@ def abridged_head(summary: Summary) -> Head:
     return Head(generation, False, etag, size_bytes, "", updated_at_ms, None, (), (), attributes_in(labels), version)
 
 
-def _labels(attributes: Attributes) -> str:
+def labels_of(attributes: Attributes) -> str:
     """Encode the attributes that listings show as `name=value` lines.
 
     A checksum's value is reduced to "-" if it is a composite of parts, and otherwise to "".

@@ -315,16 +315,16 @@ class AdvancedSettings(Section, frozen=True):
     cache_read_ahead_blocks: _Concurrency = 8
     """The number of blocks that are fetched from the origin concurrently for one client that reads sequentially."""
     cache_memory_bytes: Positive = 16 * MIB
-    """The memory in which the cache of origins keeps recently used metadata entries and single pages."""
+    """The memory in which the cache of origins keeps recently used pages. Its index takes up to as much again."""
     cache_metadata_bytes_min: Positive = 256 * 1024
     """The space that a node may use for metadata of objects at exclusive origins, even with a tiny cache.
 
     It applies however low `cache.size_bytes` is.
     """
     cache_generations_max: Positive = 10_000
-    """The maximum number of keys in shared buckets whose cache generation a node tracks individually.
+    """The number of recent changes to the cache's index that a node remembers.
 
-    All other keys share the generation of the key that was dropped last.
+    A response of an origin is not cached if more changes than this have happened since its request.
     """
     receiver_wait_s: Annotated[float, Range(0)] = 30.0
     """The time for which rebuilding a dead node's slots waits for an intended recipient that is down.

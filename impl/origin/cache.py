@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from msgspec.structs import replace
 from prometheus_client import Metric
 
 from impl.base import metrics
@@ -15,15 +16,17 @@ from impl.origin.client.link import Traffic
 from impl.origin.connections import Origins
 from impl.origin.definition import Origin
 from impl.origin.disk.store import SHRINK_BYTES, CacheStore, delete_cache
+from impl.origin.index.index import Index
+from impl.origin.index.replica import IndexReplica
+from impl.origin.index.terms import Terms
+from impl.origin.index.trace import IndexTrace
 from impl.origin.pages import calls
 from impl.origin.pages.blocks import Blocks, FetchRange, Pieces, fetch_range
 from impl.origin.pages.calls import CacheCall, CacheCalls
 from impl.origin.pages.pages import Pages
 from impl.origin.shared.bucket import SharedBucket
-from impl.origin.shared.entries import Entries
-from impl.origin.shared.misses import Misses
-from impl.origin.shared.owners import Owners
-from impl.origin.shared.trace import CacheTrace
+from impl.origin.shared.lookups import Lookups
+from impl.origin.shared.misses import Misses, body_of
 from impl.storage.layout import CACHE_START
 from impl.storage.reserve import PLENTY_BYTES, RESERVE_SHARE
 from impl.tracing.tracer import open_shared_trace
@@ -52,23 +55,14 @@ class Cache(Job):
         self.pages = Pages(context, self._calls, read_budget)
         self._blocks = blocks = Blocks(store, self._calls, self._fetch, context.settings.advanced, context.tracer)
         events = open_shared_trace("cache", context.settings.cache.trace_file, context.topology.node_id, context.locks)
-        self._trace = CacheTrace(events, context.random)
-        self.owners = Owners(registers, self._calls, context.clock, context.random, self._trace)
-        misses = Misses(context.topology.node_id, blocks, self.pages)
-        self.entries = Entries(
-            context,
-            store,
-            self._trace,
-            calls=self._calls,
-            origins=origins,
-            owners=self.owners,
-            blocks=blocks,
-            misses=misses,
-        )
+        trace = IndexTrace(events, context.random)
+        self.index = Index(Terms(context, registers), self._calls, trace)
+        self.replica = IndexReplica(store, trace, context.clock, context.random, context.settings.advanced)
+        self._lookups = Lookups(self.index, self._calls, origins, Misses(context.topology.node_id, blocks, self.pages))
 
     def shared(self, bucket: str, origin: Origin) -> SharedBucket:
         """Return the handle through which one request reads and writes a bucket whose origin is in shared mode."""
-        return SharedBucket(bucket, origin, self.origins, self.owners, self.pages, self._trace)
+        return SharedBucket(bucket, origin, self.origins, self.index, self._lookups, self.pages)
 
     def traffic(self, bucket: str) -> Traffic:
         """Return this node's counters of reads, misses and origin requests for a bucket."""
@@ -98,18 +92,39 @@ class Cache(Job):
     async def respond(self, call: CacheCall) -> object:
         """Execute a cache call from this or another node, and return its response. Raises AmberioError."""
         match call:
-            case calls.Lookup():
-                return await self.entries.lookup(call)
+            case calls.ReadEntry():
+                return await self._read_entry(call)
             case calls.ReadPages():
                 return await self._blocks.read(call)
-            case calls.TakeNote():
-                return self.entries.note(call)
-            case calls.Publish():
-                await self.entries.publish(call)
-            case calls.Invalidate():
-                await self.entries.invalidate(call)
+            case calls.Lookup():
+                return await self._lookups.after_miss(call)
+            case calls.HasPages():
+                return await self.store.has_pages(call.key.origin_id, call.key.key)
             case calls.PutPages():
                 await self._blocks.put(call)
+                return None
+            case _:
+                return await self._respond_as_replica(call)
+
+    async def _read_entry(self, call: calls.ReadEntry) -> calls.Found | None:
+        if (found := await self.replica.read(call)) is None or not call.with_body:
+            return found
+        body = body_of(call.key, found.description)
+        is_ours = self.pages.nodes_for(body, 0)[0] == self._calls.node_id
+        return replace(found, body=await self._blocks.small_body(body)) if is_ours else found
+
+    async def _respond_as_replica(
+        self, call: calls.ReadPage | calls.TakeNote | calls.Publish | calls.Suspect
+    ) -> object:
+        match call:
+            case calls.ReadPage():
+                return await self.replica.scan(call)
+            case calls.TakeNote():
+                return await self.replica.note(call)
+            case calls.Publish():
+                return await self.replica.publish(call)
+            case calls.Suspect():
+                await self.replica.suspect(call)
         return None
 
 

@@ -25,8 +25,8 @@ class CacheService:
     async def drop(self, prefix: Key, *, with_pages: bool) -> tuple[int, dict[str, str]]:
         """Discard the cache entries below a prefix on all nodes or, if `with_pages` is true, all unpinned data.
 
-        A node that fails keeps its pages, but loses the ownership of its entries, so that they are no longer used.
-        Raises NoQuorum, DiskFull or NotReady if that ownership cannot be changed.
+        A node that fails keeps its pages, but the entries that it should have discarded are no longer used. Raises
+        NoQuorum, DiskFull or NotReady if that cannot be ensured.
 
         Returns:
             The total bytes freed, and the error message of each failed node by its id.
@@ -34,8 +34,8 @@ class CacheService:
         sizes, failed = await self._calls.ask_each(
             dict.fromkeys(self._calls.nodes(), calls.Drop(prefix, with_pages)), int
         )
-        if failed:
-            await self.cache.owners.current(without=failed)
+        if failed and not with_pages:
+            await self.cache.index.overrule(failed)
         return sum(sizes.values()), failed
 
     async def reports(
@@ -72,8 +72,8 @@ class CacheService:
                 cache.origins.links.pop(call.prefix.bucket, None)
         elif not origin.is_shared:
             prefix = f"{call.prefix.bucket}/{call.prefix.key}"
-            return await cache.entries.drop(call) + await self._tiering.drop(prefix, call.with_pages)
-        return await cache.entries.drop(call)
+            return await cache.replica.drop(call) + await self._tiering.drop(prefix, call.with_pages)
+        return await cache.replica.drop(call)
 
     async def _report(self, call: calls.Report) -> NodeReport:
         origins, store = self.cache.origins, self.cache.store

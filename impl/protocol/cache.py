@@ -1,50 +1,62 @@
-"""The pure rules for when a response of a shared origin may be cached and served (spec/cache/Cache.tla).
+"""The pure rules of the index, in which the cluster caches what an origin has under its keys (spec/cache/Cache.tla).
 
-The origin orders all writes, so the cluster only has to ensure that no response is older than an earlier response. Each
-key has one owner node, which keeps the key's entry and a generation. A miss, a revalidation and a write all take the
-same steps:
+The index consists of entries for disjoint ranges of keys. An entry describes the first key of its range, and says that
+all other keys in the range have no object. A list of `a` and `c` thus leaves an entry from `a` to `c`, which also shows
+that `b` is absent. Keys outside all entries are unknown, so any entry can be evicted by itself.
 
-    Note      record the key's generation at the owner
+The origin orders all writes, so the cluster only has to ensure that no response is older than an earlier response. A
+few nodes are the replicas of the index, and a miss, a list and a write all take the same steps:
+
+    Note      record each replica's generation
     Ask       send the request to the origin
-    Route     find the owner again
-    Publish   at the owner, install the response if the generation is unchanged, or else invalidate the entry;
-              in both cases, raise the generation
+    Publish   at a majority of the replicas, install the response for the keys whose generation is unchanged, and for
+              the others keep only what the response does not contradict; in both cases, raise the generation
 
-Only then does the client get its response. Keys are hashed into partitions, and one register assigns each partition to
-a node for a *term*. An entry is valid only in its own term, so replacing an unreachable owner invalidates all of that
-owner's entries.
+Only then does the client get its response. A later request uses the index only where a majority of the replicas agree.
 """
 
-from collections import OrderedDict
-from collections.abc import Sequence
+import math
+from bisect import bisect_left, bisect_right
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from enum import IntEnum
 from functools import lru_cache
-from typing import Final
+from itertools import pairwise, takewhile
+from typing import Final, Literal
 
 import msgspec
 import xxhash
+from msgspec.structs import replace
+
+from impl.protocol.key_ranges import KeyRange, below, is_within, next_key, only, union
 
 PARTITIONS: Final = 256
+UNKNOWN_AGE_S: Final = 2.0**31
+"""The age of an entry from the future, after a clock was set back. RFC 9111, section 1.2.2, uses it for infinity."""
+
+Headers = tuple[tuple[str, str], ...]
 
 
-class Assignment(msgspec.Struct, frozen=True, array_like=True):
-    """The node that owns a cache partition. `term` is the generation of the owners' register that assigned it."""
+class Term(msgspec.Struct, frozen=True):
+    """A period in which the same nodes are the replicas of the index. An entry is valid only in its own term."""
 
-    node: str
-    term: int
+    number: int
+    replicas: tuple[str, ...]
+
+    @property
+    def majority(self) -> int:
+        return len(self.replicas) // 2 + 1
 
 
-UNASSIGNED: Final = (Assignment("", 0),) * PARTITIONS
-
-
-class Note(msgspec.Struct, frozen=True, array_like=True):
-    """A snapshot of a cache owner's state, taken before a request to the origin to detect later changes.
+class Note(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A snapshot of a replica's state, taken before a request to the origin to detect later changes.
 
     Attributes:
-        term: The term in which the node owns the key's partition.
-        process: An id that is unique to one start of the owner.
-        generation: The owner's change counter (`Generations.latest`).
-        monotonic_s: The time on the owner's monotonic clock.
-        wall_ms: The time on the owner's wall clock.
+        term: The number of the term that the coordinator had found.
+        process: An id that is unique to one start of the replica.
+        generation: The replica's change counter (`Generations.latest`).
+        monotonic_s: The time on the replica's monotonic clock.
+        wall_ms: The time on the replica's wall clock.
     """
 
     term: int
@@ -52,84 +64,261 @@ class Note(msgspec.Struct, frozen=True, array_like=True):
     generation: int
     monotonic_s: float
     wall_ms: int
-    exchange: str = ""
-    """The id that identifies this note and its request to the origin in traces."""
 
 
-class Description(msgspec.Struct, frozen=True, array_like=True):
-    """The metadata that an origin has returned for a key. `etag` is None if the object does not exist."""
+class Description(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """The metadata that an origin has returned for a key.
+
+    Attributes:
+        etag: The object's ETag, or None if the key has no object.
+        labels: The storage class and the kind of checksum that lists show, as in `Summary.labels`.
+        headers: All other metadata, or None if it is unknown, as for an object that has only been listed.
+        is_partial: Whether the headers come from the response to a range request, which lacks the object's checksum.
+    """
 
     etag: str | None
     size_bytes: int = 0
-    headers: tuple[tuple[str, str], ...] = ()
+    modified_ms: int = 0
+    labels: str = ""
+    headers: Headers | None = None
     is_partial: bool = False
-    """Whether the metadata comes from the response to a range request, which lacks the object's checksum."""
+
+    @property
+    def identity(self) -> tuple[str | None, int, int]:
+        """The ETag, size and second of modification, which both a list and a HEAD show (`object` in Cache.tla)."""
+        return self.etag, self.size_bytes, self.modified_ms // 1000
+
+    def implies(self, other: "Description") -> bool:
+        """Return whether this describes the same object as `other`, and has its headers if it has any."""
+        return self.identity == other.identity and (self.etag is None or other.headers in (None, self.headers))
 
 
-class Entry(msgspec.Struct, frozen=True, array_like=True):
-    """The cached metadata of a key, with the note of the owner's state from before the origin was asked.
+ABSENT: Final = Description(None)
 
-    `note` is None in an invalidated entry, whose description may be used only as a hint.
+
+class Fact(KeyRange, frozen=True):
+    """A statement of the origin: the key `start` has this description, and the rest of the range has no objects.
+
+    A description of None says that a single key may have changed in an unknown way.
     """
 
+    description: Description | None
+
+    def at(self, key: str) -> Description | None:
+        """Return the description of a key in the range."""
+        return self.description if key == self.start else ABSENT
+
+
+class Suspicion(IntEnum):
+    """The part of an entry that should be revalidated before its TTL ends, because it has probably changed."""
+
+    NONE = 0
+    HEADERS = 1
+    OBJECT = 2
+
+
+class Entry(Fact, frozen=True):
+    """A fact in a replica's index, with the note that the replica took before the origin was asked."""
+
     description: Description
-    note: Note | None
+    note: Note
+    suspicion: Suspicion = Suspicion.NONE
+
+    def within(self, start: str, stop: str) -> "Entry":
+        """Return the entry for a part of this range."""
+        return replace(self, start=start, stop=stop, description=self.description if start == self.start else ABSENT)
+
+
+class Observation(msgspec.Struct, frozen=True, array_like=True):
+    """Everything that one exchange has learned from the origin.
+
+    Attributes:
+        facts: The facts about disjoint ranges, in order.
+        source: The kind of response. A "list" renews the known headers of the objects that it shows. An "object" is the
+            response about one key, which the checker compares with the origin's log.
+        folders: The folders that contain at least one object.
+    """
+
+    facts: list[Fact]
+    source: Literal["object", "list", "other"] = "other"
+    folders: list[str] = []
+
+    @classmethod
+    def of_keys(cls, keys: Mapping[str, Description | None]) -> "Observation":
+        """Return the observation of single keys, in which None stands for an unknown change."""
+        return cls([Fact(key, next_key(key), keys[key]) for key in sorted(keys)])
+
+
+class Freshness(msgspec.Struct, frozen=True, array_like=True):
+    """The entries that a reader accepts: those younger than `max_age_s`, with at most the given suspicion."""
+
+    max_age_s: float
+    suspicion: Suspicion = Suspicion.NONE
+
+    def accepts(self, entry: Entry, now: Note) -> bool:
+        """Return whether a replica in the state `now` may report an entry to this reader (spec: Read)."""
+        is_valid = entry.note.term == now.term and entry.suspicion <= self.suspicion
+        return is_valid and age_s(entry.note, now) < self.max_age_s
+
+
+ANY_AGE: Final = Freshness(math.inf, Suspicion.OBJECT)
+
+
+class PageQuery(msgspec.Struct, frozen=True, array_like=True):
+    """A request for up to `limit` names with a prefix that sort after `after`, which is "" for the first page.
+
+    If `is_grouped` is true, all keys with a slash after the prefix are represented by the name of their folder.
+    """
+
+    prefix: str
+    after: str
+    limit: int
+    is_grouped: bool = False
+
+    @property
+    def keys(self) -> KeyRange:
+        """The keys that this page and all later pages cover."""
+        first = self.keys_of(self.after).stop if self.after else ""
+        return KeyRange(max(self.prefix, first), below(self.prefix).stop)
+
+    def folder_of(self, key: str) -> str:
+        """Return the folder that represents a key in this list, or "" if the key is listed by itself."""
+        return key[: key.find("/", len(self.prefix)) + 1] if self.is_grouped and key.startswith(self.prefix) else ""
+
+    def keys_of(self, name: str) -> KeyRange:
+        """Return the keys that a name of this list represents."""
+        return below(folder) if (folder := self.folder_of(name)) else only(name)
+
+
+class Page(msgspec.Struct, frozen=True):
+    """A page of a list. It is complete up to the name `next_after`, or to the end of the list if that is None."""
+
+    objects: dict[str, Description]
+    folders: list[str]
+    next_after: str | None
+    age_s: float = 0.0
+    """The age of the oldest entry from which the page was made."""
+
+    def observation(self, query: PageQuery) -> Observation:
+        """Return what this response to a query shows about each key that it covers."""
+        facts, start = [], query.keys.start
+        for name in sorted((*self.objects, *self.folders)):
+            facts.append(Fact(start, name, self.objects.get(start, ABSENT)))
+            start = name if name in self.objects else below(name).stop
+        stop = query.keys.stop if self.next_after is None else query.keys_of(self.next_after).stop
+        facts.append(Fact(start, stop, self.objects.get(start, ABSENT)))
+        return Observation([fact for fact in facts if fact.start < fact.stop], "list", self.folders)
+
+
+class Scan(msgspec.Struct, array_like=True):
+    """One replica's report for a `PageQuery`. A key that it does not mention has no object.
+
+    Attributes:
+        names: The description of each object, and for each folder a *witness*: a key or folder that exists in it.
+        gaps: The ranges about which the replica reports nothing, in order. They include its folders, and everything
+            beyond the end of the scan.
+        age_s: The age of the oldest entry that was used.
+    """
+
+    names: dict[str, Description | str] = {}
+    gaps: list[KeyRange] = []
+    age_s: float = 0.0
+
+
+Change = Literal["fact", "folder", "suspicion"]
 
 
 class Generations:
-    """The generation of each key at a cache owner, which shows whether the key has changed since a `Note`.
+    """A replica's log of recent changes, which shows the keys that have changed since a `Note`.
 
-    The single counter `latest` numbers all changes, and a note records its value. Only the `keys_max` most recently
-    changed keys are tracked individually. All other keys share one rising value, so no key's generation ever decreases.
+    The counter `latest` numbers all changes, and a note records its value. Only the last `ranges_max` ranges are kept.
+    For a note from before those, every key counts as changed.
     """
 
-    def __init__(self, keys_max: int) -> None:
-        self._keys_max = keys_max
-        self._changed: OrderedDict[object, int] = OrderedDict()
-        self._floor = 0
+    def __init__(self, ranges_max: int) -> None:
+        self._log = deque[tuple[int, str, Change, KeyRange]](maxlen=ranges_max)
         self.latest = 0
 
-    def of(self, key: object) -> int:
-        """Return the generation of a key, which is at least the number of its last change."""
-        return self._changed.get(key, self._floor)
+    def advance(self, origin_id: str, change: Change, ranges: Iterable[KeyRange]) -> None:
+        """Record a change of some keys, which raises their generation above that of every note taken so far."""
+        for keys in ranges:
+            self.latest += 1
+            self._log.append((self.latest, origin_id, change, keys))
 
-    def advance(self, key: object) -> None:
-        """Record a change of a key, by raising its generation above that of every note taken so far."""
-        self.latest += 1
-        self._changed[key] = self.latest
-        self._changed.move_to_end(key)
-        if len(self._changed) > self._keys_max:
-            _, self._floor = self._changed.popitem(last=False)
+    def since(self, note: Note, origin_id: str, change: Change) -> list[KeyRange]:
+        """Return the ranges of an origin with one kind of change since a note. Check `remembers` first."""
+        later = takewhile(lambda each: each[0] > note.generation, reversed(self._log))
+        return [keys for _, origin, kind, keys in later if kind == change and origin == origin_id]
 
-    def advance_all(self) -> None:
-        """Record a change of every key, by raising all generations above that of every note taken so far."""
-        self._floor = self.latest = self.latest + 1
-        self._changed.clear()
+    def remembers(self, note: Note) -> bool:
+        """Return whether the log has all changes since a note that this process has taken."""
+        return self.latest - note.generation <= len(self._log)
 
 
-def is_unchanged(note: Note, now: Note, generation: int) -> bool:
-    """Return whether a key's cache entry, its owner's process and the term are all unchanged since `note`.
+def cut(facts: Iterable[Fact], changed: Iterable[KeyRange]) -> Iterator[tuple[Fact, bool]]:
+    """Cut facts at the borders of changed ranges, and yield each piece with whether to install it (spec: Publish)."""
+    borders = [border for each in union(changed) for border in (each.start, each.stop)]
+    for fact in facts:
+        first = bisect_right(borders, fact.start)
+        inner = borders[first : bisect_left(borders, fact.stop)]
+        for passed, (start, stop) in enumerate(pairwise((fact.start, *inner, fact.stop)), first):
+            yield Fact(start, stop, fact.at(start)), passed % 2 == 0 and fact.description is not None
 
-    `now` is the owner's current state, and `generation` is the key's current generation. Spec: Publish, Join.
+
+def installed(fact: Fact, note: Note, old: Entry | None, *, is_list: bool) -> Entry:
+    """Return the entry for a fact that is newer than `old`, the entry of its first key (Installed in Cache.tla)."""
+    seen, suspicion = fact.description, Suspicion.NONE
+    assert seen is not None
+    if old and old.note.term == note.term and seen.etag and old.description.identity == seen.identity:
+        if is_list:
+            seen, suspicion = replace(old.description, labels=seen.labels), min(old.suspicion, Suspicion.HEADERS)
+        elif seen.is_partial:
+            seen = replace(seen, labels=old.description.labels)
+    return Entry(fact.start, fact.stop, seen, note, suspicion)
+
+
+def agreed(old: Entry, seen: Description | None, *, is_list: bool) -> Entry | None:
+    """Return the part of an entry that a description of its first key does not contradict (Agreed in Cache.tla)."""
+    if seen is None or seen.identity != old.description.identity:
+        return None if old.is_one_key else old.within(next_key(old.start), old.stop)
+    if is_list or seen.etag is None or seen.headers == old.description.headers:
+        return old
+    return replace(old, description=replace(old.description, headers=None))
+
+
+def agreed_page(query: PageQuery, scans: Sequence[Scan], majority: int) -> Page | None:
+    """Return the page on each of whose keys a majority of replicas agrees, or None (MayAnswer in Cache.tla).
+
+    Replicas agree on a folder only if they name the same witness. Otherwise each of them might have missed the deletion
+    of another key.
     """
-    return note.term == now.term and note.process == now.process and generation <= note.generation
+    page = Page({}, [], None, max((scan.age_s for scan in scans), default=0.0))
+    last, resume = "", query.keys.start
+    borders = {resume}.union(*(scan.names for scan in scans), (gap.start for scan in scans for gap in scan.gaps))
+    borders |= {below(name).stop for scan in scans for name, each in scan.names.items() if isinstance(each, str)}
+    for name in sorted(borders - {query.keys.stop}):  # Between two borders, no object and no gap begins.
+        if name < resume:
+            continue
+        found = _majority_at(name, scans, majority)
+        if found is ABSENT:
+            continue
+        if len(page.objects) + len(page.folders) == query.limit:
+            return replace(page, next_after=last)
+        if found is None:
+            return None
+        if isinstance(found, str):
+            page.folders.append(name)
+            resume = below(name).stop
+        else:
+            page.objects[name] = found
+        last = name
+    return page
 
 
-def is_fresh(note: Note, now: Note, ttl_s: float) -> bool:
-    """Return whether a response that was requested after `note` may still be served without asking the origin.
-
-    `now` is the owner's current state. The note must be younger than `ttl_s`, and from the same term and process. A
-    restart ends freshness, because the last invalidations may not have reached the disk. Spec: Hit, Join.
-    """
-    return note.term == now.term and note.process == now.process and age_s(note, now) < ttl_s
-
-
-def may_serve_stale(note: Note, now: Note) -> bool:
-    """Return whether an expired entry may be served during an origin outage, which requires an unchanged term.
-
-    An entry from another term of ownership may have missed the cluster's own writes.
-    """
-    return note.term == now.term
+def _majority_at(name: str, scans: Sequence[Scan], majority: int) -> Description | str | None:
+    reports = [scan.names.get(name, ABSENT) for scan in scans if name in scan.names or not is_within(name, scan.gaps)]
+    votes = [each if isinstance(each, str) else each.identity for each in reports]
+    return next((each for each, vote in zip(reports, votes, strict=True) if votes.count(vote) >= majority), None)
 
 
 def age_s(note: Note, now: Note) -> float:
@@ -137,30 +326,18 @@ def age_s(note: Note, now: Note) -> float:
 
     The monotonic clock stops while a machine is suspended, and is ignored if the notes are from different processes.
     """
-    monotonic_s = now.monotonic_s - note.monotonic_s if note.process == now.process else 0.0
-    return max(monotonic_s, (now.wall_ms - note.wall_ms) / 1000)
+    wall_s = (now.wall_ms - note.wall_ms) / 1000
+    if note.process == now.process:
+        return max(wall_s, now.monotonic_s - note.monotonic_s)
+    return wall_s if wall_s >= 0 else UNKNOWN_AGE_S
 
 
 def partition_of(origin_id: str, key: str, block: int = 0) -> int:
-    """Return the cache partition of one block of a key.
-
-    Block 0 shares the partition of the key's entry, and later blocks are in consecutive partitions.
-    """
+    """Return the cache partition of one block of a key. Consecutive blocks are in consecutive partitions."""
     return (xxhash.xxh3_64_intdigest(f"{origin_id}/{key}".encode()) + block) % PARTITIONS
 
 
 @lru_cache(maxsize=8 * PARTITIONS)
 def ranked(partition: int, nodes: tuple[str, ...]) -> tuple[str, ...]:
-    """Return the nodes in their order of preference as the owner of a cache partition, by rendezvous hashing."""
+    """Return the nodes in their order of preference for the blocks of a partition, by rendezvous hashing."""
     return tuple(sorted(nodes, key=lambda node: xxhash.xxh3_64_intdigest(f"{partition}/{node}".encode())))
-
-
-def reassigned(owners: Sequence[Assignment], nodes: tuple[str, ...], term: int) -> tuple[Assignment, ...]:
-    """Return the owners of all cache partitions after assigning each to its highest-ranked node among `nodes`.
-
-    A partition that changes owner gets the new `term`, and the others keep their terms (spec: Reassign).
-    """
-    preferred = (ranked(partition, nodes)[0] for partition in range(PARTITIONS))
-    return tuple(
-        old if old.node == node else Assignment(node, term) for old, node in zip(owners, preferred, strict=True)
-    )

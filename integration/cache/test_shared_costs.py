@@ -43,13 +43,13 @@ def test_a_cold_read_is_one_request_and_a_warm_one_none(nodes: Nodes, moto: Moto
 
 
 @pytest.mark.parametrize("size_bytes", [0, 1000, MIB + 1])
-def test_a_write_is_one_request_and_leaves_the_object_cached(nodes: Nodes, moto: Moto, size_bytes: int) -> None:
+def test_a_write_costs_a_head_and_leaves_the_object_cached(nodes: Nodes, moto: Moto, size_bytes: int) -> None:
     bucket = attached(nodes, moto)
     bucket.clients[0].put("k", LARGE[:size_bytes])
     assert all(client.get("k") == LARGE[:size_bytes] for client in bucket.clients)
     bucket.clients[1].delete_object(Key="k")
     assert all(client.get("k") is None for client in bucket.clients)
-    assert [line.split()[0] for line in moto.seen] == ["PUT", "DELETE"]
+    assert [line.split()[0] for line in moto.seen] == ["PUT", "HEAD", "DELETE"]
 
 
 @pytest.mark.parametrize("span", ["-4096", f"{len(LARGE) - 4096}-{len(LARGE) - 1}", f"{len(LARGE) - 4096}-"])
@@ -86,11 +86,12 @@ def test_sequential_range_reads_are_prefetched(nodes: Nodes, moto: Moto) -> None
     assert moto.sent_bytes == 4 * MIB
 
 
-def test_revalidating_a_large_object_fetches_no_bytes(nodes: Nodes, moto: Moto) -> None:
+@pytest.mark.parametrize("size_bytes", [1, MIB])
+def test_revalidating_an_object_fetches_no_bytes(nodes: Nodes, moto: Moto, size_bytes: int) -> None:
     bucket = attached(nodes, moto, ttl_s=0)
-    bucket.clients[0].put("k", LARGE[:MIB])
+    bucket.clients[0].put("k", LARGE[:size_bytes])
     moto.reset()
-    assert all(client.get("k") == LARGE[:MIB] for client in bucket.clients)
+    assert all(client.get("k") == LARGE[:size_bytes] for client in bucket.clients)
     assert [line.split()[0] for line in moto.seen] == ["HEAD"] * 3
 
 
@@ -99,7 +100,7 @@ def test_a_copy_moves_no_bytes(nodes: Nodes, moto: Moto) -> None:
     source.origin.put("in/a b", LARGE[:MIB])
     moto.reset()
     target.clients[0].copy_object(Key="copy", CopySource={"Bucket": source.name, "Key": "a b"})
-    assert (len(moto.seen), moto.received_bytes) == (1, 0)
+    assert ([line.split()[0] for line in moto.seen], moto.received_bytes) == (["PUT", "HEAD"], 0)
     assert moto.sent_bytes < KIB
     assert target.origin.get("out/copy") == LARGE[:MIB]
 

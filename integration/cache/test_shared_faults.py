@@ -17,7 +17,7 @@ from integration.support.cluster import Nodes, running, wait_until
 from integration.support.moto_server import Fault, Moto
 from integration.support.presets import ADMINISTERED
 
-KEYS = [f"k{number}" for number in range(24)]
+KEYS = [f"k{number}" for number in range(4)]
 
 
 @pytest.mark.parametrize(
@@ -83,38 +83,33 @@ def test_an_expired_object_is_served_in_an_outage_only_if_allowed_and_is_marked(
 
 
 @pytest.mark.gate
-def test_a_node_that_was_cut_off_serves_nothing_that_was_overwritten_meanwhile(nodes: Nodes, moto: Moto) -> None:
+def test_nodes_that_were_paused_in_turn_show_the_writes_that_they_missed_in_an_outage(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto)
-
-    def cached_bytes() -> int:
-        return int(
-            bucket.admin("GET cache")["nodes"].get("n3", {"usage": {"cached_bytes": 0}})["usage"]["cached_bytes"]
-        )
-
-    for key in KEYS:
+    for key in (*KEYS, "folder/n2", "folder/n3"):
         bucket.clients[0].put(key, b"old")
-    before_bytes = cached_bytes()
-    nodes.processes["n3"].send_signal(signal.SIGSTOP)
-    for key in KEYS:
-        wait_until(lambda key=key: nodes.request(f"PUT /{bucket.name}/{key}", b"new").status == 200)
-    nodes.processes["n3"].send_signal(signal.SIGCONT)
-
-    def has_its_partitions_back() -> bool:
-        replies = [nodes.request(f"GET /{bucket.name}/{key}", at=node) for key in KEYS for node in nodes.names]
-        assert {reply.body for reply in replies if reply.status != 503} <= {b"new"}
-        return cached_bytes() > before_bytes and any(
-            reply.headers.get("x-amberio-cache") == "miss" for reply in replies
-        )
-
-    wait_until(has_its_partitions_back, every_s=0.5)
+    bucket.clients[0].listed()
+    for paused, key in zip(("n2", "n3"), KEYS, strict=False):
+        nodes.processes[paused].send_signal(signal.SIGSTOP)
+        wait_until(lambda: bucket.admin("GET cache")["silent"])
+        wait_until(lambda key=key: nodes.request(f"PUT /{bucket.name}/{key}", b"").status == 200)
+        bucket.clients[0].delete_object(Key=f"folder/{paused}")
+        nodes.processes[paused].send_signal(signal.SIGCONT)
+        wait_until(lambda: not bucket.admin("GET cache")["silent"])
+    moto.trouble = lambda _: "cut"
+    for node, client in zip(nodes.names, bucket.clients, strict=True):
+        wait_until(lambda at=node: all(nodes.request(f"GET /{bucket.name}/{key}", at=at).status == 200 for key in KEYS))
+        assert [client.get(key) for key in KEYS] == [b"", b"", b"old", b"old"]
+        assert client.listed() == KEYS
+        assert "CommonPrefixes" not in client.list_objects_v2(Delimiter="/")
 
 
 @pytest.mark.deep
 def test_the_cache_outlasts_a_kill_and_is_fetched_again_if_its_file_is_damaged(moto: Moto, tmp_path: Path) -> None:
     body = random.Random(4).randbytes(2**20)
     with running(Nodes(tmp_path, 1, preset=ADMINISTERED)) as node:
-        bucket = attached(node, moto, serves_stale=True)
+        bucket = attached(node, moto)
         bucket.clients[0].put("k", body)
+        assert bucket.clients[0].get("k") == body  # This waits until the pages are in their file.
         node.kill("n1")
         moto.trouble = lambda _: "cut"
         node.start()

@@ -1,198 +1,181 @@
 -------------------------------- MODULE Cache -------------------------------
 (***************************************************************************)
-(* One cluster's cache of one key, in front of an origin that others write *)
-(* to as well.  The origin orders all writes.  The cluster must only never *)
-(* answer with something older than an earlier answer, although it cannot  *)
-(* tell which of two responses of the origin is the older.                 *)
+(* What one cluster's index knows about one key of an origin that others   *)
+(* write to as well.  The origin orders all writes.  The cluster must      *)
+(* never show an older state of the key than it has shown before, although *)
+(* it cannot tell which of two responses of the origin is the older.       *)
 (*                                                                         *)
-(* In each term, one node owns the key, and keeps its entry and a          *)
-(* generation.  A miss and a write are the same exchange with the origin:  *)
-(* Note the generation, Ask the origin, Route to whoever is the owner now, *)
-(* Publish the response there, and only then Answer.  If the generation is *)
-(* still the noted one, all that was published was asked for earlier, so   *)
-(* the response becomes the entry.  Otherwise the order is unknown, and    *)
-(* the entry is invalidated.                                               *)
+(* A few nodes are the replicas of the index.  A miss, a list and a write  *)
+(* are the same exchange with the origin: Note the generation of each      *)
+(* replica, Ask the origin, Publish the response at a majority, and only   *)
+(* then show it.  If a replica still has the noted generation, all that it *)
+(* knows was asked for earlier, so the response becomes its entry.         *)
+(* Otherwise the order is unknown, and the replica keeps only what its     *)
+(* entry and the response agree on.  So no replica ever goes back.         *)
+(*                                                                         *)
+(* A client is answered from the index if a majority reports the same      *)
+(* state.  Each earlier response has reached one of these replicas.  A     *)
+(* replica may therefore miss responses, or lose its entry, at any time.   *)
+(*                                                                         *)
+(* A list takes these steps for all keys of a range at once, including     *)
+(* those that have no object.  It promises nothing about two keys          *)
+(* together, so one key is enough here.                                    *)
 (*                                                                         *)
 (* What this leaves out, and why that is sound:                            *)
 (*                                                                         *)
 (*  - The origin and the clock.  Responses and times are parameters here.  *)
 (*    CacheMC.tla supplies them, and states the promises.                  *)
-(*  - Replicas.  The owners are in a linearizable register (Register.tla). *)
-(*  - Messages.  Once a caller has routed to a term, its call may be       *)
-(*    executed there at any time, any number of times, or never.           *)
+(*  - How replicas are appointed.  The terms are in a linearizable         *)
+(*    register (Register.tla).                                             *)
+(*  - Messages.  A call may be executed at any later time, or never.       *)
 (*  - Crashes of coordinators.  No action is fair, so any request may      *)
 (*    stop.                                                                *)
-(*  - Other keys.  They only evict this one, and raise its generation.     *)
+(*  - Pushed events.  They only make a replica withhold its entry, and no  *)
+(*    replica has to Read.                                                 *)
 (*  - Bodies: see Pages.tla.                                               *)
 (*                                                                         *)
-(* The code is impl/protocol/cache.py and impl/origin/shared, and          *)
+(* A common prefix is not the state of one key, and is not specified here. *)
+(*                                                                         *)
+(* The code is impl/protocol/cache.py and impl/origin/index, and           *)
 (* manifest.toml replays its events with these actions.                    *)
 (***************************************************************************)
-EXTENDS Naturals, TLC
+EXTENDS Naturals, FiniteSets, TLC
 
 CONSTANT Node
 
 VARIABLES
-    owner,      \* [term -> Node]
+    replicas,   \* [term -> the nodes that keep the index in that term]
     node,       \* [Node -> what it has of the key]
-    route,      \* [id of a request or an exchange -> the terms that it has found, and the oldest that it can find]
-    request,    \* [id -> a client's read or write]
-    exchange,   \* [id -> one request to the origin, and its response]
-    update      \* [id -> a change of an entry that is on its way to a node's disk]
+    request     \* [id -> a read of the index, or an exchange with the origin]
 
-vars == <<owner, node, route, request, exchange, update>>
+vars == <<replicas, node, request>>
 
 Max(S) == CHOOSE x \in S : \A y \in S : y <= x
-Only(f, S) == [x \in S |-> f[x]]
+Term == Max(DOMAIN replicas \cup {0})
+IsMajority(nodes, t) == 2 * Cardinality(nodes \cap replicas[t]) > Cardinality(replicas[t])
 
-Term == Max(DOMAIN owner \cup {0})
-
-(* A response is a record with an etag; that of a missing object is one    *)
-(* like any other.  Unknown is the ETag of no entry.                       *)
+(* A state of the key is a record.  Its `object' stands for what a list    *)
+(* shows: the ETag, size and time, or that there is no object.  Its        *)
+(* `headers' stand for all other metadata.  Either may be Unknown.  The    *)
+(* headers of a list's response are Unseen, which contradicts nothing.     *)
 Unknown == "*"
-NoNote == [term |-> 0, process |-> 0, generation |-> 0, at |-> 0]
+Unseen == "-"
+NoResponse == [object |-> Unknown, headers |-> Unseen]
 
-(* An entry is a response, and the note from before it was asked for.  A   *)
-(* node has at most one, which is in `entries'.  The set is larger only    *)
-(* after a restart, which may bring back any that is `onDisk'.             *)
+(* An entry is a state, with the term and the time of its note.  A node    *)
+(* has at most one entry.  `entries' is a set because a trace shows        *)
+(* neither evictions, nor which entry `onDisk' a power cut brings back.    *)
 Init ==
-    /\ node = [n \in Node |-> [process |-> 1, generation |-> 0, entries |-> {}, onDisk |-> {}]]
-    /\ owner = <<>> /\ route = <<>> /\ request = <<>> /\ exchange = <<>> /\ update = <<>>
-
-IsOfThisTerm(note, t) == note.term = t
-IsOfThisProcess(note, t) == note.process = node[owner[t]].process
-
-IsUnchanged(note, t) ==
-    /\ IsOfThisTerm(note, t) /\ IsOfThisProcess(note, t)
-    /\ note.generation = node[owner[t]].generation
-
-(* `horizon' is the owner's time less the reader's TTL.                    *)
-IsFresh(note, t, horizon) == IsOfThisTerm(note, t) /\ IsOfThisProcess(note, t) /\ note.at > horizon
+    /\ node = [n \in Node |-> [process |-> 1, generation |-> 0, entries |-> {}, onDisk |-> {}, pending |-> {}]]
+    /\ replicas = <<>> /\ request = <<>>
 
 -----------------------------------------------------------------------------
-(* A new term begins, perhaps with the same owner.  Nobody tells the old   *)
-(* one, which goes on serving those who have routed to it.                 *)
-Reassign(t, n) ==
-    /\ t \notin DOMAIN owner
-    /\ owner' = owner @@ (t :> n)
-    /\ UNCHANGED <<node, route, request, exchange, update>>
-
-StartRouting(c) == c \notin DOMAIN route /\ route' = route @@ (c :> [oldest |-> Term, terms |-> {}])
-
-(* A read of the register returns a term that was current at some time     *)
-(* since the request began, or the origin responded.                       *)
-Route(c, t) ==
-    /\ c \in DOMAIN route /\ t \in DOMAIN owner
-    /\ t >= route[c].oldest
-    /\ route' = [route EXCEPT ![c].terms = @ \cup {t}]
-    /\ UNCHANGED <<owner, node, request, exchange, update>>
-
-Terms(c) == IF c \in DOMAIN route THEN route[c].terms ELSE {}
+(* A new term begins.  Entries count only in their own term, because the   *)
+(* majorities of two terms need not overlap.                               *)
+Reassign(t, nodes) ==
+    /\ t \notin DOMAIN replicas
+    /\ replicas' = replicas @@ (t :> nodes)
+    /\ UNCHANGED <<node, request>>
 
 Begin(r) ==
-    /\ StartRouting(r)
-    /\ request' = request @@ (r :> [found |-> {}, hits |-> {}, stale |-> {}, awaits |-> {}])
-    /\ UNCHANGED <<owner, node, exchange, update>>
+    /\ r \notin DOMAIN request
+    /\ request' = request @@ (r :> [oldest |-> Term, terms |-> {}, reports |-> {},
+                                    notes |-> <<>>, response |-> NoResponse, stored |-> {}])
+    /\ UNCHANGED <<replicas, node>>
+
+(* A read of the register returns a term that was current at some time     *)
+(* since the request began, or since the origin responded.                 *)
+Route(r, t) ==
+    /\ r \in DOMAIN request /\ t \in DOMAIN replicas
+    /\ t >= request[r].oldest
+    /\ request' = [request EXCEPT ![r].terms = @ \cup {t}]
+    /\ UNCHANGED <<replicas, node>>
+
+Terms(r) == IF r \in DOMAIN request THEN request[r].terms ELSE {}
 
 -----------------------------------------------------------------------------
-(* The entry may change while it is read from the disk.                    *)
-Read(r, t) ==
-    /\ t \in Terms(r)
-    /\ request' = [request EXCEPT ![r].found = @ \cup node[owner[t]].entries]
-    /\ UNCHANGED <<owner, node, route, exchange, update>>
+Implies(known, state) == state.object = known.object /\ state.headers \in {known.headers, Unknown}
 
-Hit(r, t, response, horizon) ==
+(* A replica reports its entry.  `horizon' is its time less the reader's   *)
+(* TTL, or the beginning of time for a reader that accepts stale entries.  *)
+Read(r, n, t, state, horizon) ==
     /\ t \in Terms(r)
-    /\ \E entry \in request[r].found : entry.response = response /\ IsFresh(entry.note, t, horizon)
-    /\ request' = [request EXCEPT ![r].hits = @ \cup {response}]
-    /\ UNCHANGED <<owner, node, route, exchange, update>>
+    /\ \E entry \in node[n].entries :
+           /\ Implies(entry.state, state)
+           /\ entry.term = t
+           /\ entry.at > horizon
+    /\ request' = [request EXCEPT ![r].reports = @ \cup {[node |-> n, term |-> t, state |-> state]}]
+    /\ UNCHANGED <<replicas, node>>
 
-(* In an outage, an entry may be of any age, and from before a restart.    *)
-(* But one of another term may have missed the cluster's own writes.       *)
-ServeStale(r, t, response) ==
-    /\ t \in Terms(r)
-    /\ \E entry \in request[r].found : entry.response = response /\ IsOfThisTerm(entry.note, t)
-    /\ request' = [request EXCEPT ![r].stale = @ \cup {response}]
-    /\ UNCHANGED <<owner, node, route, exchange, update>>
-
-(* Concurrent misses would invalidate each other.  A reader may wait for   *)
-(* one whose response it could hit if that were published now.             *)
-Join(r, t, x, horizon) ==
-    /\ t \in Terms(r) /\ x \in DOMAIN exchange
-    /\ IsUnchanged(exchange[x].note, t)
-    /\ IsFresh(exchange[x].note, t, horizon)
-    /\ request' = [request EXCEPT ![r].awaits = @ \cup {x}]
-    /\ UNCHANGED <<owner, node, route, exchange, update>>
+MayAnswer(r, state) ==
+    \E t \in Terms(r) :
+        LET agreeing == {report \in request[r].reports : report.term = t /\ Implies(report.state, state)}
+        IN  IsMajority({report.node : report \in agreeing}, t)
 
 -----------------------------------------------------------------------------
-NewExchange(x, note, etag, isDurable) ==
-    /\ x \notin DOMAIN exchange
-    /\ exchange' = exchange @@ (x :> [note |-> note, response |-> [etag |-> etag],
-                                      isDurable |-> isDurable, isStored |-> FALSE])
+(* A note that is taken after the origin has responded is of no use.       *)
+Note(x, n, t, now) ==
+    /\ x \in DOMAIN request
+    /\ IF request[x].response # NoResponse THEN UNCHANGED request
+       ELSE /\ t \in Terms(x)
+            /\ request' = [request EXCEPT ![x].notes = @ @@ (n :>
+                   [term |-> t, process |-> node[n].process, generation |-> node[n].generation, at |-> now])]
+    /\ UNCHANGED <<replicas, node>>
 
-Note(r, t, x, now) ==
-    /\ t \in Terms(r)
-    /\ LET own == node[owner[t]]
-       IN  NewExchange(x, [term |-> t, process |-> own.process, generation |-> own.generation, at |-> now],
-                       Unknown, FALSE)
-    /\ request' = [request EXCEPT ![r].awaits = @ \cup {x}]
-    /\ UNCHANGED <<owner, node, route, update>>
+(* The coordinator must now route again, as a new term may have begun.     *)
+Ask(x, response) ==
+    /\ x \in DOMAIN request /\ request[x].response = NoResponse
+    /\ request' = [request EXCEPT ![x].response = response, ![x].oldest = Term, ![x].terms = {}]
+    /\ UNCHANGED <<replicas, node>>
 
-(* Writes are durable if the bucket serves stale entries.                  *)
-Ask(x, response, isDurable) ==
-    /\ x \in DOMAIN exchange
-    /\ exchange' = [exchange EXCEPT ![x].response = response, ![x].isDurable = isDurable]
-    /\ StartRouting(x)
-    /\ UNCHANGED <<owner, node, request, update>>
+IsUnchanged(x, n) ==
+    /\ n \in DOMAIN request[x].notes
+    /\ request[x].notes[n].process = node[n].process
+    /\ request[x].notes[n].generation = node[n].generation
 
-(* A response that cannot become an entry.  A list shows an ETag.  It is   *)
-(* Unknown for a read past the cache, a copy, a failed condition, and a    *)
-(* write whose response is lost.                                           *)
-Observe(x, etag, isDurable) ==
-    /\ NewExchange(x, NoNote, etag, isDurable) /\ StartRouting(x)
-    /\ UNCHANGED <<owner, node, request, update>>
+(* The generation rises even if the response equals the entry: the key may *)
+(* have had another state in between, which a slow response still carries. *)
+Publish(x, n, installs) ==
+    /\ x \in DOMAIN request /\ request[x].response # NoResponse
+    /\ installs => IsUnchanged(x, n) /\ request[x].response.object # Unknown
+    /\ node' = [node EXCEPT ![n].generation = @ + 1, ![n].pending = @ \cup {[exchange |-> x, installs |-> installs]}]
+    /\ UNCHANGED <<replicas, request>>
 
-NewUpdate(u, x, n, outdated) == update' = update @@ (u :> [exchange |-> x, node |-> n, outdated |-> outdated])
+(* The parts of these entries that a response does not contradict.         *)
+Agreed(entries, response) ==
+    {IF response.headers \in {entry.state.headers, Unseen} THEN entry ELSE [entry EXCEPT !.state.headers = Unknown] :
+         entry \in {each \in entries : each.state.object = response.object}}
 
-(* The generation rises even if the ETag stays: the same bytes can come    *)
-(* again, and metadata can change without them.                            *)
-Publish(u, x, t, installs) ==
-    /\ t \in Terms(x)
-    /\ installs => IsUnchanged(exchange[x].note, t)
-    /\ LET n == owner[t]
-           new == IF installs THEN {[note |-> exchange[x].note, response |-> exchange[x].response]} ELSE {}
-       IN  /\ node' = [node EXCEPT ![n].generation = @ + 1, ![n].entries = new, ![n].onDisk = @ \cup new]
-           /\ NewUpdate(u, x, n, node[n].onDisk \ new)
-    /\ UNCHANGED <<owner, route, request, exchange>>
+(* A list renews the headers that are known of the same object.            *)
+Installed(entries, response, note) ==
+    LET renewed == {entry.state.headers : entry \in {each \in Agreed(entries, response) : each.term = note.term}}
+        headers == IF response.headers # Unseen THEN {response.headers}
+                   ELSE IF renewed = {} THEN {Unknown} ELSE renewed
+    IN  {[state |-> [response EXCEPT !.headers = h], term |-> note.term, at |-> note.at] : h \in headers}
 
-(* The generation rises first, so whatever is installed from now on is no  *)
-(* older than the observation.  The entry stays until Store.               *)
-Invalidate(u, x, n) ==
-    /\ \E t \in Terms(x) : owner[t] = n
-    /\ node' = [node EXCEPT ![n].generation = @ + 1]
-    /\ NewUpdate(u, x, n, {entry \in node[n].onDisk : entry.response.etag # exchange[x].response.etag})
-    /\ UNCHANGED <<owner, route, request, exchange>>
+(* A power cut may lose an entry, but must not bring back one that a       *)
+(* response has contradicted.  That includes an entry that was evicted.    *)
+MustSync(x, n) == Agreed(node[n].onDisk, request[x].response) # node[n].onDisk
 
-Store(u, isSynced) ==
-    /\ u \in DOMAIN update
-    /\ exchange[update[u].exchange].isDurable => isSynced
-    /\ node' = [node EXCEPT ![update[u].node].entries = @ \ update[u].outdated,
-                            ![update[u].node].onDisk = IF isSynced THEN @ \ update[u].outdated ELSE @]
-    /\ exchange' = [exchange EXCEPT ![update[u].exchange].isStored = TRUE]
-    /\ update' = Only(update, DOMAIN update \ {u})
-    /\ UNCHANGED <<owner, route, request>>
+(* A replica stores each response before it takes the next.  Several are   *)
+(* pending only if its disk has failed, and the earlier ones are then lost. *)
+Store(x, n, isSynced) ==
+    /\ \E update \in node[n].pending :
+           LET new == IF update.installs THEN Installed(node[n].entries, request[x].response, request[x].notes[n])
+                      ELSE Agreed(node[n].entries, request[x].response)
+           IN  /\ update.exchange = x
+               /\ node' = [node EXCEPT ![n].entries = new, ![n].pending = {},
+                                       ![n].onDisk = IF isSynced THEN new ELSE @ \cup new]
+    /\ MustSync(x, n) => isSynced
+    /\ request' = [request EXCEPT ![x].stored = @ \cup {n}]
+    /\ UNCHANGED replicas
 
------------------------------------------------------------------------------
-(* May a client learn what the origin has said?  If the owner or its disk  *)
-(* fails, a term that began after the response does as well as Store.      *)
+(* May a client learn what the origin has said?  If the replicas' disks    *)
+(* fail, a term that began after the response does as well as a majority.  *)
 MayShow(x) ==
-    \/ exchange[x].isStored
-    \/ \E old, new \in Terms(x) : old < new
-
-MayAnswer(r, response, isStale) ==
-    IF isStale THEN response \in request[r].stale
-    ELSE \/ response \in request[r].hits
-         \/ \E x \in request[r].awaits : MayShow(x) /\ exchange[x].response = response
+    /\ x \in DOMAIN request /\ request[x].response # NoResponse
+    /\ \/ \E t \in Terms(x) : IsMajority(request[x].stored, t)
+       \/ \E old, new \in Terms(x) : old < new
 
 -----------------------------------------------------------------------------
 (* The entry is evicted, or the node stops tracking the key's generation.  *)
@@ -200,11 +183,10 @@ MayAnswer(r, response, isStale) ==
 Drop(n, floor) ==
     /\ floor >= node[n].generation
     /\ \E left \in SUBSET node[n].entries : node' = [node EXCEPT ![n].generation = floor, ![n].entries = left]
-    /\ UNCHANGED <<owner, route, request, exchange, update>>
+    /\ UNCHANGED <<replicas, request>>
 
-(* A kill or a power cut, perhaps too brief for the term to end.           *)
+(* A kill or a power cut.  Entries stay valid, but notes do not.           *)
 Restart(n) ==
-    /\ node' = [node EXCEPT ![n].process = @ + 1, ![n].generation = 0, ![n].entries = node[n].onDisk]
-    /\ update' = Only(update, {u \in DOMAIN update : update[u].node # n})
-    /\ UNCHANGED <<owner, route, request, exchange>>
+    /\ node' = [node EXCEPT ![n].process = @ + 1, ![n].generation = 0, ![n].entries = node[n].onDisk, ![n].pending = {}]
+    /\ UNCHANGED <<replicas, request>>
 =============================================================================

@@ -11,19 +11,14 @@
 EXTENDS Cache
 
 CacheNext ==
-    \/ \E t, n : Reassign(t, n)
-    \/ \E c, t : Route(c, t)
+    \/ \E t, nodes : Reassign(t, nodes)
     \/ \E r : Begin(r)
-    \/ \E r, t : Read(r, t)
-    \/ \E r, t, response, horizon : Hit(r, t, response, horizon)
-    \/ \E r, t, response : ServeStale(r, t, response)
-    \/ \E r, t, x, horizon : Join(r, t, x, horizon)
-    \/ \E r, t, x, now : Note(r, t, x, now)
-    \/ \E x, response, isDurable : Ask(x, response, isDurable)
-    \/ \E x, etag, isDurable : Observe(x, etag, isDurable)
-    \/ \E u, x, t, installs : Publish(u, x, t, installs)
-    \/ \E u, x, n : Invalidate(u, x, n)
-    \/ \E u, isSynced : Store(u, isSynced)
+    \/ \E r, t : Route(r, t)
+    \/ \E r, n, t, state, horizon : Read(r, n, t, state, horizon)
+    \/ \E x, n, t, now : Note(x, n, t, now)
+    \/ \E x, response : Ask(x, response)
+    \/ \E x, n, installs : Publish(x, n, installs)
+    \/ \E x, n, isSynced : Store(x, n, isSynced)
     \/ \E n, floor : Drop(n, floor)
     \/ \E n : Restart(n)
 

@@ -97,8 +97,8 @@ class _Event(msgspec.Struct):
     origin_key: str = ""
     version: str = ""
     is_labelled: bool = False
-    key: str = ""
-    response: dict[str, str] = {}
+    request: str = ""
+    key: list[dict[str, str]] = []
 
 
 class _Exchange(msgspec.Struct, frozen=True):
@@ -233,9 +233,9 @@ def _claim_of(event: _Event) -> Claim | None:
     if kind == "Probe":  # Its exchange is named after the event that established the head.
         exchange = "".join(event.cause[:1])
         return Claim(kind, node, exchange, _end_of_key(event.path), event.found_etag, event.found_generation)
-    if kind == "Ask" and event.response:
-        key = _end_of_key(event.key.rpartition(" at ")[0])
-        return Claim(kind, node, event.exchange, key, event.response.get("etag") or None)
+    if kind == "Ask" and event.source == "object" and event.key:  # The object is its ETag, size and time.
+        etag = event.key[0].get("object", "").rsplit(" ", 2)[0]
+        return Claim(kind, node, event.request, _end_of_key(event.key[0].get("key", "")), etag or None)
     if kind == "Ask" and event.source == "origin":
         return Claim(kind, node, event.lookup, _end_of_key(event.subject), event.etag)
     if kind == "Fetch" and event.exchange:

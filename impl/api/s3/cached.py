@@ -1,9 +1,9 @@
 """Access to the objects of a bucket in shared mode, as the target of an S3 request or as the source of a copy."""
 
+import re
 from collections.abc import AsyncGenerator, Mapping
 from typing import Final, NamedTuple
 
-from impl.api.http.conditions import http_date_s
 from impl.api.s3 import versions
 from impl.api.s3.call import S3Call
 from impl.api.s3.wire import metadata
@@ -21,6 +21,9 @@ from impl.services.encryption.streams import Content
 from impl.services.objects.versions import NULL
 from impl.services.rules.bucket import Bucket, Tag, object_path
 
+STATUS: Final = "x-amberio-cache"
+"""The response header that says how the cache found an object's metadata or a list: hit, miss, stale, or bypass."""
+_MAX_AGE: Final = re.compile(r"max-age=([0-9]{1,9})\b")
 COPIED: Final = ("cache-control", "content-", "expires", "x-amz-meta-")
 
 
@@ -29,6 +32,14 @@ def shared_bucket(call: S3Call, bucket: Bucket | None = None) -> SharedBucket:
     bucket = bucket or call.found
     assert bucket.origin is not None
     return call.backend.cache.shared(bucket.name, bucket.origin)
+
+
+def max_age_s(call: S3Call) -> int | None:
+    """Return the maximum age that the request's Cache-Control allows, if it sets one (RFC 9111, section 5.2.1)."""
+    directives = call.headers.get("cache-control", "").lower()
+    if "no-cache" in directives:
+        return 0
+    return int(found[1]) if (found := _MAX_AGE.search(directives)) else None
 
 
 def check_key(origin: Origin, key: str) -> None:
@@ -60,8 +71,7 @@ def check_id(name: str, value: str | None) -> None:
 
 def head_of(description: Description, attributes: Attributes = ()) -> Head:
     """Convert the description of an object at an origin to a `Head`, for evaluating conditions and ranges."""
-    headers = dict(description.headers)
-    modified_ms = 1000 * (http_date_s(headers.get("last-modified", "")) or 0)
+    headers, modified_ms = dict(description.headers or ()), description.modified_ms
     content_type = headers.get("content-type", CONTENT_TYPE_DEFAULT)
     return Head(0, False, description.etag, description.size_bytes, content_type, modified_ms, None, (), (), attributes)
 
@@ -79,7 +89,7 @@ async def content_of(call: S3Call, bucket: Bucket, key: str, version_id: str | N
     shared = shared_bucket(call, bucket)
     check_key(shared.origin, key)
     found = await shared.lookup(key, None, shared.origin.ttl_s)
-    headers = dict(found.description.headers)
+    headers = dict(found.description.headers or ())
     if version_id not in (None, headers.get(versions.ID, NULL)):
         raise NotImplementedByS3("Older versions at an origin can only be read, or copied within that origin.")
     if found.description.etag is None:

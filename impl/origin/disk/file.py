@@ -1,6 +1,6 @@
 """The SQLite file that indexes a node's cache, and its eviction. All calls block, and must come from one thread.
 
-An *item* is a cache entry, or an *extent*: consecutive bytes of a body that arrived together. A small item is stored in
+An *item* is an index entry, or an *extent*: consecutive bytes of a body that arrived together. A small item is kept in
 its row. A large item is stored in a file (`extents.py`), and its row has the checksums. That file is written after its
 row is committed, and removed before the row's deletion is committed, so a killed process leaves no file that the limit
 does not count. A power cut may leave such files, and the first changes after each start sweep them away.
@@ -10,9 +10,13 @@ queue, and most leave the cache from there, so a scan does not displace the main
 they are used again, or if they come back while a ghost queue remembers them. Reading a part of an item counts as that
 fraction of a use. So a scan by small ranges is one use, and a page in occasional use does not keep a whole extent. The
 queues are an index, so eviction reads no more than it needs. The limit includes all of SQLite's overhead.
+
+The entries of the index have a queue of their own, because the loss of one entry sends a whole list to the origin.
+They are evicted only beyond their share of the limit, or if no unpinned extent is left.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from enum import IntEnum
 from itertools import islice
 from pathlib import Path
@@ -30,12 +34,17 @@ LOG_BYTES: Final = 8 * 1024 * 1024
 SPARE_BYTES_MAX: Final = 8 * 1024 * 1024
 """The amount by which SQLite's free pages may take the cache above its limit before the file is vacuumed."""
 SMALL_SHARE: Final = 0.1
+INDEX_SHARE: Final = 0.25
 PROMOTION_HITS: Final = 2
 HITS_MAX: Final = 3
 ROW_BYTES: Final = 128
 """The estimated space that an item takes in addition to its key and value."""
 STEP_FILES_MAX: Final = 128
 """The maximum number of files that one step of a sweep or a drop removes. Reads wait during a step."""
+ENTRIES_BATCH_MAX: Final = 512
+ENTRY: Final = "entry"
+FOLDER: Final = "folder"
+"""ENTRY and FOLDER are the values of `Name.version` for the two kinds of entries (impl/origin/index/table.py)."""
 _ABOVE: Final = b"\xff"
 """A byte that sorts after all UTF-8 text."""
 _SCHEMA: Final = """
@@ -44,6 +53,7 @@ create table if not exists items(
     queue integer, position integer, hit_bytes integer, size integer, file_size integer,
     unique(origin, key, version, start));
 create index if not exists queues on items(queue, position);
+create index if not exists entries on items(origin, version, key) where start < 0;
 create table if not exists contents(id integer primary key, checksum integer, value blob);
 create table if not exists ghosts(position integer primary key, digest integer unique);
 create table if not exists pins(origin text primary key, prefixes blob);
@@ -74,18 +84,19 @@ _OVERLAPPING: Final = f"""{_OF_BODY} and start < ?5 and start + length > ?4
 
 It relies on the fact that items never overlap each other.
 """
+_ENTRIES: Final = "items indexed by entries join contents using(id) where origin = ? and version = ? and start < 0"
 _BELOW: Final = "origin = ? and key >= ? and key < ?"
 
 
 class Name(NamedTuple):
     """The address of cached data: an origin's id, a key in UTF-8, a version of its body, and a byte offset.
 
-    The defaults of `version` and `start` address the key's cache entry, which holds its metadata.
+    The defaults of `version` and `start` address the entry of the index whose range begins with the key.
     """
 
     origin: str
     key: bytes
-    version: str = ""
+    version: str = ENTRY
     start: int = -1
 
     def at(self, start: int) -> "Name":
@@ -104,6 +115,7 @@ class _Queue(IntEnum):
     SMALL = 0
     MAIN = 1
     PINNED = 2
+    INDEX = 3
 
 
 class CacheFile:
@@ -142,20 +154,59 @@ class CacheFile:
         self.used_bytes = self.spare_bytes = 0
         """The disk space that all items take (`used_bytes`), and that of SQLite's free pages (`spare_bytes`)."""
         self._measure()
+        self._has_unsynced_removal = True  # The last process may have been killed before it could sync.
+        self.sync_removals()
 
     def usage(self, origin: str) -> Usage:
         """Return the cached and the pinned bytes of the origin with this id."""
         sizes = dict(self._execute("select queue, size from totals where origin = ?", (origin,)))
         return Usage(sum(sizes.values()), sizes.get(_Queue.PINNED, 0))
 
-    def get(self, names: Iterable[Name]) -> dict[Name, bytes]:
-        """Return the values of cache entries by name, leaving out those that are missing or fail their checksum."""
-        found = {}
-        for name in names:
-            row = self._value(f"select checksum, value from items join contents using(id) where {_NAMED}", *name)
-            if row is not None and isinstance(row[1], bytes) and row[0] == _checksum(name, row[1]):
-                found[name] = row[1]
-        return found
+    def entry_up_to(self, name: Name) -> bytes | None:
+        """Return the value of the last entry of a name's origin and kind whose key is not greater, or None."""
+        query = f"select key, checksum, value from {_ENTRIES} and key <= ? order by key desc limit 1"
+        row = self._value(query, name.origin, name.version, name.key)
+        return self._checked(name, *row) if row else None
+
+    def entries(self, first: Name, stop: bytes) -> Iterator[bytes]:
+        """Yield the values of the entries of one origin and kind, from the key of `first` up to `stop` (exclusive).
+
+        The entries are read in growing batches, so the caller may stop early, or change those that it has got.
+        """
+        query = f"select key, checksum, value from {_ENTRIES} and key >= ? and key < ? order by key limit ?"
+        start, limit = first.key, 2
+        while start < stop:
+            rows: list[Any] = self._execute(query, (first.origin, first.version, start, stop, limit)).fetchall()
+            yield from (self._checked(first, *row) for row in rows)
+            start, limit = rows[-1][0] + b"\0" if len(rows) == limit else stop, min(4 * limit, ENTRIES_BATCH_MAX)
+
+    @contextmanager
+    def changing_entries(self) -> Iterator[None]:
+        """Return a context that is one transaction, at whose end `sync_removals` is called. It evicts nothing."""
+        with self._connection:
+            yield
+        self._measure()
+        self.sync_removals()
+
+    def put_entry(self, name: Name, stop: bytes, value: bytes) -> None:
+        """Store an entry whose range of keys ends at `stop`. It is pinned if any key in the range is."""
+        self._insert(name, len(value), value, stop=stop)
+
+    def delete_entry(self, name: Name) -> None:
+        self._execute(f"delete from items where {_NAMED}", name)
+        self._has_unsynced_removal = True
+
+    def sync_removals(self) -> None:
+        """Sync the file if a power cut could bring back a deleted or evicted entry (MustSync in Cache.tla)."""
+        if self._has_unsynced_removal:
+            self._connection.pragma("synchronous", "full")
+            self._execute("pragma user_version = 1")  # An empty transaction would sync nothing.
+            self._connection.pragma("synchronous", "normal")
+            self._has_unsynced_removal = False
+
+    def has_pages(self, origin: str, key: bytes) -> bool:
+        """Return whether any bytes of any version of a key are cached."""
+        return bool(self._value("select 1 from items where origin = ? and key = ? and start >= 0 limit 1", origin, key))
 
     def read(self, name: Name, stop: int) -> dict[Name, bytes]:
         """Return the cached pieces of a body from the offset `name.start` up to `stop` (exclusive).
@@ -175,20 +226,14 @@ class CacheFile:
                 self._delete("id = ?", item)
         return pieces
 
-    def change(
-        self, values: Mapping[Name, bytes | None], hit_bytes: Mapping[Name, int], limit_bytes: int, is_durable: bool
-    ) -> list[Name]:
-        """Record hits, store or delete items, and evict down to `limit_bytes`. Return the evicted names.
+    def change(self, values: Mapping[Name, bytes], hit_bytes: Mapping[Name, int], limit_bytes: int) -> list[Name]:
+        """Record hits, store extents, and evict down to `limit_bytes`. Return the evicted names.
 
         Args:
-            values: The new value of each item, or None to delete it. An entry replaces the earlier one. Bodies never
-                change, so only the missing bytes of an extent are stored.
+            values: The bytes that begin at each name. Bodies never change, so only the missing bytes are stored.
             hit_bytes: The number of bytes that were read at each name since the last change.
-            is_durable: Whether to sync the transaction, so that it survives a power cut.
         """
         self._sweep()
-        if is_durable:
-            self._connection.pragma("synchronous", "full")
         with self._connection:
             self._connection.executemany(
                 f"update items set hit_bytes = min(hit_bytes + ?6, {HITS_MAX} * length) where {_OVERLAPPING}",
@@ -199,10 +244,6 @@ class CacheFile:
             if shrinks := self.used_bytes + self.spare_bytes > limit_bytes + SPARE_BYTES_MAX:
                 self._execute("pragma incremental_vacuum").fetchall()
                 self._measure()
-            if is_durable:  # an empty transaction would not sync an earlier eviction of the same item
-                self._execute("pragma user_version = 1")
-        if is_durable:
-            self._connection.pragma("synchronous", "normal")
         if shrinks:  # only this shortens the files
             self._execute("pragma wal_checkpoint(truncate)").fetchall()
         for item, content in unwritten:
@@ -229,25 +270,30 @@ class CacheFile:
         if prefixes == (before := self._pins.get(origin, ())):
             return
         with self._connection:
-            for queue, moved in ((_Queue.MAIN, sorted({*before} - {*prefixes})), (_Queue.PINNED, prefixes)):
-                bounds = ((queue, queue, origin, prefix, prefix + _ABOVE) for prefix in moved)
-                self._connection.executemany(f"update items set queue = ? where queue != ? and {_BELOW}", bounds)
+            unpinned = f"iif(start < 0, {_Queue.INDEX:d}, {_Queue.MAIN:d})"
+            for queue, moved in ((unpinned, sorted({*before} - {*prefixes})), (f"{_Queue.PINNED:d}", prefixes)):
+                move = f"update items set queue = {queue} where queue != {queue} and"
+                first_entry = f"select id from {_ENTRIES} and key <= ? order by key desc limit 1"
+                for prefix in moved:
+                    self._execute(f"{move} {_BELOW}", (origin, prefix, prefix + _ABOVE))
+                    self._execute(f"{move} id = ({first_entry})", (origin, ENTRY, prefix))
             self._execute("replace into pins values(?, ?)", (origin, msgspec.msgpack.encode(prefixes)))
         self._pins[origin] = prefixes
 
-    def _put(self, name: Name, value: bytes | None) -> Iterator[tuple[int, bytes]]:
-        """Store or delete the rows for one value, and yield (item id, content) for each file still to be written."""
-        if value is None:
-            self._delete(_NAMED, *name)
-        elif name.start < 0:
-            self._insert(name, len(value), value)
-        else:
-            for gap in self._gaps(name, name.start + len(value)):
-                part, content = name.at(gap.start), value[gap.start - name.start : gap.stop - name.start]
-                if len(gap) <= self._row_bytes_max:
-                    self._insert(part, len(gap), content)
-                else:
-                    yield self._insert(part, len(gap), checksums_of(content), disk_bytes(content)), content
+    def _checked(self, name: Name, key: bytes, checksum: int, value: bytes) -> bytes:
+        """Return an entry's value, or raise ValueError if it is damaged. An update must not overlook an entry."""
+        if checksum != _checksum(Name(name.origin, key, name.version), value):
+            raise ValueError("an entry of the index fails its checksum")
+        return value
+
+    def _put(self, name: Name, value: bytes) -> Iterator[tuple[int, bytes]]:
+        """Store the rows for one extent, and yield (item id, content) for each file still to be written."""
+        for gap in self._gaps(name, name.start + len(value)):
+            part, content = name.at(gap.start), value[gap.start - name.start : gap.stop - name.start]
+            if len(gap) <= self._row_bytes_max:
+                self._insert(part, len(gap), content)
+            else:
+                yield self._insert(part, len(gap), checksums_of(content), disk_bytes(content)), content
 
     def _gaps(self, name: Name, stop: int) -> Iterator[range]:
         at, query = name.start, f"select start, start + length from items where {_OVERLAPPING} order by start"
@@ -256,15 +302,21 @@ class CacheFile:
                 yield range(at, start)
             at = end
 
-    def _insert(self, name: Name, length: int, value: bytes, file_bytes: int = 0) -> int:
-        was_ghost = self._value("delete from ghosts where digest = ? returning 1", _checksum(name))
-        is_pinned = name.key.startswith(self._pins.get(name.origin, ()))
-        queue = _Queue.PINNED if is_pinned else _Queue.MAIN if was_ghost else _Queue.SMALL
+    def _insert(self, name: Name, length: int, value: bytes, file_bytes: int = 0, stop: bytes = b"") -> int:
+        pins = self._pins.get(name.origin, ())
+        if name.key.startswith(pins) or any(name.key < pin < stop for pin in pins):
+            queue = _Queue.PINNED
+        elif name.start < 0:
+            queue = _Queue.INDEX
+        else:
+            was_ghost = self._value("delete from ghosts where digest = ? returning 1", _checksum(name))
+            queue = _Queue.MAIN if was_ghost else _Queue.SMALL
         self._position += 1
         size_bytes = file_bytes + len(value) + 2 * len(name.key) + ROW_BYTES
         item: int = self._value(
             "insert into items values(null, ?, ?, ?, ?, max(?, 1), ?, ?, 0, ?, ?) "
-            "on conflict do update set length = excluded.length, size = excluded.size returning id",
+            "on conflict do update set length = excluded.length, size = excluded.size, "
+            "queue = excluded.queue, position = excluded.position returning id",
             *(*name, length, queue, self._position, size_bytes, file_bytes),
         )
         self._execute("replace into contents values(?, ?, ?)", (item, _checksum(name, value), value))
@@ -281,13 +333,14 @@ class CacheFile:
     def _delete(self, condition: str, *bindings: int | str | bytes) -> list[tuple[bytes, int]]:
         """Delete items with their files. Returns their keys and sizes."""
         with self._connection:
-            query = f"delete from items where {condition} returning id, file_size, key, size"
+            query = f"delete from items where {condition} returning id, file_size, start < 0, key, size"
             rows: list[Any] = self._execute(query, bindings).fetchall()
-            for item, has_file, *_ in rows:
+            for item, has_file, is_entry, *_ in rows:
+                self._has_unsynced_removal |= bool(is_entry)
                 if has_file:
                     self._files.remove(item)
         self._measure()
-        return [row[2:] for row in rows]
+        return [row[3:] for row in rows]
 
     def _sweep(self) -> None:
         items = list(islice(self._unswept, STEP_FILES_MAX))
@@ -307,12 +360,13 @@ class CacheFile:
     def _evict(self, limit_bytes: int) -> list[Name]:
         evicted = []
         self._measure()
-        while self.used_bytes > limit_bytes and (queue := self._queue_to_shorten()) is not None:
+        while self.used_bytes > limit_bytes and (queue := self._queue_to_shorten(limit_bytes)) is not None:
             queued = "select id, hit_bytes / length, size, origin, key, version, start from items where queue = ?"
             item, hits, size_bytes, *name = self._value(f"{queued} order by position limit 1", queue)
-            if (queue is _Queue.SMALL and hits >= PROMOTION_HITS) or (queue is _Queue.MAIN and hits):
+            if (queue is _Queue.SMALL and hits >= PROMOTION_HITS) or (queue in (_Queue.MAIN, _Queue.INDEX) and hits):
                 self._position += 1
-                requeued = (_Queue.MAIN, self._position, hits - 1 if queue is _Queue.MAIN else 0, item)
+                target, hits = (_Queue.MAIN, 0) if queue is _Queue.SMALL else (queue, hits - 1)
+                requeued = (target, self._position, hits, item)
                 self._execute("update items set queue = ?, position = ?, hit_bytes = ? * length where id = ?", requeued)
                 continue
             self.evicted_bytes += size_bytes
@@ -322,9 +376,11 @@ class CacheFile:
             self._delete("id = ?", item)
         return evicted
 
-    def _queue_to_shorten(self) -> _Queue | None:
+    def _queue_to_shorten(self, limit_bytes: int) -> _Queue | None:
         sizes = dict(self._execute("select queue, sum(size) from totals group by queue"))
-        small_bytes, main_bytes, pinned_bytes = (sizes.get(queue, 0) for queue in _Queue)
+        small_bytes, main_bytes, pinned_bytes, index_bytes = (sizes.get(queue, 0) for queue in _Queue)
+        if index_bytes > (INDEX_SHARE * limit_bytes if small_bytes + main_bytes else 0):
+            return _Queue.INDEX
         if small_bytes > SMALL_SHARE * (small_bytes + main_bytes):
             return _Queue.SMALL
         return _Queue.MAIN if main_bytes else _Queue.PINNED if pinned_bytes else None

@@ -1,7 +1,7 @@
-"""The asynchronous store for a node's cached pages and entries. Recent ones are in memory, and all are in `file.py`.
+"""The asynchronous store for a node's cached pages and entries. Recent pages are in memory, and all is in `file.py`.
 
 Operations take effect in the order of their calls, and never fail. Any item may be lost at any time, because the origin
-has it. But a replaced value must never come back while the process runs, so the file is deleted after any error.
+has it. But a replaced value must never come back, so the file is deleted after any error.
 """
 
 import asyncio
@@ -18,6 +18,7 @@ import apsw
 import structlog
 
 from impl.base.environment import Disk
+from impl.base.errors import NotReady
 from impl.config.limits import AdvancedSettings
 from impl.origin.disk.extents import ExtentFiles
 from impl.origin.disk.file import STEP_FILES_MAX, CacheFile, Name, Usage, files_of
@@ -70,19 +71,25 @@ class CacheStore:
         self._reading: dict[Name, object] = {}
         self._hit_bytes: Counter[Name] = Counter()
 
-    async def get(self, names: Sequence[Name], *, is_hit: bool = True) -> dict[Name, bytes]:
-        """Return the values of cache entries by name, leaving out those that are not cached.
+    def on_thread(self, job: Callable[[], T]) -> asyncio.Future[T]:
+        """Queue a job on the cache's thread, where it may call `with_file`. Raises NotReady if the store is closed.
 
-        If `is_hit` is true, eviction counts the read as a use of the entries.
+        The job runs even if the caller is cancelled.
         """
-        if len(names) == 1:
-            found = await self._get_one(names[0], lambda file: file.get(names))
-        else:
-            found = await self._run(lambda file: file.get(names), {}) if names else {}
-        self._forget([name for name in names if name not in found])  # or memory would have what is reported as gone
-        if is_hit:
-            self._count_hits(found)
-        return found
+        if self._is_closed:
+            raise NotReady("this node is stopping")
+        if not self._is_used:
+            self._is_used = True
+            self.put({})  # The limit may have fallen since the last process.
+        return asyncio.shield(asyncio.get_running_loop().run_in_executor(self._thread, job))
+
+    def count_use(self, entry: Name) -> None:
+        """Record for eviction that an entry of the index has been used."""
+        self._count_hits({entry: ITEM_MEMORY_BYTES})
+
+    async def has_pages(self, origin: str, key: str) -> bool:
+        """Return whether any bytes of any version of a key are cached."""
+        return await self._run(lambda file: file.has_pages(origin, key.encode()), False)
 
     async def read(self, name: Name, stop: int, *, is_hit: bool = True) -> dict[Name, bytes]:
         """Return the cached pages of a body from the offset `name.start` up to `stop` (exclusive).
@@ -96,18 +103,17 @@ class CacheStore:
         else:
             found = await self._run(read, {})
         if is_hit:
-            self._count_hits(found)
+            self._count_hits({each: len(piece) for each, piece in found.items()})
         return found
 
-    def put(self, values: Mapping[Name, bytes | None], *, is_durable: bool = False) -> Awaitable[object]:
-        """Store entries or runs of whole pages, and evict as needed. A value of None deletes its item.
+    def put(self, values: Mapping[Name, bytes]) -> Awaitable[object]:
+        """Store runs of whole pages, and evict as needed.
 
-        Later calls see the change at once. Once the result has been awaited, the change survives the end of the
-        process, and also a power cut if `is_durable` is true.
+        Later calls see the change at once. Once the result has been awaited, it survives the end of the process.
         """
         self._forget(list(values))
         for name, value in values.items():
-            if value is not None and len(value) <= self._advanced.cache_page_bytes and not is_durable:
+            if len(value) <= self._advanced.cache_page_bytes:
                 self._remember(name, value)
         hit_bytes, self._hit_bytes = self._hit_bytes, Counter()
 
@@ -115,7 +121,7 @@ class CacheStore:
             fitting_bytes = file.used_bytes + file.spare_bytes + self._free_bytes()
             wanted_bytes = max(min(self.limit_bytes - self.reserved_bytes, fitting_bytes), 0)
             step_bytes = max(wanted_bytes, file.used_bytes - SHRINK_BYTES)
-            evicted = file.change(values, hit_bytes, step_bytes, is_durable)
+            evicted = file.change(values, hit_bytes, step_bytes)
             self._has_more_to_free = (bool(evicted) and step_bytes > wanted_bytes) or not file.is_swept
             return evicted
 
@@ -124,13 +130,10 @@ class CacheStore:
         self._puts += 1
         return changed
 
-    async def put_behind(self, values: Mapping[Name, bytes | None], *, is_durable: bool = False) -> None:
-        """Store or delete items as `put` does, but normally without making a client's request wait for the disk.
-
-        The call waits only if `is_durable` is true, or if more than PUTS_BEHIND_MAX changes are queued.
-        """
-        stored = self.put(values, is_durable=is_durable)
-        if is_durable or self._puts > PUTS_BEHIND_MAX:
+    async def put_behind(self, values: Mapping[Name, bytes]) -> None:
+        """Store pages as `put` does, but wait for the disk only if more than PUTS_BEHIND_MAX changes are queued."""
+        stored = self.put(values)
+        if self._puts > PUTS_BEHIND_MAX:
             await stored
 
     async def drop(self, origin: str, prefix: str, *, with_pages: bool) -> int:
@@ -147,7 +150,8 @@ class CacheStore:
             size_bytes, start = await self._run(partial(drop, start=start), nothing)
             dropped_bytes += size_bytes
         self._forget([name for name in (*self._recent, *self._reading) if name.origin == origin])
-        await self.put({}, is_durable=True)
+        await self._run(CacheFile.sync_removals, None)
+        await self.put({})
         return dropped_bytes
 
     def pin(self, origin: str, prefixes: Sequence[str]) -> None:
@@ -204,9 +208,9 @@ class CacheStore:
             self._remember(name, found[name])
         return found
 
-    def _count_hits(self, found: Mapping[Name, bytes]) -> None:
-        for name, value in found.items():
-            self._hit_bytes[name] += len(value)
+    def _count_hits(self, sizes: Mapping[Name, int]) -> None:
+        for name, size_bytes in sizes.items():
+            self._hit_bytes[name] += size_bytes
         if len(self._hit_bytes) >= UNRECORDED_HITS_MAX:
             self.put({})
 
@@ -230,19 +234,16 @@ class CacheStore:
                 self._recent_bytes -= _memory_bytes(name, self._recent.pop(name))
 
     def _run(self, operation: Callable[[CacheFile], T], if_lost: T) -> asyncio.Future[T]:
-        """Queue an operation on the file, and return a future of its result, or of `if_lost` if the file fails.
-
-        The operation runs even if the caller is cancelled, because it may be an invalidation.
-        """
-        loop, self._is_used = asyncio.get_running_loop(), True
+        """Queue an operation on the file, and return a future of its result, or of `if_lost` if the file fails."""
         if self._is_closed:
-            (ended := loop.create_future()).set_result(if_lost)
+            (ended := asyncio.get_running_loop().create_future()).set_result(if_lost)
             return ended
-        return asyncio.shield(loop.run_in_executor(self._thread, self._execute, operation, if_lost))
+        return self.on_thread(partial(self.with_file, operation, if_lost))
 
     # -- on the thread
 
-    def _execute(self, operation: Callable[[CacheFile], T], if_lost: T) -> T:
+    def with_file(self, operation: Callable[[CacheFile], T], if_lost: T) -> T:
+        """Run an operation on the file, and return its result. If the file fails, delete it and return `if_lost`."""
         try:
             file = self._file or self._open()
             result = operation(file)

@@ -1,8 +1,8 @@
 """The calls between the caches of nodes, and their transport. A call to the node itself is a plain function call."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
-from typing import Any, Final, Generic, TypeVar, cast
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Mapping
+from typing import Any, Final, Generic, Literal, TypeVar, cast
 
 import msgspec
 
@@ -13,8 +13,11 @@ from impl.cluster import wire
 from impl.node.context import NodeContext
 from impl.origin.client.link import Traffic
 from impl.origin.disk.file import Usage
-from impl.protocol.cache import Description, Note, ranked
+from impl.protocol.cache import Description, Freshness, Note, Observation, PageQuery, ranked
+from impl.protocol.key_ranges import KeyRange
 
+STRAGGLER_S: Final = 0.5
+"""The time for which a caller waits for a node that it can do without."""
 BRIEF_S: Final = 3.0
 LONG_S: Final = 600.0
 """The timeout of calls that wait for an origin, perhaps on a slow link. A node that is down is noticed sooner."""
@@ -54,22 +57,42 @@ class Wanted(msgspec.Struct, frozen=True, array_like=True):
     stop: int | None = None
 
 
+class MaxAges(msgspec.Struct, frozen=True, array_like=True):
+    """The ages up to which a reader uses the index: normally, and while the origin is unavailable."""
+
+    ttl_s: float
+    outage_s: float
+
+
+CacheStatus = Literal["hit", "miss", "stale"]
+"""The source of a response: the index within the TTL, the origin, or the index after the TTL."""
+
+
 class Found(msgspec.Struct, frozen=True, array_like=True):
-    """The result of looking up a key of a shared bucket.
+    """The result of looking up a key of an origin.
 
     Attributes:
         description: The object's ETag, size and headers. The ETag is None if the key has no object.
         body: The whole body of a small object if it is readily available, and otherwise None.
-        age_s: The age of the cache entry that was used.
-        is_hit: Whether the result comes from the cache.
-        is_stale: Whether an expired entry was used because the origin is unavailable.
+        age_s: The age of the entry that was used.
     """
 
     description: Description
     body: bytes | None = None
     age_s: float = 0.0
-    is_hit: bool = False
-    is_stale: bool = False
+    status: CacheStatus = "hit"
+
+
+class Published(msgspec.Struct, frozen=True, array_like=True):
+    """A replica's response to `Publish`.
+
+    Attributes:
+        is_stored: False if the replica's disk has failed, so that a restart may bring back outdated entries.
+        lacking: The first keys whose observed state was not installed, because another response may be newer.
+    """
+
+    is_stored: bool
+    lacking: list[str]
 
 
 class PagesRead(msgspec.Struct, frozen=True, array_like=True):
@@ -154,59 +177,72 @@ class _Call(msgspec.Struct, frozen=True, tag=True, array_like=True):
 
 
 class Lookup(_Call, frozen=True):
-    """A call that asks the node which owns a key's cache entry to describe the object. The response is `Found`.
+    """A call that makes the node with a key's first block describe the object after a miss. The response is `Found`.
 
     Attributes:
-        term: The number of the assignment under which the node owns the entry.
-        ttl_s: The maximum age of an entry that may be used without asking the origin.
-        may_be_stale: Whether an expired entry may be used if the origin is unavailable.
+        ages: The ages up to which an entry of the index may be used.
         wanted: The bytes that the reader will want, so that a miss can fetch them too, or None.
         needs_checksum: Whether an entry that may lack the object's checksum counts as a miss.
     """
 
     key: Key
-    term: int
-    ttl_s: float
-    may_be_stale: bool
+    ages: MaxAges
     wanted: Wanted | None
     needs_checksum: bool
+
+
+class ReadEntry(_Call, frozen=True):
+    """A call for the state of a key in a replica of the index. The response is `Found`, or None if it is unknown."""
+
+    key: Key
+    term: int
+    freshness: Freshness
+    with_body: bool
+    request: str
+
+
+class ReadPage(_Call, frozen=True):
+    """A call for what a replica of the index knows of a page of a list. The response is `Scan`."""
+
+    origin_id: str
+    query: PageQuery
+    term: int
+    freshness: Freshness
     request: str
 
 
 class TakeNote(_Call, frozen=True):
-    """A call that asks the owner of a key's cache entry for a `Note` of its state, before a write to the origin.
+    """A call for a `Note` of a replica of the index, before the origin is asked. Only the trace needs `keys`."""
 
-    A later `Publish` uses the note to detect concurrent changes. `term` numbers the owner's assignment.
-    """
-
-    key: Key
+    origin_id: str
+    keys: list[KeyRange]
     term: int
     request: str
 
 
 class Publish(_Call, frozen=True):
-    """A call that gives the owner of a key's cache entry the origin's description of the object, to be cached.
+    """A call that gives a replica of the index a response of the origin. The response is `Published`.
 
-    `note` was taken before the origin was asked. `term` numbers the owner's assignment. If `is_durable` is true, the
-    owner syncs the entry to disk before it responds.
+    `note` is the note that this replica took before the origin was asked, or None if it did not answer in time.
     """
+
+    origin_id: str
+    note: Note | None
+    observation: Observation
+    request: str
+
+
+class Suspect(_Call, frozen=True):
+    """A call that makes a replica of the index mark some keys for revalidation."""
+
+    origin_id: str
+    keys: list[str]
+
+
+class HasPages(_Call, frozen=True):
+    """A call that asks whether a node has cached any page of any version of a key. The response is a bool."""
 
     key: Key
-    term: int
-    note: Note
-    description: Description
-    is_durable: bool
-
-
-class Invalidate(_Call, frozen=True):
-    """A call that makes the owner of some keys discard their cache entries.
-
-    An entry is kept if it has the ETag that `etags` gives for its key. An ETag of None discards it in any case.
-    """
-
-    etags: list[tuple[Key, str | None]]
-    is_durable: bool
-    request: str
 
 
 class ReadPages(_Call, frozen=True):
@@ -279,7 +315,7 @@ class ListBacklog(_Call, frozen=True):
     """A call for a node's unshipped and quarantined paths. The response is `NodeBacklog`."""
 
 
-CacheCall = Lookup | TakeNote | Publish | Invalidate | ReadPages | PutPages
+CacheCall = Lookup | ReadEntry | ReadPage | TakeNote | Publish | Suspect | HasPages | ReadPages | PutPages
 OriginCall = CacheCall | LookUpPath | Drop | Report | Barrier | ListBacklog
 Call = TypeVar("Call", bound=OriginCall)
 _decode_call: Final = msgspec.msgpack.Decoder(OriginCall).decode
@@ -344,6 +380,8 @@ class NodeCalls(Generic[Call]):
 
     async def ask_other(self, node: str, call: OriginCall, response_type: type[T]) -> T:
         """Send a call of any kind to another node, and return its response. Raises the errors of `ask`."""
+        if node not in self._topology.others:
+            raise errors.PeerError(f"{node} is not a member of the cluster")
         timeout_s = LONG_S if isinstance(call, Lookup | LookUpPath | ReadPages | Drop | Report | Barrier) else BRIEF_S
         is_brief = not isinstance(call, ReadPages | PutPages)
         payload, pages = await self._peers.call_cache(node, wire.encode(call), timeout_s, is_brief=is_brief)
@@ -368,6 +406,42 @@ class NodeCalls(Generic[Call]):
 
         await asyncio.gather(*map(ask, calls))
         return responses, failures
+
+    async def ask_most(self, calls: Mapping[str, Call], response_type: type[T], needed: int) -> dict[str, T]:
+        """Send each node its call, and return the responses by node id. `responses` says how long this waits."""
+        return {node: response async for node, response in self.responses(calls, response_type, needed)}
+
+    async def responses(
+        self, calls: Mapping[str, Call], response_type: type[T], needed: int | None = None, *, is_hedged: bool = False
+    ) -> AsyncGenerator[tuple[str, T], None]:
+        """Send each node its call, and yield (node id, response) as the responses arrive. Failures are skipped.
+
+        Calls go on in the background if the caller stops early.
+
+        Args:
+            needed: The number of responses after which the others get only STRAGGLER_S, and only if their nodes seem
+                to be up. By default, all responses are awaited.
+            is_hedged: Whether to call only the first `needed` nodes at once. The others are called if those fail, are
+                slow, or do not satisfy the caller.
+        """
+
+        def send(nodes: list[str]) -> dict[asyncio.Task[T], str]:
+            return {self.spawn(self.ask(node, calls[node], response_type)): node for node in nodes}
+
+        lacking, nodes = len(calls) if needed is None else needed, list(calls)
+        running, spare = (send(nodes[:lacking]), nodes[lacking:]) if is_hedged else (send(nodes), [])
+        while running and (lacking > 0 or any(node == self.node_id or self._is_up(node) for node in running.values())):
+            timeout_s = STRAGGLER_S if spare or lacking <= 0 else None
+            done, _ = await asyncio.wait(running, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
+            if not done and not spare:
+                return
+            for task in [each for each in running if each in done]:
+                node = running.pop(task)
+                if not task.cancelled() and not isinstance(task.exception(), AmberioError):
+                    lacking -= 1
+                    yield node, task.result()
+            if not done or not running:
+                running, spare = running | send(spare), []
 
     async def serve(self, payload: bytes) -> tuple[bytes, bytes]:
         """Execute another node's encoded call, and return the encoded response or error, and any page content.

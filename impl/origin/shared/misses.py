@@ -1,10 +1,15 @@
 """Asks an origin about a key, with one request that also brings the first bytes that the reader wants. Spec: Ask."""
 
+import re
 from collections.abc import Mapping
+from email.utils import parsedate_to_datetime
+from functools import lru_cache
 from typing import Final
 
-from impl.base.errors import AttachmentConflict, NegativeResponse, OriginUnavailable, Overloaded
-from impl.base.shares import Holder, Shares
+from msgspec.structs import replace
+
+from impl.base.errors import AttachmentConflict, NegativeResponse, OriginUnavailable
+from impl.base.summary import CHECKSUM_START, CHECKSUM_TYPE, STORAGE_CLASS, labels_of
 from impl.origin.bucket.labels import ENCRYPTED
 from impl.origin.client.client import OriginClient
 from impl.origin.client.requests import OriginRequest
@@ -14,18 +19,18 @@ from impl.origin.pages.blocks import Blocks
 from impl.origin.pages.calls import Body, Found, Key, Wanted
 from impl.origin.pages.pages import Pages
 from impl.origin.validation import USER, valid_headers
-from impl.protocol.cache import Description
+from impl.protocol.cache import Description, Headers, Observation
 
-CHECKSUM_START: Final = "x-amz-checksum-"
 ARRIVING_BYTES_MAX: Final = 128 * 1024 * 1024
 """The maximum total size of the bodies that misses receive at once. Beyond it, readers fetch their pages in turn."""
-MISSES_MAX: Final = 2048
-"""The maximum number of misses in progress, shared fairly among origins. A miss goes on if its readers leave."""
 _OF_OBJECTS: Final = (
     *("cache-control", "content-disposition", "content-encoding", "content-language", "content-type", "expires"),
     *("last-modified", "x-amz-meta-", "x-amz-version-id", "x-amz-delete-marker", "x-amz-storage-class"),
     *("x-amz-website-redirect-location", "x-amz-tagging-count", "x-amz-object-lock-", "x-amz-server-side-encryption"),
     *("x-amz-expiration", "x-amz-restore", "x-amz-replication-status", "x-amz-archive-status", CHECKSUM_START),
+)
+_LABEL: Final = re.compile(
+    rf"{STORAGE_CLASS}=\w{{1,64}}|{CHECKSUM_TYPE}=(COMPOSITE|FULL_OBJECT)|{CHECKSUM_START}(?!type)\w{{1,16}}=.*"
 )
 _WITH_CHECKSUM: Final = {"x-amz-checksum-mode": "ENABLED"}
 
@@ -49,6 +54,38 @@ def body_of(key: Key, description: Description) -> Body:
     return Body(key.bucket, key.origin_id, key.key, description.etag or "", description.size_bytes)
 
 
+def observation_of(key: str, description: Description) -> Observation:
+    """Return the observation of the origin's response to a request for one object."""
+    return replace(Observation.of_keys({key: description}), source="object")
+
+
+@lru_cache
+def listed_labels(headers: Headers) -> str:
+    """Return the `Description.labels` for an object with these headers, leaving out values that S3 does not have."""
+    return labels_of(tuple(sorted(pair for pair in headers if _LABEL.fullmatch("=".join(pair)))))
+
+
+def modified_ms(http_date: str) -> int:
+    """Return the time in a header such as Last-Modified in milliseconds since 1970, or 0 if it is invalid."""
+    try:
+        return 1000 * int(parsedate_to_datetime(http_date).timestamp())
+    except (ValueError, OverflowError):
+        return 0
+
+
+async def describe(client: OriginClient, key: str, customer_key: Mapping[str, str] | None = None) -> Description:
+    """Return what a HEAD shows of a key. Raises OriginError unless the origin describes it, or says that it is absent.
+
+    If `customer_key` has the headers of SSE-C, the result has no headers, because they are not for other clients.
+    """
+    try:
+        response, _ = await client.call(OriginRequest("HEAD", key, headers={**_WITH_CHECKSUM, **(customer_key or {})}))
+    except NegativeResponse as refusal:
+        return _absence_in(refusal)
+    refuse_ciphertext(client.origin, response)
+    return replace(_described(response), headers=None) if customer_key else _described(response)
+
+
 class Misses:
     """The component that asks shared origins about keys without a fresh cache entry, and caches their first bytes."""
 
@@ -57,44 +94,22 @@ class Misses:
         self._blocks = blocks
         self._pages = pages
         self._arriving: dict[OriginResponse, int] = {}
-        self._in_progress = Shares()
 
-    async def ask(self, client: OriginClient, key: Key, wanted: Wanted | None, hint: Description | None) -> Found:
+    async def ask(self, client: OriginClient, key: Key, wanted: Wanted | None) -> Found:
         """Ask the origin what it has under a key now, and cache the first `wanted` bytes with the same request.
 
-        The result for a missing key has the ETag None. `hint` is the key's earlier description, or None. If it shows a
-        large object, a HEAD is sent. If-None-Match would not do, because metadata can change under the same ETag.
-
-        Raises:
-            OriginUnavailable, NegativeResponse: The origin has failed, or has refused the request.
-            Overloaded: The origin has used up its share of MISSES_MAX.
+        The result for a missing key has the ETag None. If no bytes are wanted, a HEAD is sent. Raises OriginUnavailable
+        or NegativeResponse if the origin has failed, or has refused the request.
         """
-        holder = Holder(origin=key.origin_id)
-        if not self._in_progress.may_take(holder, MISSES_MAX):
-            raise Overloaded("too many lookups wait for this bucket's origin; slow down")
-        self._in_progress.add(holder, 1)
+        if wanted is None or (span := self._first_range(wanted)) is None:
+            return Found(await describe(client, key.key))
+        headers = _WITH_CHECKSUM | {"range": f"bytes={span}"}
         try:
-            return await self._ask(client, key, wanted, hint)
-        finally:
-            self._in_progress.add(holder, -1)
-
-    async def _ask(self, client: OriginClient, key: Key, wanted: Wanted | None, hint: Description | None) -> Found:
-        is_cached = hint is not None and hint.size_bytes > self._pages.page_bytes
-        span = None if wanted is None or is_cached else self._first_range(wanted)
-        headers = _WITH_CHECKSUM | ({"range": f"bytes={span}"} if span else {})
-        try:
-            response = await client.open(OriginRequest("GET" if span else "HEAD", key.key, headers=headers))
+            response = await client.open(OriginRequest("GET", key.key, headers=headers))
         except NegativeResponse as refusal:
-            if refusal.reply.code == "NoSuchKey":
-                return Found(Description(None, 0, object_headers(dict(refusal.reply.headers))))
-            if refusal.reply.status == 416 and span:
-                return await self._ask(client, key, None, None)
-            raise
+            return Found(await describe(client, key.key) if refusal.reply.status == 416 else _absence_in(refusal))
         refuse_ciphertext(client.origin, response)
         description = _described(response)
-        if span is None:
-            response.close()
-            return Found(description)
         return Found(description, await self._keep(body_of(key, description), response))
 
     def _first_range(self, wanted: Wanted) -> str | None:
@@ -133,10 +148,17 @@ class Misses:
         return content if len(content) == body.size_bytes <= page_bytes else None
 
 
+def _absence_in(refusal: NegativeResponse) -> Description:
+    if refusal.reply.code != "NoSuchKey":
+        raise refusal
+    return Description(None, headers=object_headers(dict(refusal.reply.headers)))
+
+
 def _described(response: OriginResponse) -> Description:
     span, size_bytes = response.extent()
     headers = object_headers(response.headers)
     if len(span) < size_bytes:  # a checksum would be that of a part
         headers = tuple(pair for pair in headers if not pair[0].startswith(CHECKSUM_START))
     is_partial = response.status == 206 and not any(name.startswith(CHECKSUM_START) for name, _ in headers)
-    return Description(response.etag, size_bytes, headers, is_partial)
+    at_ms = modified_ms(response.headers.get("last-modified", ""))
+    return Description(response.etag, size_bytes, at_ms, listed_labels(headers), tuple(sorted(headers)), is_partial)

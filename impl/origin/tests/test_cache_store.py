@@ -2,9 +2,7 @@
 
 import asyncio
 import random
-import tempfile
 from pathlib import Path
-from unittest.mock import Mock
 
 import apsw
 import pytest
@@ -19,7 +17,6 @@ from impl.origin.disk.file import STEP_FILES_MAX, CacheFile, Name
 from impl.origin.disk.store import CacheStore
 from impl.storage.memory import MemoryDisk, MemoryQuota
 
-NAMES = [Name("origin", key) for key in (b"a", b"b")]
 PAGE_BYTES = ADVANCED_DEFAULTS.cache_page_bytes
 BODY, CONTENT = Name("origin", b"key", "etag", 0), random.Random(1).randbytes(11 * PAGE_BYTES + 7)
 
@@ -42,53 +39,15 @@ def bytes_below(directory: Path) -> int:
     return sum(file.stat().st_size for file in directory.rglob("*") if file.is_file())
 
 
-@given(st.lists(st.tuples(st.sampled_from(("put", "delete", "get", "wait")), st.sampled_from(NAMES)), min_size=20))
-def test_a_read_finds_the_last_value_that_was_put_before_it_began(steps: list[tuple[str, Name]]) -> None:
-    async def run(store: CacheStore) -> None:
-        latest: dict[Name, bytes | None] = dict.fromkeys(NAMES)
-
-        async def read(name: Name) -> None:
-            assert latest[name] == (await store.get([name])).get(name)
-
-        async with asyncio.TaskGroup() as reads:
-            for number, (step, name) in enumerate(steps):
-                if step == "get":
-                    reads.create_task(read(name))
-                    await asyncio.sleep(0)
-                elif step == "wait":
-                    await store.usage("origin")
-                else:
-                    latest[name] = b"%d" % number if step == "put" else None
-                    store.put({name: latest[name]})
-        await store.close()
-
-    with tempfile.TemporaryDirectory() as home:
-        asyncio.run(run(CacheStore(Path(home, "cache.db"), RealDisk(), MIB, lambda: GIB, ADVANCED_DEFAULTS)))
-
-
-def test_an_item_that_was_reported_as_gone_does_not_come_back_from_memory(tmp_path: Path) -> None:
-    """A list invalidates only the entries that it finds."""
-
-    async def run(store: CacheStore) -> None:
-        await store.put({NAMES[0]: b"old"})
-        assert await store.get(NAMES[:1])
-        await store.put({NAMES[1]: b"empties the file"})
-        assert (await store.get(NAMES), await store.get(NAMES[:1])) == ({}, {})
-        await store.close()
-
-    free_bytes = Mock(side_effect=[GIB, OSError("the disk fails")])
-    asyncio.run(run(CacheStore(tmp_path / "cache.db", RealDisk(), MIB, free_bytes, ADVANCED_DEFAULTS)))
-
-
 @pytest.mark.parametrize(("key_bytes", "value_bytes"), [(8, 1), (1024, 1), (8, 4200), (8, 64 * KIB), (8, 129 * KIB)])
 def test_the_cache_stays_within_its_limit_and_a_scan_does_not_evict_hot_items(key_bytes: int, value_bytes: int) -> None:
     rig, limit_bytes, value = Rig(), 512 * KIB, bytes(value_bytes)
-    rig.file.change({BODY: value}, {}, limit_bytes, is_durable=False)
+    rig.file.change({BODY: value}, {}, limit_bytes)
     for number in range(3 * limit_bytes // (key_bytes + value_bytes + 100)):
         scanned = BODY._replace(key=b"%0*d" % (key_bytes, number))
-        rig.file.change({scanned: value}, {BODY: value_bytes} if number < 2 else {}, limit_bytes, is_durable=False)
+        rig.file.change({scanned: value}, {BODY: value_bytes} if number < 2 else {}, limit_bytes)
         pages_read = {scanned.at(at): min(PAGE_BYTES, value_bytes - at) for at in range(0, value_bytes, PAGE_BYTES)}
-        rig.file.change({}, pages_read, limit_bytes, is_durable=False)
+        rig.file.change({}, pages_read, limit_bytes)
     assert rig.file.evicted_bytes and rig.disk_bytes() <= 1.2 * limit_bytes
     assert bool(rig.files()) == (value_bytes > 2 * PAGE_BYTES)
     assert rig.file.read(BODY, value_bytes) == {BODY: value}
@@ -111,7 +70,7 @@ def test_pages_are_kept_once_however_they_overlap_and_damage_costs_only_a_refill
     for is_put, first, count in steps:
         start, stop = first * PAGE_BYTES, min((first + count) * PAGE_BYTES, len(CONTENT))
         if is_put:
-            rig.file.change({BODY.at(start): CONTENT[start:stop]}, {}, GIB, is_durable=False)
+            rig.file.change({BODY.at(start): CONTENT[start:stop]}, {}, GIB)
             stored.update(range(start, stop, PAGE_BYTES))
         assert pages_found(start, stop) == sorted(at for at in stored if start <= at < stop)
     for file, content in rig.files().items():
@@ -120,14 +79,14 @@ def test_pages_are_kept_once_however_they_overlap_and_damage_costs_only_a_refill
             left = {"none": content, "empty": b"", "short": content[:PAGE_BYTES], "zeros": bytes(len(content))}
             rig.disk.write(file, left[damage])
     pages_found(0, len(CONTENT))
-    rig.file.change({BODY: CONTENT}, {}, GIB, is_durable=False)
+    rig.file.change({BODY: CONTENT}, {}, GIB)
     assert pages_found(0, len(CONTENT)) == list(range(0, len(CONTENT), PAGE_BYTES))
     assert rig.disk_bytes() <= rig.file.used_bytes + rig.file.spare_bytes <= 1.2 * len(CONTENT)
 
 
 def test_an_extent_that_cannot_be_written_is_reported_and_costs_nothing_else() -> None:
     file, other = Rig(space_bytes=MIB).file, BODY._replace(key=b"other")
-    file.change({BODY: CONTENT, other: CONTENT}, {}, GIB, is_durable=False)
+    file.change({BODY: CONTENT, other: CONTENT}, {}, GIB)
     assert file.trouble and file.used_bytes < MIB
     assert file.read(BODY, len(CONTENT)) and not file.read(other, len(CONTENT))
 

@@ -1,19 +1,17 @@
 """Cache warming: fetching the objects under a prefix in bounded steps, between which the caller keeps the position."""
 
 import asyncio
-import re
+from contextlib import suppress
 from typing import Annotated, Final
-from urllib.parse import unquote_plus
 
 import msgspec
 
-from impl.base.errors import AmberioError, NegativeResponse, OriginUnavailable, ReplacedMeanwhile
+from impl.base.errors import AmberioError, NegativeResponse, ReplacedMeanwhile
 from impl.node.interface import ObjectNode
-from impl.origin.bucket.byte_order import check_advances
-from impl.origin.client.requests import OriginRequest, parse
 from impl.origin.definition import Origin
 from impl.origin.pages.calls import Wanted
 from impl.origin.shared.bucket import SharedBucket
+from impl.protocol.cache import PageQuery
 
 STEP_OBJECTS: Final = 64
 STEP_BLOCKS: Final = 16
@@ -42,12 +40,16 @@ class Step(msgspec.Struct):
 
 
 async def warm(bucket: SharedBucket, prefix: str, position: Position) -> Step:
-    """Fetch the next batch of a shared bucket's objects under `prefix` into the cache.
+    """Fetch the next batch of a shared bucket's objects under `prefix` into the cache, together with their listing.
 
     Start with `Position()`, and call again with the result's `next` until that is None. An object that is deleted or
     replaced meanwhile is reported as skipped. Other errors of `SharedBucket` propagate.
     """
-    sizes, is_truncated = await _listed(bucket, prefix, position.after)
+    if position == Position() and (folder := prefix.removesuffix("/")) not in ("", prefix):
+        with suppress(NegativeResponse):  # Clients such as pyarrow test whether a folder's name is an object.
+            await bucket.lookup(folder, None, bucket.origin.ttl_s)
+    page, _ = await bucket.page(PageQuery(prefix, position.after, STEP_OBJECTS), max_age_s=0)
+    sizes, is_truncated = {key: each.size_bytes for key, each in page.objects.items()}, page.next_after is not None
     step, spans = _planned(bucket.origin, bucket.pages.block_bytes, sizes, is_truncated, position)
     await asyncio.gather(*(_fetch(bucket, key, span, sizes[key], step) for key, span in spans.items()))
     return step
@@ -118,20 +120,3 @@ async def _fetch(bucket: SharedBucket, key: str, span: range, listed_bytes: int,
     else:
         step.objects += span.stop == listed_bytes
         step.size_bytes += len(span)
-
-
-async def _listed(bucket: SharedBucket, prefix: str, after: str) -> tuple[dict[str, int], bool]:
-    """List the next keys at the origin, and return their sizes in bytes and whether more keys follow."""
-    start = bucket.origin.location.prefix
-    query = {"list-type": "2", "encoding-type": "url", "max-keys": str(STEP_OBJECTS), "prefix": start + prefix}
-    query |= {"start-after": start + after} if after else {}
-    root = parse((await bucket.call(OriginRequest("GET", None, query)))[1])
-    decoded = unquote_plus if root.findtext("EncodingType") == "url" else str
-    items = {decoded(item.findtext("Key", "")).removeprefix(start): item for item in root.findall("Contents")}
-    await bucket.observed({key: item.findtext("ETag", "").strip('"') for key, item in items.items()})
-    if is_truncated := root.findtext("IsTruncated") == "true":
-        check_advances(after, next(reversed(items), ""))
-    sizes = {key: item.findtext("Size", "0") for key, item in items.items() if key}
-    if not all(re.fullmatch("[0-9]{1,18}", size) for size in sizes.values()):
-        raise OriginUnavailable("the origin lists an object without a valid size")
-    return {key: int(size) for key, size in sizes.items()}, is_truncated

@@ -1,86 +1,81 @@
 ------------------------------- MODULE CacheMC ------------------------------
 (***************************************************************************)
 (* Cache with an origin, a foreign writer, a clock and clients, and the    *)
-(* promises of docs/operate/cache.md.  Responses carry the number of their *)
-(* version, which only the promises look at.                               *)
+(* promises of docs/operate/cache.md.  A missing object is an ETag like    *)
+(* any other.  Each version has headers of its own, which are its number.  *)
 (*                                                                         *)
 (* A write that is never acknowledged is a foreign one, whenever it        *)
-(* arrives.  A failed condition and a lost response are a "bypass".        *)
+(* arrives.  A failed condition and a read past the cache are a "miss".    *)
 (***************************************************************************)
-EXTENDS Cache, Integers, Sequences, FiniteSets
+EXTENDS Cache, Integers, Sequences
 
 CONSTANTS
-    Kinds,          \* of "read", "write", "swap" (a write with If-Match), "copy", "bypass" and "list"
+    Kinds,          \* of "hit", "miss", "list", "write", "swap" (with If-Match) and "copy" (with an unknown result)
     Events,         \* of "foreign", "tick", "reassign", "restart" and "drop"
-    ETag, Ttl, ServesStale,
+    ReplicaSets, ETag, Ttl, ServesStale,
     RequestsMax, ConcurrentMax, EventsMax
 
 VARIABLES
     origin,     \* the key's versions, in order
     now,
     client,     \* [id -> a request in progress, with what the cluster had shown when it began]
-    shown,      \* the newest versions that the cluster has answered with, listed and written
+    shown,      \* the newest versions that the cluster has shown at all, shown with their headers, and written
     spent       \* how many requests and events there have been
 
 ghosts == <<origin, now, client, shown, spent>>
 
-Current == [etag |-> origin[Len(origin)].etag, version |-> Len(origin)]
+Min(S) == CHOOSE x \in S : \A y \in S : x <= y
+Described(v) == [object |-> origin[v].etag, headers |-> ToString(v)]
+Listed(v) == [object |-> origin[v].etag, headers |-> Unknown]
+Current == Described(Len(origin))
 Write(ifMatch) == \E etag \in ETag : origin' = Append(origin, [etag |-> etag, at |-> now, ifMatch |-> ifMatch])
 
 MCInit ==
     /\ Init /\ now = 0 /\ client = <<>> /\ spent = [requests |-> 0, events |-> 0]
     /\ origin = <<[etag |-> CHOOSE etag \in ETag : TRUE, at |-> 0, ifMatch |-> Unknown]>>
-    /\ shown = [answered |-> 1, listed |-> 1, written |-> 1]
+    /\ shown = [listed |-> 1, described |-> 1, written |-> 1]
 
 -----------------------------------------------------------------------------
-(* Request r has the exchange -r.  `called' are the terms in which that    *)
-(* has been published.                                                     *)
+(* A "hit" is a read or a list that is answered from the index.  Each      *)
+(* other kind is an exchange, whose `version' is that of its response.     *)
 IsWrite(kind) == kind \in {"write", "swap", "copy"}
+Hits == {r \in DOMAIN client : client[r].kind = "hit"}
+Exchanges == DOMAIN client \ Hits
+ReplicasOf(r) == UNION {replicas[t] : t \in Terms(r)}
 
 Start(kind) ==
-    LET r == Max((1..ConcurrentMax) \ DOMAIN client) IN
+    LET r == Min((1..ConcurrentMax) \ DOMAIN client) IN
     /\ spent.requests < RequestsMax /\ Cardinality(DOMAIN client) < ConcurrentMax
-    /\ IF kind = "copy" THEN Write(Unknown) ELSE UNCHANGED origin
-    /\ IF kind \in {"read", "probe", "write", "swap"} THEN Begin(r)
-       ELSE Observe(-r, IF kind = "list" THEN Current.etag ELSE Unknown, ServesStale /\ IsWrite(kind))
-    /\ client' = client @@ (r :> [kind |-> kind, at |-> now, current |-> Len(origin'), shown |-> shown,
-                                  called |-> {}, isAnswered |-> FALSE])
+    /\ Begin(r)
+    /\ client' = client @@ (r :> [kind |-> kind, isAnswered |-> FALSE] @@
+                                 IF kind = "hit" THEN [at |-> now, version |-> Len(origin), shown |-> shown]
+                                 ELSE [version |-> 0, expected |-> origin[shown.listed].etag])
     /\ spent' = [spent EXCEPT !.requests = @ + 1]
-    /\ UNCHANGED <<now, shown>>
+    /\ UNCHANGED <<origin, now, shown>>
 
-IsUndecided(r) == request[r].hits = {} /\ request[r].stale = {} /\ request[r].awaits = {}
-
-(* A reader may always miss, as its entry may have been evicted.           *)
-AtOwner(r) ==
-    /\ IsUndecided(r)
-    /\ \E t \in Terms(r) :
-           \/ request[r].found = {} /\ client[r].kind # "probe" /\ Note(r, t, -r, now)
-           \/ /\ ~IsWrite(client[r].kind)
-              /\ \/ request[r].found = {} /\ Read(r, t)
-                 \/ \E x \in DOMAIN exchange :
-                        request[r].found = {} /\ client[-x].kind = "read" /\ Join(r, t, x, now - Ttl)
-                 \/ \E entry \in request[r].found :
-                        Hit(r, t, entry.response, now - Ttl) \/ (ServesStale /\ ServeStale(r, t, entry.response))
+AtReplica(r) ==
+    /\ \E t \in Terms(r), n \in ReplicasOf(r) \ {report.node : report \in request[r].reports} :
+           \E entry \in node[n].entries : Read(r, n, t, entry.state, IF ServesStale THEN -1 ELSE now - Ttl)
     /\ UNCHANGED ghosts
 
-AtOrigin(r) ==
-    LET expected == origin[client[r].shown.answered].etag IN
-    /\ CASE client[r].kind = "write" -> Write(Unknown)
-         [] client[r].kind = "swap" -> Current.etag = expected /\ Write(expected)
+TakeNote(x) ==
+    LET missing == ReplicasOf(x) \ DOMAIN request[x].notes IN
+    /\ client[x].version = 0 /\ missing # {}
+    /\ \E t \in Terms(x) : Note(x, CHOOSE n \in missing : TRUE, t, now)
+
+AtOrigin(x) ==
+    /\ CASE client[x].kind = "swap" -> Current.object = client[x].expected /\ Write(client[x].expected)
+         [] client[x].kind \in {"write", "copy"} -> Write(Unknown)
          [] OTHER -> UNCHANGED origin
-    /\ Ask(-r, Current', ServesStale /\ IsWrite(client[r].kind))
-    /\ UNCHANGED <<now, client, shown, spent>>
+    /\ Ask(x, CASE client[x].kind = "list" -> [Current EXCEPT !.headers = Unseen]
+                [] client[x].kind = "copy" -> [object |-> Unknown, headers |-> Unknown]
+                [] OTHER -> Current')
+    /\ client' = [client EXCEPT ![x].version = Len(origin'), ![x].expected = Unknown]
+    /\ UNCHANGED <<now, shown, spent>>
 
-Deliver(r) ==
-    /\ \E t \in Terms(-r) \ client[r].called :
-           /\ IF r \in DOMAIN request THEN Publish(<<r, t>>, -r, t, IsUnchanged(exchange[-r].note, t))
-              ELSE Invalidate(<<r, t>>, -r, owner[t])
-           /\ client' = [client EXCEPT ![r].called = @ \cup {t}]
-    /\ UNCHANGED <<origin, now, shown, spent>>
-
-Internal ==
-    /\ \/ \E x \in DOMAIN exchange : Route(x, Term)
-       \/ \E u \in DOMAIN update : Store(u, exchange[update[u].exchange].isDurable)
+Deliver(x) ==
+    /\ \/ \E n \in ReplicasOf(x) \ request[x].stored : Publish(x, n, IsUnchanged(x, n) /\ client[x].kind # "copy")
+       \/ client[x].version > 0 /\ Route(x, Term)
     /\ UNCHANGED ghosts
 
 Event(event) ==
@@ -88,49 +83,54 @@ Event(event) ==
     /\ spent.events < EventsMax /\ spent' = [spent EXCEPT !.events = @ + 1]
     /\ IF event = "foreign" THEN Write(Unknown) ELSE UNCHANGED origin
     /\ now' = IF event = "tick" THEN now + 1 ELSE now
-    /\ CASE event = "reassign" -> \E n \in Node : Reassign(Term + 1, n)
-         [] event = "restart" -> Restart(owner[Term])
-         [] event = "drop" -> \E floor \in 0..(node[owner[Term]].generation + 1) : Drop(owner[Term], floor)
+    /\ CASE event = "reassign" -> \E nodes \in ReplicaSets : Reassign(Term + 1, nodes)
+         [] event = "restart" -> \E n \in Node : Restart(n)
+         [] event = "drop" -> \E n \in Node : \E floor \in 0..(node[n].generation + 1) : Drop(n, floor)
          [] OTHER -> UNCHANGED vars
     /\ UNCHANGED <<client, shown>> /\ <<vars, origin, now>>' # <<vars, origin, now>>
 
 -----------------------------------------------------------------------------
-(* The versions that a request may be answered with now.                   *)
-Answers(r, isStale) ==
-    IF r \in DOMAIN request
-    THEN {v \in DOMAIN origin : MayAnswer(r, [etag |-> origin[v].etag, version |-> v], isStale)}
-    ELSE IF MayShow(-r) /\ ~isStale THEN {client[r].current} ELSE {}
+(* The versions with whose headers a hit may be answered now, and those    *)
+(* that it may list.  A client cannot tell versions with one ETag apart.   *)
+Readable(r) == {v \in DOMAIN origin : MayAnswer(r, Described(v))}
+Listable(r) == {v \in DOMAIN origin : MayAnswer(r, Listed(v))}
+NotOlder(r) == {v \in Listable(r) : v >= client[r].shown.listed}
+
+Show(listed, described, written) ==
+    shown' = [listed |-> Max({shown.listed, listed}), described |-> Max({shown.described} \cup described),
+              written |-> Max({shown.written} \cup written)]
 
 Answer(r) ==
+    LET v == client[r].version IN
     /\ ~client[r].isAnswered /\ client' = [client EXCEPT ![r].isAnswered = TRUE]
-    /\ \E v \in Answers(r, FALSE) \cup Answers(r, TRUE) :
-           shown' = [shown EXCEPT ![IF client[r].kind = "list" THEN "listed" ELSE "answered"] = Max({@, v}),
-                                  !.written = IF IsWrite(client[r].kind) THEN Max({@, v}) ELSE @]
+    /\ IF r \in Hits THEN NotOlder(r) # {} /\ Show(Min(NotOlder(r)), Readable(r), {})
+       ELSE MayShow(r) /\ Show(v, IF client[r].kind = "list" THEN {} ELSE {v}, IF IsWrite(client[r].kind) THEN {v} ELSE {})
     /\ UNCHANGED <<vars, origin, now, spent>>
 
+(* The calls that have not arrived by now are lost.                        *)
 Forget(r) ==
-    LET Rest(f) == Only(f, DOMAIN f \ {r, -r}) IN
-    /\ client[r].isAnswered /\ Terms(-r) = client[r].called
-    /\ \A u \in DOMAIN update : update[u].exchange # -r
-    /\ \A other \in DOMAIN Rest(request) : -r \notin request[other].awaits
-    /\ client' = Rest(client) /\ route' = Rest(route) /\ request' = Rest(request) /\ exchange' = Rest(exchange)
-    /\ UNCHANGED <<owner, node, update, origin, now, shown, spent>>
+    LET Rest(f) == [other \in DOMAIN f \ {r} |-> f[other]] IN
+    /\ client[r].isAnswered
+    /\ client' = Rest(client) /\ request' = Rest(request)
+    /\ UNCHANGED <<replicas, node, origin, now, shown, spent>>
 
 (* These steps are taken as soon as they can be.  An early answer only     *)
-(* promises more, and an early route is only more out of date.             *)
+(* promises more, and an early route is only more out of date.  A replica  *)
+(* does nothing else between Publish and Store.                            *)
 Urgent ==
-    \/ Reassign(1, CHOOSE n \in Node : TRUE) /\ UNCHANGED ghosts
-    \/ \E c \in DOMAIN route, t \in DOMAIN owner : Terms(c) = {} /\ Route(c, t) /\ UNCHANGED ghosts
-    \/ \E r \in DOMAIN client : Answer(r) \/ Forget(r)
-    \/ \E u \in DOMAIN update : u[1] \in DOMAIN request /\ ~ServesStale /\ Store(u, FALSE) /\ UNCHANGED ghosts
+    \/ /\ \/ Reassign(1, CHOOSE nodes \in ReplicaSets : TRUE)
+          \/ \E r \in DOMAIN request, t \in DOMAIN replicas : Terms(r) = {} /\ Route(r, t)
+          \/ \E x \in Exchanges : TakeNote(x) \/ \E n \in Node : Store(x, n, MustSync(x, n))
+       /\ UNCHANGED ghosts
+    \/ \E r \in DOMAIN client : Answer(r)
+    \/ \E x \in Exchanges : ReplicasOf(x) \subseteq request[x].stored /\ Forget(x)
 
-(* Nothing observes the last request, so it is a probe: a read that only   *)
-(* takes what the cache has.                                               *)
+(* Nothing observes the last request, so it is a hit.                      *)
 Unhurried ==
-    \/ \E kind \in IF spent.requests = RequestsMax - 1 THEN {"probe"} ELSE Kinds : Start(kind)
-    \/ \E r \in DOMAIN request : AtOwner(r) \/ AtOrigin(r)
-    \/ \E r \in DOMAIN client : Deliver(r)
-    \/ Internal
+    \/ \E kind \in IF spent.requests = RequestsMax - 1 THEN {"hit"} ELSE Kinds : Start(kind)
+    \/ \E r \in Hits : AtReplica(r)
+    \/ \E x \in Exchanges : AtOrigin(x) \/ Deliver(x)
+    \/ \E r \in DOMAIN client : spent.requests < RequestsMax /\ Forget(r)
     \/ \E event \in Events : Event(event)
 
 Next == IF ENABLED Urgent THEN Urgent ELSE Unhurried
@@ -138,27 +138,25 @@ Next == IF ENABLED Urgent THEN Urgent ELSE Unhurried
 Spec == MCInit /\ [][Next]_<<vars, ghosts>>
 
 -----------------------------------------------------------------------------
-HasRestarted == \E n \in Node : node[n].process > 1
+(* An exchange shows what the origin had during the request, so the        *)
+(* promises need only be checked for hits.                                 *)
+IsNotOlderThan(r, listed, described) ==
+    /\ Listable(r) # {} => Max(Listable(r)) >= listed
+    /\ \A v \in Readable(r) : v >= described
 
-(* After a restart, stale answers are bound only by the cluster's writes.  *)
-Ordered(r) == Answers(r, FALSE) \cup IF HasRestarted THEN {} ELSE Answers(r, TRUE)
+OwnWrites == \A r \in Hits : IsNotOlderThan(r, client[r].shown.written, client[r].shown.written)
 
-OwnWrites == \A r \in DOMAIN client : \A v \in Answers(r, FALSE) \cup Answers(r, TRUE) : v >= client[r].shown.written
-
-Monotonic == \A r \in DOMAIN client : \A v \in Ordered(r) : v >= client[r].shown.answered
-
-AsListed ==
-    \A r \in DOMAIN client : \A v \in Ordered(r) :
-        LET listed == client[r].shown.listed IN v >= listed \/ origin[v].etag = origin[listed].etag
+Monotonic == \A r \in Hits : IsNotOlderThan(r, client[r].shown.listed, client[r].shown.described)
 
 (* The answer was still current less than Ttl before the request began,    *)
-(* or, for a Ttl of 0, at some time after.                                 *)
+(* or, for a Ttl of 0, at some time after.  A list renews headers that it  *)
+(* does not show, so they may be older wherever clients list.              *)
 WithinTtl ==
-    \A r \in DOMAIN client : \A v \in Answers(r, FALSE) :
-        v < client[r].current => origin[v + 1].at > client[r].at - Ttl
+    ~ServesStale => \A r \in Hits :
+        LET oldest == Min({v \in DOMAIN origin : v < client[r].version => origin[v + 1].at > client[r].at - Ttl})
+        IN  IsNotOlderThan(r, oldest, IF "list" \in Kinds THEN 1 ELSE oldest)
 
 THEOREM OwnWritesAreSeenAtOnceEvenInAnOutage == Spec => []OwnWrites
-THEOREM NoAnswerIsOlderThanAnEarlierOne == Spec => []Monotonic
-THEOREM WhatWasListedCanBeRead == Spec => []AsListed
+THEOREM NoReadOrListIsOlderThanAnEarlierResponse == Spec => []Monotonic
 THEOREM ForeignWritesAreSeenWithinTheTimeToLive == Spec => []WithinTtl
 =============================================================================

@@ -5,19 +5,18 @@
 (***************************************************************************)
 EXTENDS Naturals, Sequences
 
-CONSTANTS Node, Kinds, Events, ETag, Ttl, ServesStale, RequestsMax, ConcurrentMax, EventsMax
+CONSTANTS Node, Kinds, Events, ReplicaSets, ETag, Ttl, ServesStale, RequestsMax, ConcurrentMax, EventsMax
 
 VARIABLES
     origin, now,
-    owner, node, route, request, exchange, update, client, shown, spent,
-    owner2, node2, route2, request2, exchange2, update2, client2, shown2, spent2
+    replicas, node, request, client, shown, spent,
+    replicas2, node2, request2, client2, shown2, spent2
 
-here == <<owner, node, route, request, exchange, update, client, shown, spent>>
-there == <<owner2, node2, route2, request2, exchange2, update2, client2, shown2, spent2>>
+here == <<replicas, node, request, client, shown, spent>>
+there == <<replicas2, node2, request2, client2, shown2, spent2>>
 
 Here == INSTANCE CacheMC
-There == INSTANCE CacheMC WITH owner <- owner2, node <- node2, route <- route2, request <- request2,
-                               exchange <- exchange2, update <- update2,
+There == INSTANCE CacheMC WITH replicas <- replicas2, node <- node2, request <- request2,
                                client <- client2, shown <- shown2, spent <- spent2
 
 Init == Here!MCInit /\ There!MCInit

@@ -1,13 +1,13 @@
 """The S3 listings of a bucket's objects, versions and uploads, which are built on the node's linearizable lists."""
 
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
 
-from impl.api.http.exchange import Response
+from impl.api.http.exchange import HeaderPairs, Response
 from impl.api.s3 import listing
 from impl.api.s3.call import S3Call, owner_of, xml_response
 from impl.api.s3.listing import SourcePage
@@ -39,23 +39,36 @@ _LISTED_BYTES: Final = 1024
 _ABOVE: Final = "\U0010ffff"
 
 Uploads = Sequence[tuple[str, Head]]
+Keys = tuple[listing.KeyPage[Summary], HeaderPairs]
+ListKeys = Callable[[S3Call, str, str, str | None, int], Awaitable[Keys]]
+"""A function of (call, prefix, delimiter, marker, page size) that returns a page, and the headers of its response."""
 
 
-async def objects_v1(call: S3Call) -> Response:
+async def _own_keys(call: S3Call, prefix: str, delimiter: str, marker: str | None, max_keys: int) -> Keys:
+    seek_items = call.node.advanced.seek_page_paths
+    keys = await listing.list_keys(
+        _summaries(call), prefix=prefix, delimiter=delimiter, marker=marker, max_keys=max_keys, seek_items=seek_items
+    )
+    return keys, ()
+
+
+async def objects_v1(call: S3Call, list_keys: ListKeys = _own_keys) -> Response:
     """Serve ListObjects. As in S3, NextMarker is sent only with a delimiter; otherwise clients use the last key."""
     marker = call.arguments.get("marker", "")
-    result, keys = await _objects(call, marker, owner_of(call.found.owner))
-    return xml_response(replace(result, marker=marker, next_marker=keys.next_marker if result.delimiter else None))
+    result, keys, headers = await _objects(call, list_keys, marker, owner_of(call.found.owner))
+    return xml_response(
+        replace(result, marker=marker, next_marker=keys.next_marker if result.delimiter else None), headers
+    )
 
 
-async def objects_v2(call: S3Call) -> Response:
+async def objects_v2(call: S3Call, list_keys: ListKeys = _own_keys) -> Response:
     """Serve ListObjectsV2, which returns a page of the bucket's keys, and a continuation token if more follow."""
     if call.arguments["list-type"] != "2":
         raise InvalidArgument("Invalid List Type specified in Request", ArgumentName="list-type")
     token, start_after = call.arguments.get("continuation-token"), call.arguments.get("start-after")
     marker = start_after if token is None else listing.decode_token(token)
     owner = owner_of(call.found.owner) if call.arguments.get("fetch-owner", "").lower() == "true" else None
-    result, keys = await _objects(call, marker, owner)
+    result, keys, headers = await _objects(call, list_keys, marker, owner)
     result = replace(
         result,
         start_after=start_after or None,
@@ -63,7 +76,7 @@ async def objects_v2(call: S3Call) -> Response:
         next_continuation_token=None if keys.next_marker is None else listing.encode_token(keys.next_marker),
         key_count=len(keys.items) + len(keys.common_prefixes),
     )
-    return xml_response(result)
+    return xml_response(result, headers)
 
 
 async def versions(call: S3Call) -> Response:
@@ -137,18 +150,11 @@ def _page_arguments(call: S3Call, size_name: str) -> tuple[str, str, int, Encodi
 
 
 async def _objects(
-    call: S3Call, marker: str | None, owner: Owner | None
-) -> tuple[ListBucketResult, listing.KeyPage[Summary]]:
-    """List a page of keys. Return the result fields that both versions of ListObjects share, and the page itself."""
+    call: S3Call, list_keys: ListKeys, marker: str | None, owner: Owner | None
+) -> tuple[ListBucketResult, listing.KeyPage[Summary], HeaderPairs]:
+    """List a page of keys. Return the result fields that both versions of ListObjects share, the page, and headers."""
     prefix, delimiter, most, encoding_type = _page_arguments(call, "max-keys")
-    keys = await listing.list_keys(
-        _summaries(call),
-        prefix=prefix,
-        delimiter=delimiter,
-        marker=marker,
-        max_keys=most,
-        seek_items=call.node.advanced.seek_page_paths,
-    )
+    keys, headers = await list_keys(call, prefix, delimiter, marker, most)
     result = ListBucketResult(
         name=call.bucket,
         prefix=prefix,
@@ -159,7 +165,7 @@ async def _objects(
         contents=contents_of(keys.items, owner, encoding_type),
         common_prefixes=list(map(CommonPrefix, keys.common_prefixes)),
     )
-    return result, keys
+    return result, keys, headers
 
 
 def _summaries(call: S3Call) -> listing.PageSource[Summary]:

@@ -16,9 +16,8 @@ from impl.base.errors import AmberioError
 from impl.base.s3_errors import NotImplementedByS3
 from impl.origin.client.requests import OriginRequest, content_md5, parse
 from impl.origin.client.responses import OriginResponse
-from impl.origin.shared.bucket import WrittenObject
-from impl.origin.shared.misses import object_headers
-from impl.protocol.cache import Description
+from impl.origin.shared.misses import object_headers, observation_of
+from impl.protocol.cache import ABSENT, Description, Observation
 
 
 async def one(call: S3Call) -> Response:
@@ -27,10 +26,12 @@ async def one(call: S3Call) -> Response:
     The key is cached as missing only if no version is named, because removing a version may uncover another.
     """
     shared, request = shared_bucket(call), OriginRequest("DELETE", call.key, query_of(call), headers_of(call))
-    if request.query:
-        response, _ = await shared.change([call.key], request)
-    else:
-        response = await shared.write(request, _absent)
+
+    async def absence(response: OriginResponse) -> Observation:
+        marker = tuple(pair for pair in object_headers(response.headers) if pair[0].startswith("x-amz-"))
+        return observation_of(call.key, Description(None, headers=marker))
+
+    response = await (shared.change(request) if request.query else shared.write([call.key], request, absence))
     return Response(204, response_headers(call, response.headers))
 
 
@@ -54,7 +55,18 @@ async def _delete(call: S3Call, targets: Sequence[DeleteTarget]) -> DeleteResult
     call.request.bypasses = all(call.bypasses_governance(target.key) for target in targets)
     headers = content_md5(document) | ({lock_headers.BYPASS: "true"} if call.request.bypasses else {})
     request = OriginRequest("POST", None, {"delete": ""}, headers, document)
-    root = parse((await shared.change([target.key for target in targets], request))[1])
+
+    async def result_of(response: OriginResponse) -> Observation:
+        result = _result_in(prefix, response)
+        unsure = {each.key for each in result.error} | {target.key for target in targets if target.version_id}
+        absent = {each.key for each in result.deleted} - unsure
+        return Observation.of_keys({target.key: ABSENT if target.key in absent else None for target in targets})
+
+    return _result_in(prefix, await shared.write([target.key for target in targets], request, result_of))
+
+
+def _result_in(prefix: str, response: OriginResponse) -> DeleteResult:
+    root = parse(response.document)
 
     def named(entry: Element) -> tuple[str, str | None]:
         return entry.findtext("Key", "").removeprefix(prefix), entry.findtext("VersionId") or None
@@ -89,8 +101,3 @@ def _element_of(prefix: str, target: DeleteTarget) -> str:
     etag = target.etag if target.etag in (None, "*") else f'"{target.etag}"'
     fields = (("Key", prefix + target.key), ("VersionId", target.version_id), ("ETag", etag))
     return f"<Object>{''.join(xml.element(*field) for field in fields if field[1] is not None)}</Object>"
-
-
-def _absent(response: OriginResponse) -> WrittenObject:
-    marker = tuple(pair for pair in object_headers(response.headers) if pair[0].startswith("x-amz-"))
-    return WrittenObject(Description(None, 0, marker))

@@ -14,11 +14,12 @@ from impl.api.s3 import cached
 from impl.api.s3.cached import shared_bucket
 from impl.api.s3.call import Handle, S3Call, by_component, owner_of, xml_response
 from impl.api.s3.object import object_keys, objects
+from impl.api.s3.object.lists import objects_v1, objects_v2
 from impl.api.s3.shared import deletes, lists, reads, writes
 from impl.api.s3.shared.forwarding import headers_of, passed_on, query_of, require_checked
 from impl.api.s3.wire import acls, sse
 from impl.api.s3.wire.requests import RestoreRequest
-from impl.base.s3_errors import AccessControlListNotSupported, AccessDenied, NotImplementedByS3
+from impl.base.s3_errors import AccessControlListNotSupported, AccessDenied, NoSuchKey, NotImplementedByS3
 from impl.origin.client.requests import OriginRequest, content_md5
 
 _NO_ACLS: Final = "Objects in a shared bucket have no ACLs; use a bucket policy."
@@ -58,7 +59,7 @@ async def serve(operation: str, call: S3Call) -> Response:
 async def _pass_on(sub_resource: str, call: S3Call) -> Response:
     """Forward to the origin a request that neither changes an object nor reveals its current version."""
     request = OriginRequest(call.request.method, call.target.key, query_of(call, sub_resource), headers_of(call))
-    return passed_on(call, await shared_bucket(call).call(request))
+    return passed_on(call, (await shared_bucket(call).call(request))[0])
 
 
 async def _show(sub_resource: str, call: S3Call) -> Response:
@@ -66,16 +67,17 @@ async def _show(sub_resource: str, call: S3Call) -> Response:
     response = await shared_bucket(call).bypass(
         OriginRequest("GET", call.key, query_of(call, sub_resource), headers_of(call))
     )
-    return passed_on(call, (response, await response.read_all()))
+    response.document = await response.read_all()
+    return passed_on(call, response)
 
 
 async def _amend(sub_resource: str, call: S3Call) -> Response:
-    """Forward to the origin a request that changes an object's properties, and invalidate its cache entry."""
+    """Forward to the origin a request that changes an object's properties, and refresh its entry."""
     document = await call.document(required=False)
     await call.recheck_bucket()
     headers = headers_of(call) | (content_md5(document) if document else {})
     request = OriginRequest(call.request.method, call.key, query_of(call, sub_resource), headers, document)
-    return passed_on(call, await shared_bucket(call).change([call.key], request))
+    return passed_on(call, await shared_bucket(call).change(request))
 
 
 async def _restore(call: S3Call) -> Response:
@@ -89,7 +91,10 @@ async def _restore(call: S3Call) -> Response:
 
 
 async def _get_acl(call: S3Call) -> Response:
-    (await shared_bucket(call).bypass(OriginRequest("HEAD", call.key, query_of(call)))).close()
+    if query := query_of(call):
+        (await shared_bucket(call).bypass(OriginRequest("HEAD", call.key, query))).close()
+    elif (await shared_bucket(call).lookup(call.key, None, cached.max_age_s(call))).description.etag is None:
+        raise NoSuchKey(Key=call.key)
     return xml_response(acls.policy_of(owner_of(call.found.owner), PRIVATE))
 
 
@@ -106,10 +111,10 @@ HANDLERS: Final[dict[str, Handle]] = {
     "CopyObject": writes.copy,
     "DeleteObject": deletes.one,
     "DeleteObjects": deletes.many,
-    "ListObjects": partial(lists.page, ""),
-    "ListObjectsV2": partial(lists.page, ""),
-    "ListObjectVersions": partial(lists.page, "versions"),
-    "ListMultipartUploads": partial(lists.page, "uploads"),
+    "ListObjects": partial(objects_v1, list_keys=lists.keys),
+    "ListObjectsV2": partial(objects_v2, list_keys=lists.keys),
+    "ListObjectVersions": lists.versions,
+    "ListMultipartUploads": lists.uploads,
     "CreateMultipartUpload": partial(_pass_on, "uploads"),
     "UploadPart": writes.upload_part,
     "UploadPartCopy": writes.copy_part,

@@ -118,17 +118,16 @@ def response_headers(call: S3Call, headers: Mapping[str, str], *, of_content: bo
     return tuple(shown(call, (*of_object, *others)).items())
 
 
-def passed_on(call: S3Call, result: tuple[OriginResponse, bytes]) -> Response:
-    """Convert an origin's response and its body to the response for the client.
+def passed_on(call: S3Call, response: OriginResponse) -> Response:
+    """Convert an origin's response, whose `document` has been read, to the response for the client.
 
     The response must concern one object, or the bucket's configuration. In an XML body, the origin's bucket, key,
     location and owner are replaced with those that the client knows.
     """
-    response, document = result
     headers = response_headers(call, response.headers)
-    if not document.strip():
+    if not response.document.strip():
         return Response(response.status, headers)
-    root = parse(document)
+    root = parse(response.document)
     ours = {"Key": call.target.key, "Location": call.request.base_url + call.request.path}
     for child in root:
         child.text = ours.get(child.tag, child.text)

@@ -1,33 +1,29 @@
 """GetObject and HeadObject in a shared bucket. Older versions, single parts and SSE-C bypass the cache."""
 
-import re
 from contextlib import suppress
 from typing import Final
 
 from impl.api.http import conditions
 from impl.api.http.exchange import Response
 from impl.api.s3 import versions
-from impl.api.s3.cached import head_of, shared_bucket
+from impl.api.s3.cached import STATUS, head_of, max_age_s, shared_bucket
 from impl.api.s3.call import S3Call
 from impl.api.s3.object import objects
 from impl.api.s3.shared import forwarding
 from impl.api.s3.wire import sse
 from impl.base.errors import NegativeResponse, ReplacedMeanwhile
 from impl.base.s3_errors import NoSuchKey
+from impl.base.summary import CHECKSUM_START
 from impl.origin.client.requests import OriginRequest
 from impl.origin.pages.calls import Found, Wanted
 from impl.origin.shared.bucket import SharedBucket
-from impl.origin.shared.misses import CHECKSUM_START
 from impl.services.encryption.streams import begun
 
-STATUS: Final = "x-amberio-cache"
-"""The response header that says how the cache found the object's metadata: hit, miss, stale, or bypass."""
 ATTEMPTS_MAX: Final = 2
 """The number of attempts to serve from the cache an object that is replaced before its first byte is sent.
 
 After that, the object is read directly from the origin, with a single request.
 """
-_MAX_AGE: Final = re.compile(r"max-age=([0-9]{1,9})\b")
 
 
 async def get(call: S3Call) -> Response:
@@ -52,12 +48,12 @@ async def _lookup(call: S3Call, shared: SharedBucket) -> Found | None:
     needs_checksum = call.request.method == "HEAD" and _wants_checksum(call)
     if (version := call.arguments.get("versionId")) is not None:
         with suppress(NegativeResponse):  # it concerns the current version
-            found = await shared.lookup(call.key, None, _max_age_s(call), needs_checksum=needs_checksum)
-            if found.description.etag is not None and (versions.ID, version) in found.description.headers:
+            found = await shared.lookup(call.key, None, max_age_s(call), needs_checksum=needs_checksum)
+            if found.description.etag is not None and (versions.ID, version) in (found.description.headers or ()):
                 return found
         return None
-    found = await shared.lookup(call.key, _wanted(call), _max_age_s(call), needs_checksum=needs_checksum)
-    if found.is_hit and (if_match := call.headers.get("if-match")) is not None:
+    found = await shared.lookup(call.key, _wanted(call), max_age_s(call), needs_checksum=needs_checksum)
+    if found.status != "miss" and (if_match := call.headers.get("if-match")) is not None:
         verdict = conditions.evaluate_read(head_of(found.description), if_match, None, None, None)
         if verdict == "failed":  # the client may know a newer version, from another site
             return await shared.lookup(call.key, _wanted(call), 0)
@@ -66,12 +62,12 @@ async def _lookup(call: S3Call, shared: SharedBucket) -> Found | None:
 
 async def _from_cache(call: S3Call, shared: SharedBucket, found: Found) -> Response:
     description = found.description
-    status = {STATUS: "stale" if found.is_stale else "hit" if found.is_hit else "miss", "Age": f"{found.age_s:.0f}"}
-    shared.traffic.stale_reads += found.is_stale
+    status = {STATUS: found.status, "Age": f"{found.age_s:.0f}"}
+    shared.traffic.stale_reads += found.status == "stale"
     if description.etag is None:
-        raise NoSuchKey(Key=call.key, headers=(*description.headers, (STATUS, status[STATUS])))
+        raise NoSuchKey(Key=call.key, headers=(*(description.headers or ()), (STATUS, status[STATUS])))
     head = head_of(description)
-    headers = {"ETag": f'"{head.etag}"', **status, **forwarding.shown(call, description.headers)}
+    headers = {"ETag": f'"{head.etag}"', **status, **forwarding.shown(call, description.headers or ())}
     if not objects.is_modified(call, head):
         return Response(
             304, tuple(pair for pair in headers.items() if not pair[0].startswith(("Content-", CHECKSUM_START)))
@@ -115,14 +111,6 @@ def _wanted(call: S3Call) -> Wanted | None:
         return Wanted(-int(found[2]))
     start, stop = int(found[1]), int(found[2]) + 1 if found[2] else None
     return Wanted(start, stop) if stop is None or start < stop else Wanted()
-
-
-def _max_age_s(call: S3Call) -> int | None:
-    """Return the maximum age that the request's Cache-Control allows, if it sets one (RFC 9111, section 5.2.1)."""
-    directives = call.headers.get("cache-control", "").lower()
-    if "no-cache" in directives:
-        return 0
-    return int(found[1]) if (found := _MAX_AGE.search(directives)) else None
 
 
 def _wants_checksum(call: S3Call) -> bool:

@@ -1,6 +1,5 @@
 """The operations that write or copy bytes to the origin. Conditions are passed on, and decided there."""
 
-from functools import partial
 from typing import Final
 from urllib.parse import quote
 
@@ -20,13 +19,13 @@ from impl.api.s3.wire.names import CopySource, copy_source
 from impl.api.s3.wire.responses import CopyObjectResult, CopyPartResult
 from impl.base.errors import NegativeResponse, OriginUnusable
 from impl.base.model import Head
+from impl.base.summary import CHECKSUM_START
 from impl.origin.client.requests import OriginRequest, text_of
 from impl.origin.client.responses import OriginResponse
 from impl.origin.definition import Origin, StoredKey
-from impl.origin.shared.bucket import SharedBucket, WrittenObject
-from impl.origin.shared.misses import CHECKSUM_START, object_headers
+from impl.origin.pages.calls import Body
+from impl.origin.shared.bucket import SharedBucket
 from impl.origin.validation import CONTENT_TYPE_DEFAULT
-from impl.protocol.cache import Description
 from impl.services.objects.spool import spooled
 
 _SOURCE: Final = "x-amz-copy-source"
@@ -65,7 +64,7 @@ async def complete(call: S3Call) -> Response:
     shared, document = shared_bucket(call), await call.document(is_described=False)
     checksums = as_text(pair for pair in call.headers.items() if pair[0].startswith(CHECKSUM_START))
     request = OriginRequest("POST", call.key, query_of(call), headers_of(call) | checksums, document)
-    return passed_on(call, await shared.change([call.key], request))
+    return passed_on(call, await shared.change(request))
 
 
 async def copy(call: S3Call) -> Response:
@@ -77,7 +76,7 @@ async def copy(call: S3Call) -> Response:
     shared, headers = shared_bucket(call), headers_of(call)
     if (source := _source_at_origin(call)) is not None:
         headers |= {_SOURCE: _named(*source)} | await _permitted_tags(call, *source)
-        return passed_on(call, await shared.change([call.key], OriginRequest("PUT", call.key, {}, headers)))
+        return passed_on(call, await shared.change(OriginRequest("PUT", call.key, {}, headers)))
     named, content = await objects.source_of(call)
     content_type, attributes = objects.metadata_of_copy(call, named, content.head)
     headers = {name: value for name, value in _without_source(headers).items() if not name.startswith(cached.COPIED)}
@@ -99,7 +98,7 @@ async def copy_part(call: S3Call) -> Response:
     """
     if (source := _source_at_origin(call)) is not None:
         request = OriginRequest("PUT", call.key, query_of(call), headers_of(call) | {_SOURCE: _named(*source)})
-        return passed_on(call, await shared_bucket(call).call(request))
+        return passed_on(call, (await shared_bucket(call).call(request))[0])
     _, content = await objects.source_of(call)
     body = objects.reading(content, multipart.copied_span(call, content.head), await _algorithm_of_upload(call))
     response = await _put_part(call, _without_source(headers_of(call)), body)
@@ -115,15 +114,14 @@ async def _put(call: S3Call, headers: dict[str, str], body: CheckedBody) -> Orig
         spool = await spooled(body, call.buckets.quotas.spool_directory, lambda _: call.recheck_bucket())
     outgoing = OutgoingBody(body, spool)
     headers = {"content-type": CONTENT_TYPE_DEFAULT} | headers
-    if tags := metadata.tags_of_header(headers.get("x-amz-tagging", "")):
-        described = headers | {metadata.TAGGING_COUNT: str(len(tags))}
-    else:
-        described = headers
-    request = OriginRequest("PUT", call.key, {}, headers)
-    if not call.headers.keys().isdisjoint(sse.CUSTOMER):  # it is never cached
-        return (await shared.change([call.key], await outgoing.attached_to(request)))[0]
-    with outgoing.keeping(shared.pages.block_bytes, shared.pages.budget):
-        return await shared.write(await outgoing.attached_to(request), partial(_written, described, outgoing))
+    metadata.tags_of_header(headers.get("x-amz-tagging", ""))  # It refuses invalid tags.
+    is_cached = call.headers.keys().isdisjoint(sse.CUSTOMER)
+    with outgoing.keeping(shared.pages.block_bytes if is_cached else 0, shared.pages.budget):
+        request = await outgoing.attached_to(OriginRequest("PUT", call.key, {}, headers))
+        response = await shared.change(request, outgoing.size_bytes)
+        written = Body(shared.name, shared.origin.id, call.key, response.etag, outgoing.size_bytes)
+        await shared.pages.put(written, 0, bytes(outgoing.kept))
+    return response
 
 
 async def _put_part(call: S3Call, headers: dict[str, str], body: CheckedBody) -> OriginResponse:
@@ -142,16 +140,6 @@ async def _algorithm_of_upload(call: S3Call) -> Algorithm | None:
             raise
         return None
     return next((each for each in Algorithm if each == text_of("ChecksumAlgorithm", document)), None)
-
-
-def _written(sent: dict[str, str], body: OutgoingBody, response: OriginResponse) -> WrittenObject:
-    """Return the object as the origin would describe it, except for the time of its last modification."""
-    headers = {name: value.encode().decode("latin-1") for name, value in sent.items()}
-    headers |= {name: value for name, value in response.headers.items() if name.startswith("x-amz-")}
-    headers.pop(f"{sse.MODE}-context", None)
-    if headers.get("x-amz-storage-class") == "STANDARD":
-        del headers["x-amz-storage-class"]
-    return WrittenObject(Description(response.etag, body.size_bytes, object_headers(headers)), bytes(body.kept))
 
 
 def _source_at_origin(call: S3Call) -> tuple[SharedBucket, CopySource] | None:

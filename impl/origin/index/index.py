@@ -1,0 +1,188 @@
+"""Reads and updates the index through a majority of its replicas: the coordinator's steps of spec/cache/Cache.tla.
+
+impl/protocol/cache.py explains the protocol, and `replica.py` has the other side. To cache a page of a list:
+
+    exchange = await index.note(origin.id, [query.keys])
+    page = await ask_the_origin(query)
+    await index.publish(exchange, page.observation(query))
+    await index.page(origin.id, query, Freshness(ttl_s))  # returns the page, on any node
+"""
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import aclosing
+from typing import Any, Final, NamedTuple, TypeVar
+
+from msgspec.structs import replace
+
+from impl.base.errors import NotReady
+from impl.origin.index.terms import Terms
+from impl.origin.index.trace import UNKNOWN, UNSEEN, IndexTrace, states
+from impl.origin.pages.calls import (
+    CacheCall,
+    CacheCalls,
+    Found,
+    Key,
+    Publish,
+    Published,
+    ReadEntry,
+    ReadPage,
+    Suspect,
+    TakeNote,
+)
+from impl.protocol.cache import (
+    Freshness,
+    Note,
+    Observation,
+    Page,
+    PageQuery,
+    Scan,
+    Suspicion,
+    Term,
+    agreed_page,
+    partition_of,
+)
+from impl.protocol.key_ranges import KeyRange, only, union
+
+_NO_MAJORITY: Final = "too few replicas of the cache's index answer; try again"
+
+T = TypeVar("T")
+
+
+class Exchange(NamedTuple):
+    """A request that is about to be sent to an origin, with each replica's note by its node id.
+
+    `id` identifies the exchange in traces. Pass it to `in_exchange` while asking the origin.
+    """
+
+    id: str
+    origin_id: str
+    notes: Mapping[str, Note]
+
+
+class Index:
+    """The cluster's knowledge of the keys of all origins.
+
+    All methods raise NoQuorum, DiskFull or NotReady if the replicas cannot be found. Those that change the index also
+    raise NotReady if no majority responds.
+    """
+
+    def __init__(self, terms: Terms, calls: CacheCalls, trace: IndexTrace) -> None:
+        self._terms = terms
+        self._calls = calls
+        self._trace = trace
+
+    async def get(
+        self, key: Key, freshness: Freshness, *, with_headers: bool = False, with_body: bool = False
+    ) -> Found | None:
+        """Return the state of a key on which a majority agrees, or None if the origin has to be asked.
+
+        Args:
+            with_headers: Whether an object counts as unknown unless its headers are known. Otherwise the result has no
+                headers.
+            with_body: Whether to include the body of a small object, if one of the replicas that are asked has it.
+        """
+        request, term = await self._begin(key.origin_id, [only(key.key)])
+
+        def decide(responses: Sequence[Found | None]) -> Found | None:
+            reports = [each for each in responses if each]
+            for state in (
+                each.description if with_headers else replace(each.description, headers=None) for each in reports
+            ):
+                agreeing = [each for each in reports if each.description.implies(state)]
+                if len(agreeing) >= term.majority and not (with_headers and state.etag and state.headers is None):
+                    body = next((each.body for each in agreeing if each.body), None)
+                    return Found(state, body, max(each.age_s for each in agreeing))
+            return None
+
+        call = ReadEntry(key, term.number, freshness, with_body, request)
+        found = await self._read(term, partition_of(key.origin_id, key.key), call, Found | None, decide)
+        if found and self._trace.is_on:
+            parts = states(Observation.of_keys({key.key: found.description}).facts)
+            self._trace.emit_parts("Answer", key.origin_id, parts, request=request, is_list=False)
+        return found
+
+    async def page(self, origin_id: str, query: PageQuery, freshness: Freshness) -> Page | None:
+        """Return a page of a list if a majority agrees on each key that it covers, and otherwise None.
+
+        The query's limit must be positive. A full page has a `next_after` unless the rest is known to be empty.
+        """
+        request, term = await self._begin(origin_id, [query.keys])
+        freshness = replace(freshness, suspicion=max(freshness.suspicion, Suspicion.HEADERS))
+        call, partition = ReadPage(origin_id, query, term.number, freshness, request), partition_of(origin_id, "")
+        page = await self._read(term, partition, call, Scan, lambda scans: agreed_page(query, scans, term.majority))
+        if page and self._trace.is_on:
+            parts = states(page.observation(query).facts, UNKNOWN)
+            self._trace.emit_parts("Answer", origin_id, parts, request=request, is_list=True)
+        return page
+
+    async def note(self, origin_id: str, keys: Sequence[KeyRange]) -> Exchange:
+        """Begin an exchange about some keys. Call this before the origin is asked."""
+        request, term = await self._begin(origin_id, keys := union(keys))
+        call = TakeNote(origin_id, list(keys) if self._trace.is_on else [], term.number, request)
+        notes = await self._calls.ask_most(dict.fromkeys(term.replicas, call), Note, term.majority)
+        if len(notes) < term.majority:
+            raise NotReady(_NO_MAJORITY)
+        return Exchange(request, origin_id, notes)
+
+    async def publish(self, exchange: Exchange, seen: Observation) -> Collection[str]:
+        """Make the origin's response durable at a majority. Call this before any client learns of the response.
+
+        Returns up to a few hundred keys that a concurrent exchange has left unknown. The caller may ask for them again,
+        since a list that covers such a key needs the origin.
+        """
+        request, origin_id, notes = exchange
+        keys, parts = union(seen.facts), states(seen.facts, UNSEEN if seen.source == "list" else "")
+        self._trace.emit_parts("Ask", origin_id, parts, request=request, source=seen.source)
+        term = self._routed(request, origin_id, keys, await self._terms.current())
+        calls = {node: Publish(origin_id, notes.get(node), seen, request) for node in term.replicas}
+        results: dict[str, Published] = {}
+        async with aclosing(self._calls.responses(calls, Published)) as responses:
+            async for node, result in responses:
+                results[node] = result
+                if sum(each.is_stored for each in results.values()) >= term.majority:
+                    break
+            else:
+                if len(results) < term.majority:
+                    raise NotReady(_NO_MAJORITY)
+                self._routed(request, origin_id, keys, await self._terms.end(term))
+        self._trace.emit("Show", origin_id, keys, request=request)
+        return dict.fromkeys(key for node, each in results.items() if node in notes for key in each.lacking)
+
+    async def suspect(self, origin_id: str, keys: Sequence[str]) -> None:
+        """Make readers that accept no suspicion ask the origin about up to 1,000 keys. A power cut may undo this."""
+        term = await self._terms.current()
+        calls = dict.fromkeys(term.replicas, Suspect(origin_id, list(keys)))
+        if len(await self._calls.ask_most(calls, type(None), term.majority)) < term.majority:
+            raise NotReady(_NO_MAJORITY)
+
+    async def overrule(self, nodes: Collection[str]) -> None:
+        """Ensure that entries which only these nodes have are never used, by ending the term if they are a majority."""
+        term = await self._terms.current()
+        if sum(node in nodes for node in term.replicas) >= term.majority:
+            await self._terms.end(term)
+
+    async def _begin(self, origin_id: str, keys: Sequence[KeyRange]) -> tuple[str, Term]:
+        self._trace.emit("Begin", origin_id, keys, request=(request := self._trace.new_id()))
+        return request, self._routed(request, origin_id, keys, await self._terms.current())
+
+    def _routed(self, request: str, origin_id: str, keys: Sequence[KeyRange], term: Term) -> Term:
+        self._trace.emit("Route", origin_id, keys, request=request, term=term.number, replicas=term.replicas)
+        return term
+
+    async def _read(
+        self, term: Term, partition: int, call: CacheCall, response_type: Any, decide: Callable[[list[Any]], T | None]
+    ) -> T | None:
+        """Ask a majority, and the other replicas if necessary, until `decide` makes a result of their responses.
+
+        This node comes first, and then the one that has the partition's pages.
+        """
+        if term.replicas == (self._calls.node_id,):
+            return decide([await self._calls.ask(self._calls.node_id, call, response_type)])
+        nodes = (self._calls.node_id, *self._calls.by_preference(partition), *term.replicas)
+        calls, received = {node: call for node in nodes if node in term.replicas}, []
+        async with aclosing(self._calls.responses(calls, response_type, term.majority, is_hedged=True)) as responses:
+            async for _, response in responses:
+                received.append(response)
+                if len(received) >= term.majority and (result := decide(received)):
+                    return result
+        return None

@@ -1,0 +1,197 @@
+"""This node's replica of the index. Spec: Read, Note, Publish and Store of Cache.tla.
+
+Each step runs as a whole on the cache's thread, so no reader sees a change before it is durable. Only the entries of
+recently read keys are also kept on the event loop, which forgets them before it queues a change.
+"""
+
+from collections import OrderedDict
+from collections.abc import Sequence
+from functools import cached_property, partial
+from typing import Final
+
+from impl.base.environment import Clock, Random
+from impl.config.limits import AdvancedSettings
+from impl.origin.disk.file import CacheFile, Name
+from impl.origin.disk.store import CacheStore
+from impl.origin.index.table import IndexTable, Scanner
+from impl.origin.index.trace import UNKNOWN, IndexTrace, Part, horizon_ms, states
+from impl.origin.pages.calls import Drop, Found, Publish, Published, ReadEntry, ReadPage, Suspect, TakeNote
+from impl.protocol.cache import Entry, Fact, Generations, Note, Scan, age_s, cut
+from impl.protocol.key_ranges import KeyRange, below, is_within, next_key, only, union
+
+ENTRY_MEMORY_BYTES: Final = 4096
+"""The memory that a decoded entry is assumed to take, with its key and headers."""
+LACKING_MAX: Final = 100
+
+
+class IndexReplica:
+    """The handler of the calls that `Index` sends to this node. Methods raise NotReady once the node is stopping."""
+
+    def __init__(
+        self, store: CacheStore, trace: IndexTrace, clock: Clock, random: Random, advanced: AdvancedSettings
+    ) -> None:
+        self._clock = clock
+        self._random = random
+        self._store = store
+        self._trace = trace
+        self._generations = Generations(advanced.cache_generations_max)
+        self._recent_max = 1 + advanced.cache_memory_bytes // ENTRY_MEMORY_BYTES
+        self._recent = OrderedDict[tuple[str, str], Entry | object]()
+        """The entries of recently read keys, and a placeholder for each key that is being read from the file."""
+
+    async def read(self, call: ReadEntry) -> Found | None:
+        """Return the description and age of a key, or None if there is no entry that the reader accepts."""
+        name = origin_id, key = call.key.origin_id, call.key.key
+
+        def load(file: CacheFile) -> tuple[Entry | None, Found | None]:
+            stored = IndexTable(file, origin_id).get(key)
+            return stored, self._report(call, stored) if stored else None
+
+        known = self._recent[name] = self._recent.pop(name, None) or object()
+        if len(self._recent) > self._recent_max:
+            self._recent.popitem(last=False)
+        entry: Entry | None = None
+        found: Found | None = None
+        if isinstance(known, Entry):
+            entry, found = known, self._report(call, known)
+        else:
+            entry, found = await self._store.on_thread(lambda: self._store.with_file(load, (entry, found)))
+        if entry and self._recent.get(name) is known:
+            self._recent[name] = entry
+            self._store.count_use(Name(origin_id, entry.start.encode()))
+        return found
+
+    async def scan(self, call: ReadPage) -> Scan:
+        """Return what this replica knows of a page of a list."""
+
+        def scan(file: CacheFile) -> Scan:
+            now = self._now(call.term)
+            found, used = Scanner(IndexTable(file, call.origin_id), call.query, call.freshness, now).run()
+            fields = {"request": call.request, "term": call.term, "horizon_ms": horizon_ms(now, call.freshness)}
+            self._trace.emit_parts("Read", call.origin_id, states(used, UNKNOWN), **fields)
+            return found
+
+        return await self._store.on_thread(partial(self._store.with_file, scan, Scan({}, [call.query.keys])))
+
+    async def note(self, call: TakeNote) -> Note:
+        """Return a note of this replica's state and time. The age of an entry is counted from its note."""
+
+        def note() -> Note:
+            now = self._now(call.term)
+            self._trace.emit("Note", call.origin_id, call.keys, request=call.request, term=call.term, at_ms=now.wall_ms)
+            return now
+
+        return await self._store.on_thread(note)
+
+    async def publish(self, call: Publish) -> Published:
+        """Store an observation. Where it may be outdated, only remove what contradicts it."""
+        self._forget_recent(call.origin_id, [*call.observation.facts, *map(below, call.observation.folders)])
+        published = self._store.on_thread(partial(self._publish, call))
+        self._store.put({})  # This evicts down to the limit.
+        return await published
+
+    async def suspect(self, call: Suspect) -> None:
+        """Mark the entries of some keys for revalidation, as well as responses that are still on their way."""
+        ranges = [only(key) for key in call.keys]
+
+        def mark(file: CacheFile) -> None:
+            self._generations.advance(call.origin_id, "suspicion", ranges)
+            with file.changing_entries():
+                for key in call.keys:
+                    IndexTable(file, call.origin_id).suspect(key)
+
+        self._forget_recent(call.origin_id, ranges)
+        marked = self._store.on_thread(partial(self._store.with_file, mark, None))
+        self._store.put({})
+        await marked
+
+    async def drop(self, call: Drop) -> int:
+        """Delete this node's cached items below a prefix as `CacheStore.drop` does, and return the bytes freed.
+
+        Responses of the origin that are still on their way can no longer be installed there.
+        """
+        origin_id, prefix, keys = call.prefix.origin_id, call.prefix.key, below(call.prefix.key)
+
+        def isolate(file: CacheFile) -> None:
+            with file.changing_entries():
+                (table := IndexTable(file, origin_id)).split(keys)
+                table.forget_folders([Fact(prefix, next_key(prefix), None)])
+
+        def overtake_and_isolate() -> None:
+            self._generations.advance(origin_id, "fact", [keys])
+            self._store.with_file(isolate, None)
+
+        if not call.with_pages:
+            await self._store.on_thread(overtake_and_isolate)
+        dropped_bytes = await self._store.drop(origin_id, prefix, with_pages=call.with_pages)
+        self._forget_recent(origin_id, [keys])
+        return dropped_bytes
+
+    def _forget_recent(self, origin_id: str, ranges: Sequence[KeyRange]) -> None:
+        if all(keys.is_one_key for keys in ranges):
+            names = [(origin_id, keys.start) for keys in ranges]
+        else:
+            joined = union(ranges)
+            names = [name for name in self._recent if name[0] == origin_id and is_within(name[1], joined)]
+        for name in names:
+            self._recent.pop(name, None)
+
+    def _report(self, call: ReadEntry, entry: Entry) -> Found | None:
+        now, own = self._now(call.term), entry.within(call.key.key, next_key(call.key.key))
+        if not call.freshness.accepts(own, now):
+            return None
+        if self._trace.is_on:
+            fields = {"request": call.request, "term": call.term, "horizon_ms": horizon_ms(now, call.freshness)}
+            self._trace.emit_parts("Read", call.key.origin_id, states([own]), **fields)
+        return Found(own.description, age_s=age_s(own.note, now))
+
+    @cached_property
+    def _process(self) -> str:
+        """The id of this process. An incarnation would not do, because those start again on a new disk."""
+        self._trace.restart()
+        return self._random.token()[:16]
+
+    def _now(self, term: int) -> Note:
+        return Note(term, self._process, self._generations.latest, self._clock.monotonic_s(), self._clock.now_ms())
+
+    def _publish(self, call: Publish) -> Published:
+        origin_id, seen, note, process = call.origin_id, call.observation, call.note, self._process
+        if note and (note.process != process or not self._generations.remembers(note)):
+            note = None
+        changed = self._changed_since(note, call) if note else [below("")]
+        suspected = self._generations.since(note, origin_id, "suspicion") if note else []
+        pieces, ranges = list(cut(seen.facts, changed)), union(seen.facts)
+        self._generations.advance(origin_id, "fact", ranges)
+        self._generations.advance(origin_id, "folder", map(below, seen.folders))
+        parts: list[Part] = [(fact, {"installs": installs}) for fact, installs in pieces]
+        self._trace.emit_parts("Publish", origin_id, parts, request=call.request)
+
+        def store(file: CacheFile) -> list[str]:
+            table, lacking = IndexTable(file, origin_id), []
+            with file.changing_entries():
+                for fact, installs in pieces:
+                    if note and installs:
+                        table.install(fact, note, is_list=seen.source == "list")
+                    else:
+                        lacking += table.reconcile(fact, is_list=seen.source == "list")
+                table.forget_folders(seen.facts)
+                for folder in seen.folders:
+                    table.add_folder(folder, None if any(map(below(folder).overlaps, changed)) else note)
+                covered = union((*ranges, *map(below, seen.folders)))
+                for key in (each.start for each in suspected if is_within(each.start, covered)):
+                    table.suspect(key)
+            return lacking[:LACKING_MAX]
+
+        lacking = self._store.with_file(store, list[str]())
+        if is_stored := not self._store.has_outdated_file:
+            self._trace.emit("Store", origin_id, ranges, request=call.request)
+        return Published(is_stored, lacking)
+
+    def _changed_since(self, note: Note, call: Publish) -> list[KeyRange]:
+        """Return the ranges in which another response may be newer than the call's observation.
+
+        A folder that has been listed meanwhile counts only if the observation shows all of it to be empty.
+        """
+        folders, facts = self._generations.since(note, call.origin_id, "folder"), call.observation.facts
+        denied = (each for each in folders if any(each.start in fact and each.stop <= fact.stop for fact in facts))
+        return [*self._generations.since(note, call.origin_id, "fact"), *denied]

@@ -1,0 +1,186 @@
+"""Answers reads and lists of shared buckets: from the index if it is fresh, and otherwise from the origin.
+
+Concurrent misses would overtake each other, so they wait for one request. A reader shares only the result of a miss
+that began after the reader arrived. If one is already running, the reader waits for it, and then reads the index again.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Hashable
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final, Generic, NamedTuple, TypeVar
+
+from msgspec.structs import replace
+
+from impl.base.errors import AmberioError, OriginRefused, Overloaded, PeerError
+from impl.base.request_scope import unless_client_leaves
+from impl.base.shares import Holder, Shares
+from impl.origin.client.exchange import in_exchange
+from impl.origin.connections import Origins
+from impl.origin.index.index import Exchange, Index
+from impl.origin.pages.calls import CacheCalls, CacheStatus, Found, HasPages, Key, Lookup, MaxAges, Wanted
+from impl.origin.shared.lists import list_page
+from impl.origin.shared.misses import Misses, observation_of
+from impl.protocol.cache import ANY_AGE, Freshness, Observation, Page, PageQuery, Suspicion, partition_of
+from impl.protocol.key_ranges import only
+
+STALE_AFTER_S: Final = 2.0
+"""The time for which a reader waits for the origin, if it may be served an expired entry instead."""
+STALE_IN_OUTAGE_AFTER_S: Final = 0.25
+"""The same time if the last request to the origin has failed. Once the origin is silent, a reader does not wait."""
+MISSES_MAX: Final = 2048
+"""The maximum number of misses in progress, shared fairly among origins. A miss goes on if its readers leave."""
+REPAIRS_MAX: Final = 256
+REPAIR_ATTEMPTS: Final = 3
+
+T = TypeVar("T", Found, Page)
+
+
+@dataclass(frozen=True)
+class _Question(Generic[T]):
+    """A read or list of the key or prefix `about`. Questions with equal names have the same answer."""
+
+    name: Hashable
+    about: Key
+    ages: MaxAges
+    ask_index: Callable[[Freshness], Awaitable[T | None]]
+    ask_origin: Callable[[], Awaitable[T]]
+
+
+class _Miss(NamedTuple):
+    result: asyncio.Task[Any]
+    expires_s: float
+
+
+class Lookups:
+    """The component that describes the keys of shared origins. Methods raise OriginError and the errors of `Index`."""
+
+    def __init__(self, index: Index, calls: CacheCalls, origins: Origins, misses: Misses) -> None:
+        self._index = index
+        self._calls = calls
+        self._origins = origins
+        self._misses = misses
+        self._in_progress: dict[Hashable, _Miss] = {}
+        self._shares = Shares()
+        self._repairing: set[Key] = set()
+
+    async def lookup(self, call: Lookup) -> Found:
+        """Describe a key. A miss goes to the node that caches the key's first block, so that all misses meet there."""
+        if call.ages.ttl_s and (found := await self._known(call, Freshness(call.ages.ttl_s))):
+            return found
+        *others, last = self._calls.by_preference(partition_of(call.key.origin_id, call.key.key))
+        for node in others:
+            with suppress(PeerError):
+                return await unless_client_leaves(self._calls.ask(node, call, Found))
+        return await unless_client_leaves(self._calls.ask(last, call, Found))
+
+    async def after_miss(self, call: Lookup) -> Found:
+        """Describe a key for which a coordinator has found no fresh entry."""
+        name, fetch = replace(call, wanted=None), partial(self._fetch, call.key, call.wanted)
+        found, status = await self._answer(_Question(name, call.key, call.ages, partial(self._known, call), fetch))
+        return replace(found, status=status)
+
+    async def page(self, bucket: str, origin_id: str, query: PageQuery, ages: MaxAges) -> tuple[Page, CacheStatus]:
+        """Return a page of a list, and where it came from."""
+
+        async def fetch() -> Page:
+            client = await self._origins.current_client(bucket, origin_id)
+            exchange = await self._index.note(origin_id, [query.keys])
+            listed = await list_page(client, query)
+            await self.publish(bucket, exchange, listed.observation(query))
+            return listed
+
+        known, prefix = partial(self._index.page, origin_id, query), Key(bucket, origin_id, query.prefix)
+        if ages.ttl_s and (page := await known(Freshness(ages.ttl_s))):
+            return page, "hit"
+        return await unless_client_leaves(self._answer(_Question((prefix, query, ages), prefix, ages, known, fetch)))
+
+    async def publish(self, bucket: str, exchange: Exchange, seen: Observation) -> None:
+        """Publish an observation, and ask again in the background for the keys that a race has left unknown.
+
+        One unknown key would make all lists of its range fail in the next outage.
+        """
+        lacking = await self._index.publish(exchange, seen)
+        for key in (Key(bucket, exchange.origin_id, each) for each in lacking):
+            if key not in self._repairing and len(self._repairing) < REPAIRS_MAX:
+                self._repairing.add(key)
+                self._calls.spawn(self._repair(key))
+
+    async def _repair(self, key: Key) -> None:
+        try:
+            for _ in range(REPAIR_ATTEMPTS):
+                if await self._index.get(key, ANY_AGE, with_headers=True):
+                    return
+                await self._fetch(key, None)
+        finally:
+            self._repairing.discard(key)
+
+    async def _known(self, call: Lookup, freshness: Freshness) -> Found | None:
+        """Read a key from the index. A missing checksum counts as a suspicion, so it is accepted in an outage."""
+        found = await self._index.get(call.key, freshness, with_headers=True, with_body=call.wanted is not None)
+        lacks_checksum = found and call.needs_checksum and found.description.is_partial
+        return None if lacks_checksum and freshness.suspicion is Suspicion.NONE else found
+
+    async def _fetch(self, key: Key, wanted: Wanted | None) -> Found:
+        """Ask the origin about a key, and publish the response. Bytes are fetched only if no node has any."""
+        client = await self._origins.current_client(key.bucket, key.origin_id)
+        if wanted is not None:
+            has_pages = await self._calls.ask_most(dict.fromkeys(self._calls.nodes(), HasPages(key)), bool, 1)
+            wanted = None if any(has_pages.values()) else wanted
+        exchange = await self._index.note(key.origin_id, [only(key.key)])
+        with in_exchange(exchange.id):
+            found = await self._misses.ask(client, key, wanted)
+        await self.publish(key.bucket, exchange, observation_of(key.key, found.description))
+        return found
+
+    async def _answer(self, question: _Question[T]) -> tuple[T, CacheStatus]:
+        """Return the result of a miss or, if the origin is unavailable, what the index may say in an outage."""
+        miss, ages = self._calls.spawn(self._share_miss(question)), question.ages
+        try:
+            if ages.outage_s and await self._is_unavailable(question.about.bucket, miss):
+                known = await question.ask_index(Freshness(ages.outage_s, Suspicion.OBJECT))
+                if known is not None:
+                    return known, "hit" if known.age_s < ages.ttl_s else "stale"
+            return await miss, "miss"
+        finally:
+            miss.cancel()
+
+    async def _share_miss(self, question: _Question[T]) -> T:
+        now_s, name = asyncio.get_running_loop().time, question.name
+        if (earlier := self._in_progress.get(name)) and earlier.expires_s > now_s():
+            with suppress(TimeoutError):
+                async with asyncio.timeout_at(earlier.expires_s):
+                    await asyncio.shield(earlier.result)
+        if (miss := self._in_progress.get(name)) is None or miss is earlier:
+            if not self._shares.may_take(holder := Holder(origin=question.about.origin_id), MISSES_MAX):
+                raise Overloaded("too many lookups wait for this bucket's origin; slow down")
+            self._shares.add(holder, 1)
+            miss = self._in_progress[name] = _Miss(self._calls.spawn(_ask(question)), now_s() + question.ages.ttl_s)
+            miss.result.add_done_callback(partial(self._ended, name, holder))
+        result: T = await asyncio.shield(miss.result)
+        return result
+
+    def _ended(self, name: Hashable, holder: Holder, result: asyncio.Task[Any]) -> None:
+        self._shares.add(holder, -1)
+        if name in self._in_progress and self._in_progress[name].result is result:
+            del self._in_progress[name]
+
+    async def _is_unavailable(self, bucket: str, miss: asyncio.Task[T]) -> bool:
+        """Wait briefly for a miss, and return whether the origin is too slow or unavailable.
+
+        A refusal does not count, because an object must not be served from the cache once access to it is revoked.
+        """
+        link = self._origins.link(bucket)
+        wait_s = 0 if link.breaker.is_open else STALE_IN_OUTAGE_AFTER_S if link.outage else STALE_AFTER_S
+        await asyncio.wait((miss,), timeout=wait_s)
+        if not miss.done():
+            return True
+        error = miss.exception()
+        return isinstance(error, AmberioError) and error.status == 503 and not isinstance(error, OriginRefused)
+
+
+async def _ask(question: _Question[T]) -> T:
+    """Ask the origin, unless another miss has filled the index since the coordinator read it."""
+    known = await question.ask_index(Freshness(question.ages.ttl_s)) if question.ages.ttl_s else None
+    return known or await question.ask_origin()

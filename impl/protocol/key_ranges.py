@@ -1,0 +1,70 @@
+"""Ranges of keys, and the arithmetic of prefixes and folders. Pure.
+
+Python orders strings by code point, which is the order of their UTF-8 bytes, as in S3. A *folder* is a prefix that ends
+with a slash.
+"""
+
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+
+import msgspec
+
+HIGHEST: Final = "\U0010ffff"
+END: Final = HIGHEST * 257
+"""A string that sorts after every key, because a key has at most 1,024 bytes."""
+
+
+class KeyRange(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """All keys from `start` up to, but not including, `stop`."""
+
+    start: str
+    stop: str
+
+    def __contains__(self, key: str) -> bool:
+        return self.start <= key < self.stop
+
+    @property
+    def is_one_key(self) -> bool:
+        return self.stop == next_key(self.start)
+
+    def overlaps(self, other: "KeyRange") -> bool:
+        return self.start < other.stop and other.start < self.stop
+
+
+def next_key(key: str) -> str:
+    """Return the first string that sorts after a key."""
+    return key + "\0"
+
+
+def only(key: str) -> KeyRange:
+    """Return the range that contains one key and no other."""
+    return KeyRange(key, next_key(key))
+
+
+def below(prefix: str) -> KeyRange:
+    """Return the range of all keys that have a prefix. For example, `a/` gives the range from `a/` to `a0`."""
+    if not (stem := prefix.rstrip(HIGHEST)):
+        return KeyRange(prefix, END)
+    return KeyRange(prefix, stem[:-1] + ("\ue000" if stem[-1] == "\ud7ff" else chr(ord(stem[-1]) + 1)))
+
+
+def folders_of(key: str) -> Iterator[str]:
+    """Yield the folders that contain a key. For example, `a/b/c` is in `a/` and in `a/b/`."""
+    return (key[: at + 1] for at, character in enumerate(key) if character == "/")
+
+
+def union(ranges: Iterable[KeyRange]) -> list[KeyRange]:
+    """Return the fewest ranges that contain the same keys as the given ones, in order."""
+    joined: list[KeyRange] = []
+    for start, stop in sorted((each.start, each.stop) for each in ranges):
+        if joined and start <= joined[-1].stop:
+            joined[-1] = KeyRange(joined[-1].start, max(stop, joined[-1].stop))
+        else:
+            joined.append(KeyRange(start, stop))
+    return joined
+
+
+def is_within(key: str, ranges: Sequence[KeyRange]) -> bool:
+    """Return whether a key is in one of some ranges, which must be disjoint and in order."""
+    return bool(at := bisect_right(ranges, key, key=lambda each: each.start)) and key in ranges[at - 1]

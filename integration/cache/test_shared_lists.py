@@ -1,0 +1,120 @@
+"""Lists of a shared bucket come from the index, renew it, and go on in an outage."""
+
+import time
+from typing import Any
+
+import pytest
+
+from integration.support.attached import Attached, BucketClient, attached, refusal
+from integration.support.cluster import Nodes
+from integration.support.moto_server import Moto
+
+KEYS = ["a", "a-b", "a.txt", "a/", "a/1", "a/b/1", "a/b/2", "a0", "c/d-1", "c/d-2", "é +%"]
+QUERIES = [
+    {"Prefix": prefix, "Delimiter": delimiter}
+    for prefix in ("", "a", "a/", "b/", "c/d")
+    for delimiter in ("", "/", "-")
+]
+
+
+def filled(nodes: Nodes, moto: Moto, **settings: Any) -> Attached:
+    bucket = attached(nodes, moto, **settings)
+    for key in KEYS:
+        bucket.origin.put(key, key.encode())
+    moto.reset()
+    return bucket
+
+
+def names(client: BucketClient, operation: str = "list_objects_v2", **query: object) -> list[tuple[object, ...]]:
+    pages = list(client.s3.get_paginator(operation).paginate(Bucket=client.bucket, **query))
+    objects = [each for page in pages for each in page.get("Contents", ())]
+    folders = [(each["Prefix"],) for page in pages for each in page.get("CommonPrefixes", ())]
+    return [*((each["Key"], each["ETag"], each["Size"], each["LastModified"]) for each in objects), *folders]
+
+
+def test_one_list_answers_every_prefix_delimiter_and_page_through_any_node(nodes: Nodes, moto: Moto) -> None:
+    bucket = filled(nodes, moto)
+    expected = [names(bucket.origin, **query) for query in QUERIES]
+    moto.reset()
+    assert bucket.clients[0].listed() == KEYS
+    assert [names(bucket.clients[1], MaxKeys=2, **query) for query in QUERIES] == expected
+    assert [names(bucket.clients[2], "list_objects", MaxKeys=3, **query) for query in QUERIES] == expected
+    assert bucket.clients[2].get("b") is None
+    assert len(moto.seen) == 1
+
+
+@pytest.mark.parametrize("is_read_only", [False, True], ids=["in S3's order", "in any order"])
+def test_pages_with_folders_are_fetched_once(nodes: Nodes, moto: Moto, is_read_only: bool) -> None:
+    bucket = filled(nodes, moto, is_read_only=is_read_only)
+    expected = names(bucket.origin, Delimiter="/")
+    assert names(bucket.clients[0], Delimiter="/", MaxKeys=2) == expected
+    moto.reset()
+    assert (names(bucket.clients[1], Delimiter="/"), moto.seen) == (expected, [])
+
+
+def test_own_writes_are_listed_at_once_and_foreign_ones_on_request(nodes: Nodes, moto: Moto) -> None:
+    bucket = filled(nodes, moto)
+    writer, reader, _ = bucket.clients
+    reader.listed()
+    writer.put("new/put", b"body")
+    writer.copy_object(Key="copied", CopySource={"Bucket": bucket.name, "Key": "a"})
+    writer.delete_object(Key="a")
+    writer.delete_objects(Delete={"Objects": [{"Key": "c/d-1"}, {"Key": "c/d-2"}]})
+    expected = names(bucket.origin, Delimiter="/")
+    bucket.origin.put("foreign")
+    moto.reset()
+    assert (names(reader, Delimiter="/"), reader.get("foreign"), moto.seen) == (expected, None, [])
+    assert b"foreign" in nodes.request(f"GET /{bucket.name}?list-type=2", cache_control="no-cache").body
+    assert reader.get("foreign") == b""
+
+
+def test_a_list_renews_unchanged_objects_and_reveals_the_others(nodes: Nodes, moto: Moto) -> None:
+    bucket = filled(nodes, moto)
+    bucket.admin("POST cache/warm")
+    bucket.origin.put("a", b"changed")
+    bucket.origin.delete_object(Key="a0")
+    time.sleep(2)
+    began_s = time.monotonic()
+    moto.reset()
+    assert nodes.request(f"GET /{bucket.name}", cache_control="max-age=1").headers["x-amberio-cache"] == "miss"
+    reply = nodes.request(f"GET /{bucket.name}/a/1")
+    assert int(reply.headers["age"]) <= time.monotonic() - began_s + 1
+    assert (reply.body, bucket.clients[1].get("a0"), len(moto.seen)) == (b"a/1", None, 1)
+    assert bucket.clients[2].get("a") == b"changed"
+
+
+@pytest.mark.parametrize(("settings", "status"), [({}, "hit"), ({"ttl_s": 0, "serves_stale": True}, "stale")])
+def test_nothing_that_leaves_an_object_unchanged_stops_it_from_being_served_in_an_outage(
+    nodes: Nodes, moto: Moto, settings: dict[str, object], status: str
+) -> None:
+    bucket = filled(nodes, moto, **settings)
+    bucket.admin("POST cache/warm", prefix="c/")
+    client, key = bucket.clients[0], "c/d-1"
+    client.get_object_tagging(Key=key)
+    client.head_object(Key=key, PartNumber=1)
+    client.list_object_versions(Prefix="c/")
+    assert refusal(client.put, key, IfNoneMatch="*")[0] == 412
+    moto.trouble = lambda _: "cut"
+    assert refusal(client.put, key)[0] == refusal(client.put, "c/new")[0] == refusal(client.listed)[0] == 503
+    for client in bucket.clients:
+        assert client.get_object_acl(Key=key)
+        assert (client.get(key), client.get("c/new"), client.get("c")) == (key.encode(), None, None)
+        assert client.listed(Prefix="c/") == ["c/d-1", "c/d-2"]
+    assert nodes.request(f"GET /{bucket.name}?prefix=c/").headers["x-amberio-cache"] == status
+
+
+def test_a_put_is_listed_although_the_link_failed_right_after_it(nodes: Nodes, moto: Moto) -> None:
+    client = attached(nodes, moto).clients[0]
+    assert client.listed() == []
+    moto.trouble = lambda request: None if request["REQUEST_METHOD"] == "PUT" else "cut"
+    client.put("last", b"body")
+    assert client.listed() == ["last"]
+
+
+def test_invalidating_a_prefix_forgets_its_absences_and_no_others(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto)
+    assert bucket.clients[0].listed() == []
+    for key in ("a/1", "b/1", "c/1"):
+        bucket.origin.put(key)
+    bucket.admin("POST cache/invalidate", prefix="b/")
+    assert [bucket.clients[1].listed(Prefix=prefix) for prefix in ("a/", "b/", "c/")] == [[], ["b/1"], []]
