@@ -231,3 +231,14 @@ def test_strings_at_the_listed_paths_are_read_as_tla_values(tmp_path: Path, text
 def test_text_that_is_no_tla_value_is_reported_with_its_place(tmp_path: Path, text: str) -> None:
     with pytest.raises(CannotCheck, match=r"ndjson:1: writes\.0\.value is .* no TLA\+ value"):
         events(tmp_path, WITH_TLA, [line("a", "Raise", writes=[{"value": text}])])
+
+
+def test_an_event_with_ranges_belongs_to_each_key_in_them_that_any_event_names(tmp_path: Path) -> None:
+    ranges = [{"key": "a", "at": 1}, {"start": "b", "stop": "d", "at": 2}, {"start": "e"}]
+    lines = [line("n", "Raise", case=ranges, at=3), *(line("n", "Raise", case=key, at=0) for key in "bcdz")]
+    manifest = manifests.read(write_manifest(tmp_path, {}))
+    traces = read_traces(write_log(tmp_path, lines), manifest)
+    first = [event for event in map(traces.event, range(len(traces.kind))) if event.line == 1]
+    assert {event.key: event.fields["at"] for event in first} == {"a": 1, "b": 2, "c": 2, "z": 3}
+    with pytest.raises(CannotCheck, match=r"ndjson:1: 'case' is no list of keys and ranges"):
+        read_traces(write_log(tmp_path, [line("n", "Raise", case=[{"stop": "b"}])]), manifest)

@@ -47,9 +47,9 @@ Start(kind) ==
     LET r == Min((1..ConcurrentMax) \ DOMAIN client) IN
     /\ spent.requests < RequestsMax /\ Cardinality(DOMAIN client) < ConcurrentMax
     /\ Begin(r)
-    /\ client' = client @@ (r :> [kind |-> kind, isAnswered |-> FALSE] @@
-                                 IF kind = "hit" THEN [at |-> now, version |-> Len(origin), shown |-> shown]
-                                 ELSE [version |-> 0, expected |-> origin[shown.listed].etag])
+    /\ client' = client @@ (r :> ([kind |-> kind, isAnswered |-> FALSE] @@
+                                  IF kind = "hit" THEN [at |-> now, version |-> Len(origin), shown |-> shown]
+                                  ELSE [version |-> 0, expected |-> origin[shown.listed].etag]))
     /\ spent' = [spent EXCEPT !.requests = @ + 1]
     /\ UNCHANGED <<origin, now, shown>>
 

@@ -1,0 +1,192 @@
+"""Replicas of the index never agree on an outdated key or folder, and keep what they are meant to keep.
+
+Cache.tla has one key. These tests cover what it leaves out: the arithmetic of ranges, folders, pages and eviction.
+"""
+
+import asyncio
+import random
+from collections.abc import Iterator, Mapping
+from itertools import product
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from impl.base.environment import RealClock, RealDisk, RealRandom
+from impl.config.limits import ADVANCED_DEFAULTS
+from impl.config.schema import GIB, KIB, MIB
+from impl.origin.disk.file import Name
+from impl.origin.disk.store import CacheStore
+from impl.origin.index.replica import IndexReplica
+from impl.origin.index.trace import IndexTrace
+from impl.origin.pages.calls import Drop, Key, Publish, ReadEntry, ReadPage, Suspect, TakeNote
+from impl.protocol.cache import ABSENT, ANY_AGE, Description, Freshness, Observation, Page, PageQuery, agreed_page
+from impl.tracing.tracer import SharedTrace
+
+KEYS = ("a", "a.b", "a/", "a/1", "a/b/1", "a0", "c/1", "c/2", "\ud7ff", "\U0010ffff")
+PREFIXES = ("", "a", "a/", "a/b/", "b/", "c/", "\ud7ff", "\U0010ffff")
+QUERIES = [
+    query
+    for fields in product(PREFIXES, ("", "a", "a/1"), (1, 3, 100), (False, True))
+    if (query := PageQuery(*fields)).keys.start < query.keys.stop
+]
+EVERYTHING = PageQuery("", "", 100_000)
+
+
+def listed(objects: Mapping[str, Description], query: PageQuery) -> Page:
+    """Return the page that S3 would return, without using the arithmetic under test."""
+    cut = len(query.prefix)
+    keys = [key for key, each in objects.items() if each.etag and key.startswith(query.prefix)]
+    folders = {key: key[: key.index("/", cut) + 1] for key in keys if query.is_grouped and "/" in key[cut:]}
+    names = sorted({name for key in keys if (name := folders.get(key, key)) > query.after})
+    shown = names[: query.limit]
+    grouped = [name for name in shown if name in folders.values()]
+    return Page(
+        {key: objects[key] for key in shown if key not in grouped}, grouped, shown[-1] if names != shown else None
+    )
+
+
+class Replica(IndexReplica):
+    def __init__(self, file: Path, limit_bytes: int = GIB) -> None:
+        self.store = CacheStore(file, RealDisk(), limit_bytes, lambda: GIB, ADVANCED_DEFAULTS)
+        super().__init__(
+            self.store, IndexTrace(SharedTrace(), RealRandom()), RealClock(), RealRandom(), ADVANCED_DEFAULTS
+        )
+
+    async def noted(self, seen: Observation) -> Publish:
+        return Publish("origin", await self.note(TakeNote("origin", [], 1, "")), seen, "")
+
+    async def learn(self, objects: Mapping[str, Description], query: PageQuery = EVERYTHING) -> None:
+        await self.publish(await self.noted(listed(objects, query).observation(query)))
+
+    async def state(self, key: str, freshness: Freshness = ANY_AGE) -> Description | None:
+        found = await self.read(ReadEntry(Key("", "origin", key), 1, freshness, False, ""))
+        return found.description if found else None
+
+
+async def page_of(query: PageQuery, *replicas: Replica) -> Page | None:
+    scans = [await each.scan(ReadPage("origin", query, 1, ANY_AGE, "")) for each in replicas]
+    page = agreed_page(query, scans, len(replicas) // 2 + 1)
+    return replace(page, age_s=0) if page else None
+
+
+@pytest.fixture
+def replica(tmp_path: Path) -> Iterator[Replica]:
+    yield (small := Replica(tmp_path / "cache.db", MIB))
+    asyncio.run(small.store.close())
+
+
+class Cluster:
+    """Three replicas, the versions of each key at their origin, and the oldest version that may still be shown."""
+
+    def __init__(self, home: Path, rng: random.Random) -> None:
+        self.rng = rng
+        self.replicas = [Replica(home / f"{number}.db") for number in range(3)]
+        self.versions = {key: [ABSENT] for key in KEYS}
+        self.shown = dict.fromkeys(KEYS, 0)
+        self.in_flight: list[tuple[list[Publish], dict[str, int]]] = []
+
+    def objects(self) -> dict[str, Description]:
+        return {key: versions[-1] for key, versions in self.versions.items()}
+
+    async def ask(self) -> None:
+        key, query = self.rng.choice(KEYS), self.rng.choice((*QUERIES, *[EVERYTHING] * 50))
+        self.versions[key].append(self.rng.choice((ABSENT, Description(str(len(self.versions[key]))))))
+        of_key, of_list = (
+            Observation.of_keys({key: self.objects()[key]}),
+            listed(self.objects(), query).observation(query),
+        )
+        seen = self.rng.choice((of_key, of_list))
+        numbers = {key: len(self.versions[key]) - 1 for key in KEYS if any(key in fact for fact in seen.facts)}
+        self.in_flight.append(([await each.noted(seen) for each in self.replicas], numbers))
+
+    async def publish(self) -> None:
+        calls, numbers = self.in_flight.pop(self.rng.randrange(len(self.in_flight)))
+        for reached in self.rng.sample(range(3), self.rng.choice((2, 3))):
+            await self.replicas[reached].publish(calls[reached])
+        self.shown |= {key: max(number, self.shown[key]) for key, number in numbers.items()}
+
+    async def check(self, query: PageQuery, key: str) -> bool:
+        allowed = {each: self.versions[each][number:] for each, number in self.shown.items()}
+        states = [await each.state(key) for each in self.replicas]
+        assert all(state in allowed[key] for state in states if state and states.count(state) > 1)
+        if (page := await page_of(query, *self.replicas)) is None:
+            return False
+        for each, fact in product(KEYS, page.observation(query).facts):
+            assert each not in fact or fact.at(each) in allowed[each]
+        for folder in page.folders:
+            assert any(version.etag for each in KEYS if each.startswith(folder) for version in allowed[each])
+        return True
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_majority_shows_nothing_outdated_and_after_one_list_everything(tmp_path: Path, seed: int) -> None:
+    async def run(cluster: Cluster, rng: random.Random) -> None:
+        hits = 0
+        for _ in range(400):
+            await (cluster.publish() if len(cluster.in_flight) > rng.choice((0, 0, 3)) else cluster.ask())
+            if rng.random() < 0.05:
+                await rng.choice(cluster.replicas).drop(Drop(Key("", "origin", rng.choice(KEYS)), with_pages=True))
+            for query in (rng.choice(QUERIES), PageQuery(rng.choice("ac"), "", 100, is_grouped=True)):
+                hits += await cluster.check(query, rng.choice(KEYS))
+        assert hits > 200
+        for each in cluster.replicas[1:]:
+            await each.learn(cluster.objects())
+        for query in QUERIES:
+            assert await page_of(query, *cluster.replicas) == listed(cluster.objects(), query)
+        for each in cluster.replicas:
+            await each.store.close()
+
+    asyncio.run(run(Cluster(tmp_path, random.Random(seed)), random.Random(f"steps {seed}")))
+
+
+@pytest.mark.parametrize("is_overtaken", [False, True])
+def test_a_folder_that_was_listed_is_not_shown_as_empty_by_an_older_list(replica: Replica, is_overtaken: bool) -> None:
+    async def run(folder: PageQuery) -> None:
+        older = await replica.noted(listed({}, folder).observation(folder))
+        if not is_overtaken:
+            await replica.publish(older)
+        await replica.learn({"a/1": Description("new")}, PageQuery("", "", 10, is_grouped=True))
+        if is_overtaken:
+            await replica.publish(older)
+        assert await page_of(folder, replica) is None
+
+    asyncio.run(run(PageQuery("a/", "", 10)))
+
+
+def test_a_suspicion_outlasts_an_older_response_and_for_the_headers_also_a_list(replica: Replica) -> None:
+    async def run(described: Description) -> None:
+        older = await replica.noted(Observation.of_keys({"k": described}))
+        await replica.suspect(Suspect("origin", ["k"]))
+        await replica.publish(older)
+        await replica.learn({"k": Description("etag")})
+        assert (await replica.state("k", Freshness(60)), await replica.state("k")) == (None, described)
+
+    asyncio.run(run(Description("etag", headers=(("content-type", "text/csv"),))))
+
+
+@pytest.mark.parametrize("is_pinned_first", [False, True])
+def test_the_index_is_evicted_down_to_the_limit_except_where_it_is_pinned(
+    replica: Replica, is_pinned_first: bool
+) -> None:
+    async def run(objects: dict[str, Description], pinned: PageQuery) -> None:
+        replica.store.pin("origin", ["b/"] if is_pinned_first else [])
+        await replica.learn(objects)
+        replica.store.pin("origin", ["b/"])
+        await replica.learn(
+            {f"z/{number:0500}": Description("etag") for number in range(600)}, PageQuery("z/", "", 1000)
+        )
+        assert await page_of(pinned, replica) == listed(objects, pinned)
+        assert (await replica.state("a"), replica.store.used_bytes <= MIB) == (None, True)
+
+    asyncio.run(run(dict.fromkeys(("a", "aa", "b/1", "b/2", "c"), Description("etag")), PageQuery("b/", "", 10)))
+
+
+def test_pages_do_not_displace_a_small_index(replica: Replica) -> None:
+    async def run(objects: dict[str, Description]) -> None:
+        await replica.learn(objects)
+        for number in range(40):
+            await replica.store.put({Name("origin", b"%d" % number, "etag", 0): bytes(64 * KIB)})
+        assert replica.store.evicted_bytes and await page_of(EVERYTHING, replica) == listed(objects, EVERYTHING)
+
+    asyncio.run(run(dict.fromkeys(KEYS, Description("etag"))))
