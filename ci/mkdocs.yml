@@ -52,6 +52,7 @@ nav:
           - Gate merges: verify/gating.md
       - Cache and protect data:
           - Cache a cloud bucket: operate/cache.md
+          - Keep a cache fresh with events: operate/cache-events.md
           - Write through or back to an origin: operate/origins.md
           - Recover a lost site: operate/recovery.md
           - Back up and restore: operate/backup.md

@@ -35,6 +35,8 @@ from impl.api.s3.wire.tests.test_forms_policy import signed
 from impl.base.environment import RealRandom
 from impl.base.errors import AmberioError
 from impl.base.model import Head
+from impl.origin.events.notifications import changed_keys
+from impl.origin.tests import events
 
 PIECE_BYTES: Final = 7
 """The size of the pieces in which bodies are fed, small enough that a piece can end in any state of a parser."""
@@ -333,6 +335,10 @@ def _of_iam_calls() -> tuple[bytes, ...]:
     return tuple(call.encode() for call in calls)
 
 
+def _origin_event(fuzzed: bytes) -> None:
+    assert all(0 < len(key.encode()) <= 1024 for key in changed_keys(fuzzed, events.LOCATION))
+
+
 TARGETS: Final = (
     FuzzTarget("sigv4-headers", _signed_headers, _of_headers()),
     FuzzTarget("sigv4-presigned", _presigned, (presign().query.encode(), presign(expires_s=604800).query.encode())),
@@ -347,5 +353,6 @@ TARGETS: Final = (
     FuzzTarget("shards", shards.decode, shards.SEEDS),
     FuzzTarget("policy", _policy, _of_policies()),
     FuzzTarget("iam", _iam_call, _of_iam_calls()),
+    FuzzTarget("origin-events", _origin_event, tuple(events.FORMATS.values())),
     FuzzTarget("storage", storage.run, storage.SEEDS),
 )

@@ -353,6 +353,11 @@ ORIGIN_REQUESTS: Final = Counter(
     "Requests to the origin, by outcome: `answer`, `refusal`, `outage`, `unknown`, or `abandoned` by the node.",
     ("bucket", "operation", "outcome"),
 )
+ORIGIN_EVENTS: Final = Counter(
+    "amberio_origin_events",
+    "Event notifications from a shared origin, by outcome: `applied`, `ignored` or `malformed`.",
+    ("bucket", "outcome"),
+)
 ORIGIN_SECONDS: Final = Histogram(
     "amberio_origin_seconds",
     "Time until the origin's response to a request, without the body of an object.",

@@ -1,5 +1,6 @@
 """The options that describe an origin, for `amberio origin` and `amberio cache`, and where its key is found."""
 
+import hashlib
 import inspect
 import os
 import re
@@ -75,6 +76,7 @@ def _parameter(name: str, option: Option) -> inspect.Parameter:
         "duration": Annotated[float | None, declare(metavar="DURATION", parser=_parse_seconds)],
         "rate": Annotated[int | None, declare(metavar="SIZE", parser=parse_size)],
         "rules": Annotated[list[str] | None, declare(metavar="PREFIX=MODE")],
+        "token": Annotated[str | None, declare(metavar="FILE", parser=_digest_of_token)],
     }
     return inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=annotations[option.kind])
 
@@ -90,6 +92,19 @@ def _parse_rule(text: str) -> dict[str, str]:
     if not prefix or mode not in get_args(Mode):
         raise CommandError(f"--rule is {text!r}; use a prefix and one of {', '.join(get_args(Mode))}, as tmp/=none")
     return {"prefix": prefix, "mode": mode}
+
+
+def _digest_of_token(path: str) -> str:
+    """Return the SHA-256 of the token in a file, or "" for "". Errors do not quote `path`, as it may be the token."""
+    if not path:
+        return ""
+    try:
+        token = Path(path).expanduser().read_bytes().strip()
+    except OSError as error:
+        raise typer.BadParameter(f"{error.strerror}; name a file that holds the token") from None
+    if not re.fullmatch(rb"[!-~]{32,1024}", token):
+        raise typer.BadParameter("the token must be one word of 32 to 1,024 characters; use `openssl rand -hex 32`")
+    return hashlib.sha256(token).hexdigest()
 
 
 def _parse_seconds(text: str) -> float:
@@ -115,6 +130,8 @@ def settings_of(origin: Origin) -> str:
         "read-only": origin.is_read_only,
         f"TTL {duration(origin.ttl_s)}": origin.is_shared,
         "stale reads in outages": origin.is_shared and origin.serves_stale,
+        f"events from {origin.event_queue_url}": bool(origin.event_queue_url),
+        "events by webhook": bool(origin.event_token_sha256),
         f"{size(origin.download_bytes_per_s)}/s down": origin.download_bytes_per_s > 0,
         f"{size(origin.upload_bytes_per_s)}/s up": origin.upload_bytes_per_s > 0,
     }

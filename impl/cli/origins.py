@@ -493,6 +493,7 @@ def _trouble(report: NodeReport) -> str | None:
     reasons = {
         "origin": report.traffic.trouble,
         "disk": report.disk_trouble,
+        "event queue": report.queue_trouble,
         "fenced": report.lag and report.lag.fenced,
         "writes are refused": report.lag and report.lag.throttled,
     }

@@ -65,6 +65,8 @@ class Origins(Job):
         self._directories = context.directories
         self._store = store
         self.links: dict[str, OriginLink] = {}
+        self.event_queues: dict[str, str] = {}
+        """The URL of each bucket's event queue, as of the last call of `note_queue`."""
 
     def taken_locations(self) -> Iterator[tuple[str, Location]]:
         """Yield (description, location) for the default origin and each disk, to check new origins for overlaps."""
@@ -88,7 +90,15 @@ class Origins(Job):
             return self.default
         if (origin := origin_of(await self._registers.head(BUCKETS_START + bucket))) is not None:
             self._store.pin(origin.id, origin.pins)
+        self.note_queue(bucket, origin)
         return origin
+
+    def note_queue(self, bucket: str, origin: Origin | None) -> None:
+        """Update `event_queues` from the origin that a bucket's register has just shown, or None if it has none."""
+        if origin is not None and origin.event_queue_url:
+            self.event_queues[bucket] = origin.event_queue_url
+        else:
+            self.event_queues.pop(bucket, None)
 
     async def current_client(self, bucket: str, origin_id: str) -> OriginClient:
         """Return a client for a bucket's origin, provided that the origin still has the id `origin_id`.

@@ -146,6 +146,10 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     """The time for which a cached response of the origin is trusted in shared mode."""
     serves_stale: bool = False
     """In shared mode, whether expired entries are served while the origin is unreachable."""
+    event_queue_url: str = ""
+    """In shared mode, the SQS queue that delivers the origin's event notifications, or "" if there is none."""
+    event_token_sha256: str = ""
+    """In shared mode, the hexadecimal digest of the token that the webhook for events accepts, or "" to accept none."""
     is_tested: bool = True
     """Whether a test (client/probe.py) has set `ignored_conditions`, `merges_slashes` and `has_md5_etags`.
 

@@ -8,8 +8,10 @@ all follow from that. Then use the setting, and describe it in docs/operate/cach
 import posixpath
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Annotated, Final, Literal, get_args
+from urllib.parse import urlsplit
 
 import msgspec
 from msgspec import Meta
@@ -23,7 +25,7 @@ RATE_MIN: Final = 64 * 1024
 RULES_BYTES_MAX: Final = 8192
 _URL: Final = re.compile(r"s3://([A-Za-z0-9][\w.-]{1,254})(?:/([^\x00-\x1f]{0,512}))?", re.ASCII)
 _ENDPOINT: Final = re.compile(
-    r"https?://([\w-]{1,63}(\.[\w-]{1,63})*|\[[0-9a-fA-F:]+\])(:(?P<port>[0-9]{1,5}))?(/[\w.-]+)*/?", re.ASCII
+    r"https?://([\w-]{1,63}(\.[\w-]{1,63})*|\[[0-9a-fA-F:]+\])(:[0-9]{1,5})?(/[\w.-]+)*/?", re.ASCII
 )
 
 
@@ -36,6 +38,7 @@ class Option:
         label: The name of the control in the console.
         help: One sentence for `--help`.
         kind: How a value is written: a duration as `5m`, a rate as `10M` for each second, a rule as `logs/=none`.
+            A token is read from a file, and its value is its SHA-256. The console does not offer tokens.
         choices: The values of a choice, or "true" and "false" for a boolean, each with its text in the console.
         applies: The modes in which the setting has an effect. The console hides it in the others.
     """
@@ -43,7 +46,7 @@ class Option:
     flag: str
     label: str
     help: str
-    kind: Literal["text", "url", "choice", "boolean", "duration", "rate", "rules"] = "text"
+    kind: Literal["text", "url", "choice", "boolean", "duration", "rate", "rules", "token"] = "text"
     choices: Mapping[str, str] = field(default_factory=dict, hash=False)
     applies: Literal["always", "shared", "exclusive"] = "always"
 
@@ -194,6 +197,26 @@ class OriginOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             "shared",
         ),
     ] = None
+    event_queue_url: Annotated[
+        Annotated[str, Meta(max_length=512)] | None,
+        Option(
+            "--event-queue",
+            "Event queue",
+            "Receive the origin's event notifications from this SQS queue; '' stops that.",
+            "url",
+            applies="shared",
+        ),
+    ] = None
+    event_token_sha256: Annotated[
+        Annotated[str, Meta(pattern=r"^([0-9a-f]{64})?\Z")] | None,
+        Option(
+            "--event-token-file",
+            "Event token",
+            "Accept event notifications at /_events/BUCKET with the bearer token in this file; '' stops that.",
+            "token",
+            applies="shared",
+        ),
+    ] = None
     download_bytes_per_s: Annotated[
         _Rate | None,
         Option(
@@ -278,9 +301,14 @@ def with_url(location: Location, url: str) -> Location:
     return replace(location, bucket=found[1], prefix=prefix and f"{prefix}/", directory="")
 
 
+def _is_http_url(url: str) -> bool:
+    with suppress(ValueError):  # the port or the IPv6 address is invalid
+        return bool(_ENDPOINT.fullmatch(url)) and urlsplit(url).port != 0
+    return False
+
+
 def _checked_endpoint(url: str) -> str | None:
-    found = _ENDPOINT.fullmatch(url)
-    if url and (found is None or int(found["port"] or 0) > 65535):
+    if url and not _is_http_url(url):
         raise InvalidArgument(f'endpoint_url is {url[:200]!r}; use a URL such as https://host:9000, or "" for AWS')
     return url.rstrip("/") or None
 
@@ -289,6 +317,10 @@ def _checked(origin: Origin) -> Origin:
     if origin.is_shared and (origin.rules or origin.location.directory):
         subject = "rules need" if origin.rules else "a directory needs"
         raise InvalidArgument(f"mode is shared, but {subject} an exclusive mode; use write_through or write_back")
+    if not origin.is_shared and (origin.event_queue_url or origin.event_token_sha256):
+        raise InvalidArgument(f"mode is {origin.mode}, but events report the changes of other writers; use shared")
+    if (queue := origin.event_queue_url) and not _is_http_url(queue):
+        raise InvalidArgument(f"event_queue_url is {queue[:200]!r}; use https://sqs.REGION.amazonaws.com/ACCOUNT/NAME")
     if origin.location.directory and (origin.upload_bytes_per_s or origin.download_bytes_per_s):
         raise InvalidArgument("the bandwidth to a directory cannot be limited; set both limits to 0")
     if origin.location.sse_kms_key_id and not origin.location.sse.startswith(KMS):

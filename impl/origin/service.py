@@ -85,4 +85,5 @@ class CacheService:
             bodies = await self._tiering.usage_of(call.bucket)
             usage = Usage(usage.cached_bytes + bodies.cached_bytes, usage.pinned_bytes + bodies.pinned_bytes)
         used_bytes = max(store.used_bytes + store.reserved_bytes, usage.cached_bytes)
-        return NodeReport(origins.link(call.bucket).traffic, usage, used_bytes, store.limit_bytes, store.trouble, lag)
+        link = origins.link(call.bucket)
+        return NodeReport(link.traffic, usage, used_bytes, store.limit_bytes, store.trouble, lag, link.queue_trouble)

@@ -40,6 +40,7 @@ from impl.api.admin.limits import LimitsAdmin
 from impl.api.admin.membership import MembershipAdmin
 from impl.api.admin.middleware import Middleware
 from impl.api.admin.nodes import NodesAdmin
+from impl.api.admin.origin_events import webhook_route
 from impl.api.admin.origins import OriginsAdmin
 from impl.api.admin.recovery import RecoveryAdmin
 from impl.api.admin.relay import Relay
@@ -83,6 +84,7 @@ from impl.server.process import Reloads, ServerProcess, StopSignals, first_of
 from impl.server.services import Services, master_keys
 from impl.server.tiered_node import RoutedView, TieredView, log_with
 from impl.services.admin.audit_log import AuditLog
+from impl.services.buckets.origin_events import EventQueues
 from impl.services.buckets.origins import Attachments
 from impl.services.buckets.transfers import Transfers
 from impl.services.external_log import ExternalLog
@@ -374,6 +376,7 @@ class Server(Collector):
         return (
             JobGroup(self.checkpoints, self.dry_runs, is_enabled=settings.is_recoverable),
             self.transfers,
+            EventQueues(self.node, self.origins.cache, runtime.context.clock),
             services.lifecycle,
             services.access_logs,
             Dispatcher(services.buckets, environment.delivery_client, partial(S3Remote, environment.delivery_client)),
@@ -468,7 +471,8 @@ class Server(Collector):
         middleware = Middleware(auditor, self.rate_limits, audits_objects=audits_objects, filters=self.response_filters)
         public = [route for component in self.components for route in component.public_routes]
         of_components = [route for component in self.components for route in component.routes]
-        routes = self.services.routes(for_clients, (*of_components, *for_nodes))
+        webhook = webhook_route(self.services.buckets, self.origins.cache)
+        routes = self.services.routes(for_clients, (*of_components, *for_nodes, webhook))
         if settings.site.epoch:
             always = {route.pattern for route in (*self.health.routes(), *for_nodes)}
             routes = tuple(route if route.pattern in always else route.wrapped(self._once_open) for route in routes)

@@ -88,6 +88,8 @@ class Moto:
         self.most = self.received_bytes = self.sent_bytes = 0
 
     def __call__(self, environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
+        if "HTTP_X_AMZ_TARGET" in environ:  # SQS is not counted, and its long polls must not hold the lock
+            return list(self._application(environ, start_response))
         request = f"{environ['REQUEST_METHOD']} {environ['PATH_INFO']}?{environ['QUERY_STRING']}"
         if SITE_START in unquote(request):
             self.seen_of_site.append(request)

@@ -15,8 +15,11 @@ from tracegen.backends.spawning import free_ports
 
 
 @contextmanager
-def minio(home: Path, key_id: str, secret: str, nodes: int = 1) -> Iterator[int]:
-    """Run a MinIO cluster under `home`, with one drive for each node, and yield the first node's S3 port."""
+def minio(home: Path, key_id: str, secret: str, nodes: int = 1, **variables: str) -> Iterator[int]:
+    """Run a MinIO cluster under `home`, with one drive for each node, and yield the first node's S3 port.
+
+    `variables` are added to the environment of each node.
+    """
     ports = free_ports(nodes)
     drives = [f"http://127.0.0.1:{port}{home}/{port}" for port in ports] if nodes > 1 else [f"{home}/data"]
     program = from_conda_forge("minio", "minio-server")
@@ -28,6 +31,7 @@ def minio(home: Path, key_id: str, secret: str, nodes: int = 1) -> Iterator[int]
         "MINIO_ROOT_PASSWORD": secret,
         "MINIO_BROWSER": "off",
         "MINIO_UPDATE": "off",
+        **variables,
         **({"MINIO_CI_CD": "on"} if nodes > 1 else {}),  # or a cluster refuses drives on the root file system
     }
     with _serving(home, commands, environment, ports[0], Credentials(key_id, secret)):

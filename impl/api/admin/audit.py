@@ -28,7 +28,7 @@ Each of them either changes nothing, or is recorded by the node that relays it.
 """
 _ON_OBJECTS: Final = re.compile(
     r"iceberg_(update_table|replace_view|commit_transaction)|sharing_file"
-    r"|put|delete|internal_part_put|origin_(put|restore)"
+    r"|put|delete|internal_part_put|origin_(put|restore|events)"
     r"|s3_((put|post|copy|delete|restore)_objects?(_tagging)?|\w+_multipart_upload|upload_part(_copy)?)"
 )
 _CLAIMED_KEY: Final = re.compile(r"(?:Credential=|AWSAccessKeyId=|^AWS )([\w.+@-]{1,128})")

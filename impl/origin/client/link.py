@@ -174,6 +174,10 @@ class OriginLink(Collector):
         """Whether a shared origin has denied a write, and has taken none since."""
         self.last_allowed: tuple[Origin, str] | None = None
         """The origin and the key of the object that was last read or written, which a probe may therefore read."""
+        self.events = Counter[str]()
+        """The number of the origin's event notifications by their outcome."""
+        self.queue_trouble: str | None = None
+        """The reason why the last poll of the event queue failed, or None. It does not affect the origin's health."""
         self._refusal: str | None = None
         self._denial: str | None = None
         self._has_warned = False
@@ -277,6 +281,7 @@ def link_metrics(links: Sequence[OriginLink]) -> Iterator[Metric]:
     for family, value in of_each.items():
         yield family.by({(link.name,): value(link) for link in links})
     yield metrics.ORIGIN_REQUESTS.by({(link.name, *of): count for link in links for of, count in link.outcomes.items()})
+    yield metrics.ORIGIN_EVENTS.by({(link.name, of): count for link in links for of, count in link.events.items()})
     yield metrics.ORIGIN_SECONDS.by({(link.name, of): times for link in links for of, times in link.times.items()})
 
 

@@ -80,11 +80,18 @@ def signed(request: OriginRequest, origin: Origin, key: AccessKey | None, now_ms
         headers[PAYLOAD_HASH] = hashlib.sha256(request.body).hexdigest()
     if isinstance(request.body, bytes) and request.method in ("PUT", "POST"):
         headers["content-length"] = str(len(request.body))
-    if key is not None:
-        headers["x-amz-date"] = f"{datetime.fromtimestamp(now_ms // 1000, UTC):%Y%m%dT%H%M%SZ}"
-        headers |= {"x-amz-security-token": key.session_token} if key.session_token else {}
-        headers["authorization"] = _authorization(request.method, url, headers, key, location.region)
-    return HttpRequest(request.method, url, headers, request.body, origin.connect_timeout_s, origin.read_timeout_s)
+    unsigned = HttpRequest(request.method, url, headers, request.body, origin.connect_timeout_s, origin.read_timeout_s)
+    return with_signature(unsigned, key, "s3", location.region, now_ms)
+
+
+def with_signature(request: HttpRequest, key: AccessKey | None, service: str, region: str, now_ms: int) -> HttpRequest:
+    """Return a request with Signature Version 4, or unchanged if `key` is None. It must have a PAYLOAD_HASH header."""
+    if key is None:
+        return request
+    headers = {**request.headers, "x-amz-date": f"{datetime.fromtimestamp(now_ms // 1000, UTC):%Y%m%dT%H%M%SZ}"}
+    headers |= {"x-amz-security-token": key.session_token} if key.session_token else {}
+    headers["authorization"] = _authorization(request.method, request.url, headers, key, service, region)
+    return msgspec.structs.replace(request, headers=headers)
 
 
 def required_headers(request: OriginRequest, location: Location) -> dict[str, str]:
@@ -152,7 +159,7 @@ def _bucket_url(location: Location) -> str:
     return f"{endpoint}/{location.bucket}"
 
 
-def _authorization(method: str, url: str, headers: Mapping[str, str], key: AccessKey, region: str) -> str:
+def _authorization(method: str, url: str, headers: Mapping[str, str], key: AccessKey, service: str, region: str) -> str:
     """Return the Authorization header for Signature Version 4, at the time in the header x-amz-date.
 
     botocore's steps are called one by one, because its `add_auth` would read the machine's clock.
@@ -161,7 +168,7 @@ def _authorization(method: str, url: str, headers: Mapping[str, str], key: Acces
     from botocore.awsrequest import AWSRequest
     from botocore.credentials import Credentials
 
-    signer = S3SigV4Auth(Credentials(key.access_key_id, key.secret), "s3", region)
+    signer = S3SigV4Auth(Credentials(key.access_key_id, key.secret), service, region)
     request = AWSRequest(method, url, headers)
     request.context["timestamp"] = headers["x-amz-date"]
     signature = signer.signature(signer.string_to_sign(request, signer.canonical_request(request)), request)

@@ -149,6 +149,7 @@ class Resolver:
         if not (bucket := self.bucket_of(path)):
             return self.default_route
         origin = origin_of(head := await self._read_bucket(BUCKETS_START + bucket))
+        self._origins.note_queue(bucket, origin)
         if head is None or origin is None or origin.is_shared:
             self.attached.pop(bucket, None)
             return self.default_route if origin is None else NO_ROUTE

@@ -141,6 +141,8 @@ class NodeReport(msgspec.Struct, frozen=True):
     limit_bytes: int
     disk_trouble: str | None
     lag: OriginLag | None = None
+    queue_trouble: str | None = None
+    """The reason why the node's last poll of the bucket's event queue failed, or None."""
 
 
 class BarrierState(msgspec.Struct, frozen=True):

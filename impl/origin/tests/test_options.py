@@ -22,6 +22,10 @@ def test_every_option_sets_the_field_with_its_name() -> None:
         ({"sse": "AES256", "sse_kms_key_id": "payroll"}, "a KMS key needs aws:kms"),
         ({"rules": [{"prefix": "a"}]}, "rules need an exclusive mode"),
         ({"rules": [{"prefix": "a"}] * 2, "mode": "none"}, "the same prefix"),
+        ({"event_queue_url": "https://sqs/1/q", "mode": "write_back"}, "use shared"),
+        ({"event_token_sha256": "0" * 64, "mode": "write_through"}, "use shared"),
+        ({"event_queue_url": "arn:aws:sqs:us-east-1:1:q"}, "use https://sqs"),
+        ({"event_queue_url": "https://[:]/1/q"}, "use https://sqs"),
     ],
 )
 def test_options_that_do_not_fit_together_are_refused(fields: dict[str, object], message: str) -> None:

@@ -165,6 +165,11 @@ class Attachments:
                 )
             origin = replace(origin, transfer=origin.transfer or "attach")  # ship what has so far stayed here
         is_elsewhere = origin.location.endpoint_url != before.location.endpoint_url or before.location.directory
+        has_new_queue = origin.event_queue_url not in ("", before.event_queue_url)
+        if has_new_queue and credentials is None and isinstance(origin.credentials, StoredKey):
+            raise InvalidArgument(
+                "a stored key is not used for a new event queue unless you give the credentials again"
+            )
         if is_elsewhere and credentials is None and not origin.location.directory:
             raise InvalidArgument("credentials are not sent to another endpoint unless you give them again")
         if credentials or origin.location != before.location or (before.is_read_only and not origin.is_read_only):
@@ -247,11 +252,11 @@ class Attachments:
         return replace(origin, id=self._buckets.random.token()[:16], exclusive_since_ms=0)
 
     async def _announce(self, name: str, origin: Origin) -> None:
-        """Make the nodes notice an exclusive origin and its transfer, by asking them for reports on it.
+        """Make the nodes notice an exclusive origin and its transfer, or an event queue, by asking them for reports.
 
         Errors are ignored, because a node that is not reached notices the origin within a minute.
         """
-        if not origin.is_shared:
+        if not origin.is_shared or origin.event_queue_url:
             with suppress(AmberioError):
                 await self._caches.reports(name, origin.id)
 

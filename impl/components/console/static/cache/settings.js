@@ -6,7 +6,7 @@ import { $, h } from "../dom.js";
 import { admin, remember, send } from "../requests.js";
 
 const MIB = 1024 ** 2;
-const OPTIONS = JSON.parse($("origins").dataset.options);
+const OPTIONS = JSON.parse($("origins").dataset.options).filter(({ kind }) => kind !== "token");
 const CREDENTIALS = { nodes: "Those that each node finds", "-": "An access key", anonymous: "None: it is public" };
 const AMOUNT = { type: "number", min: 0, step: "any" };
 
@@ -27,7 +27,11 @@ const chosen = ({ label, name, choices }, value) => choice(label, name, Object.e
 const PLAIN = { show: (value) => String(value ?? ""), parse: (text) => text, words: (flag, value) => [flag, value] };
 const KINDS = {
   text: { ...PLAIN, control: (option, value) => typed("", option.preset ? { required: true } : {})(option, value) },
-  url: { ...PLAIN, control: typed("", { type: "url", placeholder: "AWS" }) },
+  url: {
+    ...PLAIN,
+    control: (option, value) =>
+      typed("", { type: "url", placeholder: option.name === "endpoint_url" ? "AWS" : "none" })(option, value),
+  },
   choice: { ...PLAIN, control: chosen },
   boolean: {
     ...PLAIN,

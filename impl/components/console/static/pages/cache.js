@@ -131,7 +131,13 @@ function nodeTable({ bucket, origin, nodes, silent }) {
     isDefault(origin) ? "–" : size(its.usage.cached_bytes),
     `${size(its.used_bytes)} of ${size(its.limit_bytes)}`,
     isDefault(origin) ? "–" : number(its.traffic.reads),
-    state({ origin: its.traffic.trouble, disk: its.disk_trouble, writes: its.lag?.throttled, fence: fenceTrouble(its.lag) }),
+    state({
+      origin: its.traffic.trouble,
+      disk: its.disk_trouble,
+      "event queue": its.queue_trouble,
+      writes: its.lag?.throttled,
+      fence: fenceTrouble(its.lag),
+    }),
   ]);
   rows.push(...Object.entries(silent).map(([node, reason]) => [node, "–", "–", "–", state({ "no answer": reason })]));
   const classes = Object.values(COLUMNS);
