@@ -94,17 +94,24 @@ class Cache(Job):
         match call:
             case calls.ReadEntry():
                 return await self._read_entry(call)
-            case calls.ReadPages():
-                return await self._blocks.read(call)
             case calls.Lookup():
                 return await self._lookups.after_miss(call)
             case calls.HasPages():
                 return await self.store.has_pages(call.key.origin_id, call.key.key)
+            case calls.ReadPage() | calls.TakeNote() | calls.Publish() | calls.Suspect():
+                return await self._respond_as_replica(call)
+            case _:
+                return await self._respond_about_pages(call)
+
+    async def _respond_about_pages(self, call: calls.PagesCall) -> object:
+        match call:
+            case calls.ReadPages():
+                return await self._blocks.read(call)
+            case calls.PeekPages():
+                return await self._blocks.peek(call)
             case calls.PutPages():
                 await self._blocks.put(call)
-                return None
-            case _:
-                return await self._respond_as_replica(call)
+        return None
 
     async def _read_entry(self, call: calls.ReadEntry) -> calls.Found | None:
         if (found := await self.replica.read(call)) is None or not call.with_body:

@@ -14,7 +14,14 @@ from contextlib import aclosing
 from itertools import groupby
 from typing import Final
 
-from impl.base.errors import AmberioError, NegativeResponse, OriginUnavailable, Overloaded, ReplacedMeanwhile
+from impl.base.errors import (
+    AmberioError,
+    NegativeResponse,
+    OriginError,
+    OriginUnavailable,
+    Overloaded,
+    ReplacedMeanwhile,
+)
 from impl.base.shares import Holder, Shares
 from impl.config.limits import AdvancedSettings
 from impl.origin.client.exchange import EXCHANGE, in_exchange
@@ -22,8 +29,9 @@ from impl.origin.client.requests import OriginRequest
 from impl.origin.connections import Origins
 from impl.origin.disk.file import Name
 from impl.origin.disk.store import CacheStore
-from impl.origin.pages.calls import Body, CacheCalls, PagesRead, PutPages, ReadPages
+from impl.origin.pages.calls import Body, CacheCalls, PagesRead, PeekPages, PutPages, ReadPages
 from impl.origin.pages.trace import PageTrace
+from impl.protocol.cache import partition_of
 from impl.tracing.tracer import Tracer
 
 FETCHES_MAX: Final = 32
@@ -86,6 +94,7 @@ class Blocks:
         self._calls = calls
         self._fetch = fetch
         self._page_bytes = advanced.cache_page_bytes
+        self._block_bytes = advanced.cache_page_bytes * advanced.cache_block_pages
         self._pending: dict[Name, _Pending] = {}
         """The pages of all fetches, until the store has them."""
         self._shares = Shares()
@@ -141,6 +150,14 @@ class Blocks:
             self._trace.sent(body, 0, page)
         return page
 
+    async def peek(self, call: PeekPages) -> PagesRead:
+        """Return the call's pages if this node has all of them, and otherwise no content."""
+        pieces = await self._store.read(self._name(call.body, call.start), call.stop, is_hit=False)
+        if len(content := b"".join(pieces[name] for name in sorted(pieces))) != call.stop - call.start:
+            return PagesRead(b"", is_hit=False)
+        self._trace.sent(call.body, call.start, content)
+        return PagesRead(content, is_hit=True)
+
     async def put(self, call: PutPages) -> None:
         """Cache the whole pages among the call's bytes. The shorter last page of a body counts as whole."""
         start, stop = call.start + -call.start % self._page_bytes, call.start + len(call.content)
@@ -188,6 +205,11 @@ class Blocks:
                         pending[name].set_result(page)
                 except AmberioError as error:
                     failure = error
+                    if isinstance(error, OriginError) and (lacking := names[len(received) :]):
+                        for name, page in await self._from_fallbacks(body, lacking):
+                            self._trace.fetched(body, name.start, page)
+                            received.append(page)
+                            pending[name].set_result(page)
                 if received:
                     await self._store.put({names[0]: b"".join(received)})
         finally:
@@ -197,6 +219,12 @@ class Blocks:
                     waiting.set_result(failure)
                 if self._pending.get(name) is waiting:
                     del self._pending[name]
+
+    async def _from_fallbacks(self, body: Body, names: Sequence[Name]) -> Iterator[tuple[Name, _Page]]:
+        """Return consecutive pages from a node that cached them while this one was down, or none if there is none."""
+        call = PeekPages(body, names[0].start, self._end(body, names[-1]))
+        partition = partition_of(body.origin_id, body.key, call.start // self._block_bytes)
+        return self._pages_in({names[0]: await self._calls.search(partition, call)})
 
     def _dequeue(self, names: Sequence[Name]) -> bool:
         """Take the pages of a fetch off the queue, and return whether a reader still waits for any of them."""

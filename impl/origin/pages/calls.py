@@ -1,7 +1,8 @@
 """The calls between the caches of nodes, and their transport. A call to the node itself is a plain function call."""
 
 import asyncio
-from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, Final, Generic, Literal, TypeVar, cast
 
 import msgspec
@@ -21,6 +22,7 @@ STRAGGLER_S: Final = 0.5
 BRIEF_S: Final = 3.0
 LONG_S: Final = 600.0
 """The timeout of calls that wait for an origin, perhaps on a slow link. A node that is down is noticed sooner."""
+SEARCHED_NODES_MAX: Final = 3
 
 T = TypeVar("T")
 
@@ -263,6 +265,17 @@ class ReadPages(_Call, frozen=True):
     """Whether the caller understands `PagesRead.is_queued`. Its queued fetches are dropped when it stops calling."""
 
 
+class PeekPages(_Call, frozen=True):
+    """A call for the whole pages [start, stop) of one block that never asks the origin.
+
+    The response is `PagesRead`, without content unless the node has all of the pages.
+    """
+
+    body: Body
+    start: int
+    stop: int
+
+
 class PutPages(_Call, frozen=True):
     """A call that makes a node cache the whole pages in `content`, which begins at `start` and is in one block."""
 
@@ -317,7 +330,8 @@ class ListBacklog(_Call, frozen=True):
     """A call for a node's unshipped and quarantined paths. The response is `NodeBacklog`."""
 
 
-CacheCall = Lookup | ReadEntry | ReadPage | TakeNote | Publish | Suspect | HasPages | ReadPages | PutPages
+PagesCall = ReadPages | PeekPages | PutPages
+CacheCall = Lookup | ReadEntry | ReadPage | TakeNote | Publish | Suspect | HasPages | PagesCall
 OriginCall = CacheCall | LookUpPath | Drop | Report | Barrier | ListBacklog
 Call = TypeVar("Call", bound=OriginCall)
 _decode_call: Final = msgspec.msgpack.Decoder(OriginCall).decode
@@ -380,12 +394,31 @@ class NodeCalls(Generic[Call]):
             return cast(T, await self._respond(call))
         return await self.ask_other(node, call, response_type)
 
+    async def ask_first(self, nodes: Sequence[str], call: Call, response_type: type[T]) -> T:
+        """Execute a call on the first of these nodes that can serve it. Raises the errors of `ask`."""
+        *others, last = nodes
+        for node in others:
+            with suppress(errors.PeerError):
+                return await self.ask(node, call, response_type)
+        return await self.ask(last, call, response_type)
+
+    async def search(self, partition: int, call: Call) -> bytes:
+        """Return the content of the first `PagesRead` with any from a partition's preferred nodes, or else b"".
+
+        Data lies on a less preferred node if it was cached while the nodes before that one were down.
+        """
+        for node in self.by_preference(partition)[:SEARCHED_NODES_MAX]:
+            with suppress(AmberioError):
+                if content := (await self.ask(node, call, PagesRead)).content:
+                    return content
+        return b""
+
     async def ask_other(self, node: str, call: OriginCall, response_type: type[T]) -> T:
         """Send a call of any kind to another node, and return its response. Raises the errors of `ask`."""
         if node not in self._topology.others:
             raise errors.PeerError(f"{node} is not a member of the cluster")
         timeout_s = LONG_S if isinstance(call, Lookup | LookUpPath | ReadPages | Drop | Report | Barrier) else BRIEF_S
-        is_brief = not isinstance(call, ReadPages | PutPages)
+        is_brief = not isinstance(call, PagesCall)
         payload, pages = await self._peers.call_cache(node, wire.encode(call), timeout_s, is_brief=is_brief)
         failure, response = wire.decode(payload, type=tuple[_Failure | None, msgspec.Raw])
         if failure is None:

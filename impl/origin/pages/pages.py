@@ -1,7 +1,8 @@
 """Reads the bytes of an object at an origin through the caches of all nodes.
 
 Each block is kept by one node, chosen by rendezvous hashing, so the cluster fetches and stores it once. If that node is
-down, the next one fetches it. Nodes may disagree about this: that costs a fetch, and nothing else.
+down, the next one fetches it. Nodes may disagree about this: that costs a fetch, and nothing else. If that
+fetch fails, the node looks for the pages on the next nodes.
 """
 
 import asyncio
@@ -15,7 +16,7 @@ import msgspec
 from msgspec.structs import replace
 
 from impl.base.budget import Budget
-from impl.base.errors import AmberioError, PeerError
+from impl.base.errors import AmberioError
 from impl.base.request_scope import unless_client_leaves
 from impl.base.requester import note_miss
 from impl.node.context import NodeContext
@@ -153,7 +154,7 @@ class Pages:
             call = PutPages(body, span.start, content[span.start - start : span.stop - start])
             with suppress(AmberioError):  # they are fetched when they are read
                 async with self._putting:
-                    await self.calls.ask(self.nodes_for(body, span.start)[0], call, type(None))
+                    await self.calls.ask_first(self.nodes_for(body, span.start), call, type(None))
 
     def nodes_for(self, body: Body, offset: int) -> list[str]:
         """Return the id of the node that caches the block at a byte offset, followed by its fallbacks in order."""
@@ -171,16 +172,9 @@ class Pages:
 
     async def _ask(self, call: ReadPages) -> PagesRead:
         call = replace(call, is_repeated=True)
-        while (result := await self._ask_once(call)).is_queued:
+        while (result := await self.calls.ask_first(self.nodes_for(call.body, call.start), call, PagesRead)).is_queued:
             pass
         return result
-
-    async def _ask_once(self, call: ReadPages) -> PagesRead:
-        *others, last = self.nodes_for(call.body, call.start)
-        for node in others:
-            with suppress(PeerError):
-                return await self.calls.ask(node, call, PagesRead)
-        return await self.calls.ask(last, call, PagesRead)
 
     def _follow(self, body: Body, start: int, stop: int) -> None:
         """Detect reads of consecutive ranges, and prefetch as far ahead as the client has read, up to a limit."""

@@ -25,7 +25,7 @@ class TwoNodes:
         self.fetched: list[str] = []
         context = Mock(settings=Mock(advanced=AdvancedSettings()), peers=Mock(call_cache=self._send))
         self._calls = NodeCalls[ReadPages](context, lambda call: self.blocks.read(call))
-        calls = Mock(ask=self._calls.ask_other, spawn=self._calls.spawn, by_preference=lambda _: ["n2"])
+        calls = Mock(ask_first=self._calls.ask_first, spawn=self._calls.spawn, by_preference=lambda _: ["n2"])
         store = AsyncMock(read=AsyncMock(return_value={}))
         self.blocks: Blocks = Blocks(store, calls, self._fetch, AdvancedSettings(), NoTrace())
         self._pages = Pages(context, calls, Budget(1, "bytes"))
