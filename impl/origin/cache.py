@@ -24,6 +24,7 @@ from impl.origin.pages import calls
 from impl.origin.pages.blocks import Blocks, FetchRange, Pieces, fetch_range
 from impl.origin.pages.calls import CacheCall, CacheCalls
 from impl.origin.pages.pages import Pages
+from impl.origin.pages.written import ProvisionalItems, WrittenPages
 from impl.origin.shared.bucket import SharedBucket
 from impl.origin.shared.lookups import Lookups
 from impl.origin.shared.misses import Misses, body_of
@@ -53,6 +54,8 @@ class Cache(Job):
         self.origins = origins
         self._calls = CacheCalls(context, self.respond)
         self.pages = Pages(context, self._calls, read_budget)
+        self._provisional = ProvisionalItems(self.pages, store)
+        self.written = WrittenPages(self._provisional, origins, context.random)
         self._blocks = blocks = Blocks(store, self._calls, self._fetch, context.settings.advanced, context.tracer)
         events = open_shared_trace("cache", context.settings.cache.trace_file, context.topology.node_id, context.locks)
         trace = IndexTrace(events, context.random)
@@ -111,6 +114,8 @@ class Cache(Job):
                 return await self._blocks.peek(call)
             case calls.PutPages():
                 await self._blocks.put(call)
+            case _:
+                return await self._provisional.respond(call)
         return None
 
     async def _read_entry(self, call: calls.ReadEntry) -> calls.Found | None:

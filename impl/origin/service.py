@@ -65,6 +65,8 @@ class CacheService:
 
     async def _drop(self, call: calls.Drop) -> int:
         cache = self.cache
+        if call.with_pages:
+            await cache.respond(calls.DropProvisional(call.prefix))
         origin = await cache.origins.of(call.prefix.bucket)
         if origin is None or origin.id != call.prefix.origin_id:  # it has been detached
             cache.store.pin(call.prefix.origin_id, ())

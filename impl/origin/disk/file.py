@@ -226,6 +226,12 @@ class CacheFile:
                 self._delete("id = ?", item)
         return pieces
 
+    def take(self, name: Name, stop: int) -> bytes:
+        """Delete the extent that begins at a name, and return its bytes up to `stop`, or b"" if there is none."""
+        if content := self.read(name, stop).get(name, b""):
+            self._delete(_NAMED, *name)
+        return content
+
     def change(self, values: Mapping[Name, bytes], hit_bytes: Mapping[Name, int], limit_bytes: int) -> list[Name]:
         """Record hits, store extents, and evict down to `limit_bytes`. Return the evicted names.
 

@@ -136,6 +136,11 @@ class CacheStore:
         if self._puts > PUTS_BEHIND_MAX:
             await stored
 
+    async def take(self, name: Name, stop: int) -> bytes:
+        """Delete the extent that begins at a name, and return its bytes up to `stop`, or b"" if there is none."""
+        self._forget([name])
+        return await self._run(lambda file: file.take(name, stop), b"")
+
     async def drop(self, origin: str, prefix: str, *, with_pages: bool) -> int:
         """Durably delete an origin's cached items below a key prefix, and return the bytes freed.
 

@@ -284,6 +284,25 @@ class PutPages(_Call, frozen=True):
     content: bytes
 
 
+class PutProvisional(_Call, frozen=True):
+    """A call that makes a node cache up to a block of an unfinished upload, unless it has an item of this name."""
+
+    name: Key
+    content: bytes
+
+
+class TakeProvisional(_Call, frozen=True):
+    """A call that removes an item of `PutProvisional`. The response is `PagesRead`, with its content if it had any."""
+
+    name: Key
+
+
+class DropProvisional(_Call, frozen=True):
+    """A call that removes all items of `PutProvisional` whose names have a prefix."""
+
+    prefix: Key
+
+
 class LookUpPath(_Call, frozen=True, tag="Import"):
     """A call that makes the node which caches a path's first block look the path up at its exclusive origin.
 
@@ -330,7 +349,8 @@ class ListBacklog(_Call, frozen=True):
     """A call for a node's unshipped and quarantined paths. The response is `NodeBacklog`."""
 
 
-PagesCall = ReadPages | PeekPages | PutPages
+ProvisionalCall = PutProvisional | TakeProvisional | DropProvisional
+PagesCall = ReadPages | PeekPages | PutPages | ProvisionalCall
 CacheCall = Lookup | ReadEntry | ReadPage | TakeNote | Publish | Suspect | HasPages | PagesCall
 OriginCall = CacheCall | LookUpPath | Drop | Report | Barrier | ListBacklog
 Call = TypeVar("Call", bound=OriginCall)

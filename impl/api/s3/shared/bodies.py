@@ -5,18 +5,17 @@ has not. A checksum that the client sends in a trailer, or wants for a copy, goe
 """
 
 from base64 import b64encode
-from collections.abc import AsyncIterator, Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator
 from typing import Final
 
 from msgspec.structs import replace
 
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Digests
-from impl.base.budget import Budget
 from impl.base.request_scope import reserve
 from impl.node.interface import BodySource
 from impl.origin.client.requests import PAYLOAD_HASH, OriginRequest
+from impl.origin.pages.written import WrittenBody
 
 CHUNK_BYTES: Final = 256 * 1024
 """The size of the chunks sent to the origin. A body up to this size is sent whole, with its digests in headers."""
@@ -25,37 +24,15 @@ CHUNK_BYTES: Final = 256 * 1024
 class OutgoingBody:
     """A client's request body that is being forwarded to an origin.
 
-    If the body's size was not announced, `spool` must be a complete buffered copy of it. Inside the context `keeping`,
-    `kept` holds the first bytes that were sent, so that they can be cached.
+    If the body's size was not announced, `spool` must be a complete buffered copy of it. If `written` is given, it gets
+    all bytes that are sent, so that they can be cached.
     """
 
-    def __init__(self, body: CheckedBody, spool: BodySource | None = None) -> None:
+    def __init__(self, body: CheckedBody, written: WrittenBody | None, spool: BodySource | None = None) -> None:
         self._body = body
         self._source = spool or body
         self.size_bytes = self._source.size_bytes or 0
-        self._kept_bytes_max = 0
-        self.kept = bytearray()
-
-    @contextmanager
-    def keeping(self, bytes_max: int, budget: Budget) -> Iterator[None]:
-        """Return a context in which the first `bytes_max` bytes that are sent are also collected in `kept`.
-
-        More than CHUNK_BYTES are borrowed from `budget`, and are dropped if a reader needs that memory. `kept` is
-        emptied when the context ends.
-        """
-
-        def release() -> bool:
-            self.kept, self._kept_bytes_max = bytearray(), 0
-            loan.give_back()
-            return True
-
-        loan, size_bytes = budget.loan(release), min(bytes_max, self.size_bytes)
-        if size_bytes <= CHUNK_BYTES or loan.take_now(size_bytes):
-            self._kept_bytes_max = size_bytes
-        try:
-            yield
-        finally:
-            release()
+        self._written = written
 
     async def attached_to(self, request: OriginRequest) -> OriginRequest:
         """Return a copy of an origin request with this body, and with the headers for its length and digests.
@@ -99,12 +76,16 @@ class OutgoingBody:
     async def _chunks(self) -> AsyncIterator[bytes]:
         buffer = bytearray()
         while piece := await self._source.read():
-            self.kept += piece[: self._kept_bytes_max - len(self.kept)]
             buffer += piece
             while len(buffer) > CHUNK_BYTES:  # not >=: these may be the last bytes
-                yield bytes(memoryview(buffer)[:CHUNK_BYTES])
+                yield await self._collected(bytes(memoryview(buffer)[:CHUNK_BYTES]))
                 del buffer[:CHUNK_BYTES]
-        yield bytes(buffer)
+        yield await self._collected(bytes(buffer))
+
+    async def _collected(self, chunk: bytes) -> bytes:
+        if self._written is not None:
+            await self._written.add(chunk)
+        return chunk
 
     async def _with_trailer(self) -> AsyncIterator[bytes]:
         async for chunk in self._chunks():

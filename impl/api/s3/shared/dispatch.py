@@ -119,7 +119,7 @@ HANDLERS: Final[dict[str, Handle]] = {
     "UploadPart": writes.upload_part,
     "UploadPartCopy": writes.copy_part,
     "CompleteMultipartUpload": writes.complete,
-    "AbortMultipartUpload": partial(_pass_on, ""),
+    "AbortMultipartUpload": writes.abort,
     "ListParts": partial(_pass_on, ""),
     "GetObjectAttributes": partial(_show, "attributes"),
     "GetObjectTagging": partial(_show, "tagging"),

@@ -1,7 +1,10 @@
 """The operations that write or copy bytes to the origin. Conditions are passed on, and decided there."""
 
+from contextlib import AbstractContextManager, closing, nullcontext, suppress
 from typing import Final
 from urllib.parse import quote
+
+from msgspec.structs import replace
 
 from impl.access.condition_keys import REQUESTED_TAG
 from impl.access.names import action_on
@@ -14,18 +17,21 @@ from impl.api.s3.shared.bodies import OutgoingBody
 from impl.api.s3.shared.forwarding import as_text, headers_of, passed_on, query_of, response_headers
 from impl.api.s3.wire import metadata, sse
 from impl.api.s3.wire.bodies import CheckedBody
-from impl.api.s3.wire.checksums import Algorithm, Checksum, algorithm_named
+from impl.api.s3.wire.checksums import Algorithm, Checksum, algorithm_named, multipart_etag
 from impl.api.s3.wire.names import CopySource, copy_source
+from impl.api.s3.wire.requests import CompleteMultipartUpload
 from impl.api.s3.wire.responses import CopyObjectResult, CopyPartResult
-from impl.base.errors import NegativeResponse, OriginUnusable
+from impl.base.errors import AmberioError, NegativeResponse, OriginUnusable
 from impl.base.model import Head
 from impl.base.summary import CHECKSUM_START
 from impl.origin.client.requests import OriginRequest, text_of
 from impl.origin.client.responses import OriginResponse
 from impl.origin.definition import Origin, StoredKey
-from impl.origin.pages.calls import Body
+from impl.origin.pages.calls import Key
+from impl.origin.pages.written import WrittenBody
 from impl.origin.shared.bucket import SharedBucket
 from impl.origin.validation import CONTENT_TYPE_DEFAULT
+from impl.protocol.lineage import is_md5
 from impl.services.objects.spool import spooled
 
 _SOURCE: Final = "x-amz-copy-source"
@@ -64,7 +70,21 @@ async def complete(call: S3Call) -> Response:
     shared, document = shared_bucket(call), await call.document(is_described=False)
     checksums = as_text(pair for pair in call.headers.items() if pair[0].startswith(CHECKSUM_START))
     request = OriginRequest("POST", call.key, query_of(call), headers_of(call) | checksums, document)
-    return passed_on(call, await shared.change(request))
+    response = await shared.change(request)
+    etag, written = text_of("ETag", response.document).strip('"'), call.backend.cache.written
+    if parts := await _confirmed_parts(call, document, etag):
+        await written.complete(_key_of(call), request.query["uploadId"], parts, etag)
+    else:
+        written.discard(_key_of(call), request.query["uploadId"])
+    return passed_on(call, response)
+
+
+async def abort(call: S3Call) -> Response:
+    """Serve AbortMultipartUpload in a shared bucket by forwarding it to the origin, and free its cached parts."""
+    request = OriginRequest("DELETE", call.key, query_of(call), headers_of(call))
+    response, _ = await shared_bucket(call).call(request)
+    call.backend.cache.written.discard(_key_of(call), request.query["uploadId"])
+    return passed_on(call, response)
 
 
 async def copy(call: S3Call) -> Response:
@@ -112,21 +132,47 @@ async def _put(call: S3Call, headers: dict[str, str], body: CheckedBody) -> Orig
     shared, spool = shared_bucket(call), None
     if body.size_bytes is None:
         spool = await spooled(body, call.buckets.quotas.spool_directory, lambda _: call.recheck_bucket())
-    outgoing = OutgoingBody(body, spool)
     headers = {"content-type": CONTENT_TYPE_DEFAULT} | headers
     metadata.tags_of_header(headers.get("x-amz-tagging", ""))  # It refuses invalid tags.
-    is_cached = call.headers.keys().isdisjoint(sse.CUSTOMER)
-    with outgoing.keeping(shared.pages.block_bytes if is_cached else 0, shared.pages.budget):
-        request = await outgoing.attached_to(OriginRequest("PUT", call.key, {}, headers))
-        response = await shared.change(request, outgoing.size_bytes)
-        written = Body(shared.name, shared.origin.id, call.key, response.etag, outgoing.size_bytes)
-        await shared.pages.put(written, 0, bytes(outgoing.kept))
+    with _collector(call, size_bytes := (spool or body).size_bytes or 0) as written:
+        request = await OutgoingBody(body, written, spool).attached_to(OriginRequest("PUT", call.key, {}, headers))
+        response = await shared.change(request, size_bytes)
+        if written is not None:
+            await written.confirm_object(response.etag)
     return response
 
 
 async def _put_part(call: S3Call, headers: dict[str, str], body: CheckedBody) -> OriginResponse:
-    request = await OutgoingBody(body).attached_to(OriginRequest("PUT", call.key, query_of(call), headers))
-    return (await shared_bucket(call).call(request))[0]
+    request = OriginRequest("PUT", call.key, query_of(call), headers)
+    with _collector(call, body.size_bytes or 0, request.query["uploadId"]) as written:
+        response, _ = await shared_bucket(call).call(await OutgoingBody(body, written).attached_to(request))
+        if written is not None:
+            await written.confirm_part(int(request.query["partNumber"]), response.etag)
+    return response
+
+
+def _collector(call: S3Call, size_bytes: int, upload_id: str = "") -> AbstractContextManager[WrittenBody | None]:
+    """Return a context with the collector that caches a body, or with None for SSE-C, which is never cached."""
+    if not call.headers.keys().isdisjoint(sse.CUSTOMER):
+        return nullcontext()
+    return closing(call.backend.cache.written.begin(_key_of(call), size_bytes, upload_id))
+
+
+async def _confirmed_parts(call: S3Call, document: bytes, etag: str) -> list[tuple[int, str]]:
+    """Return the numbers and ETags in a CompleteMultipartUpload if they make up the object's `etag`, or else none.
+
+    Success alone proves nothing: an origin may ignore the parts' ETags, or acknowledge a second, different completion.
+    """
+    with suppress(AmberioError):  # the origin has accepted a document that this node cannot parse
+        parts = (await replace(call, read_ahead=document).read(CompleteMultipartUpload)).parts
+        md5s = [bytes.fromhex(part.etag) for part in parts if is_md5(part.etag)]
+        if len(md5s) == len(parts) and multipart_etag(md5s) == etag:
+            return [(part.number, part.etag) for part in parts]
+    return []
+
+
+def _key_of(call: S3Call) -> Key:
+    return Key(call.bucket, shared_bucket(call).origin.id, call.key)
 
 
 async def _algorithm_of_upload(call: S3Call) -> Algorithm | None:
