@@ -24,6 +24,7 @@ class TwoNodes:
         self.is_up = asyncio.Event()
         self.fetched: list[str] = []
         context = Mock(settings=Mock(advanced=AdvancedSettings()), peers=Mock(call_cache=self._send))
+        context.topology.others = ("n2",)
         self._calls = NodeCalls[ReadPages](context, lambda call: self.blocks.read(call))
         calls = Mock(ask_first=self._calls.ask_first, spawn=self._calls.spawn, by_preference=lambda _: ["n2"])
         store = AsyncMock(read=AsyncMock(return_value={}))
