@@ -183,6 +183,8 @@ class Origins(Job):
             await asyncio.gather(*map(probe, failed))
 
     async def close(self) -> None:
+        for link in self.links.values():
+            link.breaker.cancel_probes()
         await self.connector.close()
 
     def collect(self) -> Iterator[Metric]:

@@ -17,7 +17,7 @@ from impl.base.errors import OriginUnavailable
 from impl.config.schema import KIB, MIB
 from impl.origin.bucket.s3 import S3Bucket
 from impl.origin.client.client import OriginClient
-from impl.origin.client.link import SILENT_AFTER_S, OriginLink
+from impl.origin.client.link import PROBE_EVERY_S, SILENT_AFTER_S, OriginLink
 from impl.origin.client.requests import OriginRequest
 from impl.origin.client.transport import HttpRequest, Transport, TransportError
 from impl.origin.definition import Location, Origin
@@ -53,16 +53,20 @@ class Reply:
 
 
 class Wire:
-    """An infinitely fast origin. `transfers` has the time and size of each piece, for each body."""
+    """An origin with unlimited bandwidth. `transfers` has the time and size of each piece, for each body."""
 
     def __init__(self, **caps: Any) -> None:
         self.clock, self.is_silent, self.requests = Clock(), False, 0
+        self.is_refusing, self.latency_s = False, 0.0
         self.transfers: list[list[tuple[float, int]]] = []
         origin = Origin("id", Location("bucket"), **caps)
         self.client = OriginClient(origin, None, OriginLink(self.clock), cast(Transport, self), self.clock)
 
     async def send(self, request: HttpRequest) -> Reply:
         self.requests += 1
+        await asyncio.sleep(self.latency_s)
+        if self.is_refusing:
+            raise TransportError("the connection is refused", was_sent=False)
         if self.is_silent:
             await asyncio.sleep(TIMEOUT_S)
             raise TransportError("it did not answer in time", was_sent=True)
@@ -87,6 +91,7 @@ def run(main: Callable[[], Awaitable[None]]) -> None:
     try:
         loop.run_until_complete(main())
     finally:
+        loop.run_until_complete(asyncio.sleep(TIMEOUT_S + 1))  # Probes outlive the requests that started them.
         loop.let_go()
 
 
@@ -143,13 +148,55 @@ def test_no_write_is_sent_to_an_origin_that_is_known_to_be_silent_until_it_retur
         unanswered = asyncio.gather(getattr(wire, first)(), return_exceptions=True)
         await asyncio.sleep(after_s)
         with pytest.raises(OriginUnavailable, match="nothing was written"):
-            await asyncio.wait_for(wire.upload(), SILENT_AFTER_S + 1)
+            await asyncio.wait_for(wire.upload(), PROBE_EVERY_S)
         wire.is_silent = False
+        await asyncio.sleep(PROBE_EVERY_S)
         await wire.upload()
         before = wire.requests
         await wire.upload()
         assert wire.requests == before + 1
         await unanswered
+
+    run(main)
+
+
+@pytest.mark.parametrize("direction", ["upload", "download"])
+@pytest.mark.parametrize("gives_up_s", [2 * SILENT_AFTER_S, None])
+def test_a_sequential_client_waits_for_one_probe_of_a_silent_origin(direction: str, gives_up_s: float | None) -> None:
+    async def main() -> None:
+        wire = Wire()
+        wire.is_silent = True
+        await asyncio.gather(asyncio.wait_for(wire.download(), gives_up_s), return_exceptions=True)
+        for _ in range(100):
+            with pytest.raises(OriginUnavailable):
+                await getattr(wire, direction)()
+        assert wire.requests == 2
+
+    run(main)
+
+
+def test_the_first_request_succeeds_when_connections_are_no_longer_refused() -> None:
+    async def main() -> None:
+        wire = Wire()
+        wire.is_refusing = True
+        for _ in range(100):
+            await asyncio.sleep(PROBE_EVERY_S)
+            await asyncio.gather(wire.download(), return_exceptions=True)
+        wire.is_refusing = False
+        await wire.upload()
+
+    run(main)
+
+
+def test_a_slow_origin_gets_all_requests() -> None:
+    async def main() -> None:
+        wire = Wire()
+        wire.latency_s = 4 * SILENT_AFTER_S
+        await wire.download()
+        waiting = asyncio.ensure_future(wire.download())
+        await asyncio.sleep(2 * SILENT_AFTER_S)
+        await asyncio.gather(wire.upload(), wire.download(), waiting)
+        assert wire.requests == 4
 
     run(main)
 

@@ -109,6 +109,8 @@ class RetriedRequests:
     async def ask(self, operation: str, request: Callable[[], Awaitable[T]], guard: Guard | None = None) -> T:
         """Send a request, retry it after transient errors, and return its result.
 
+        An attempt that finds the circuit open, and leaves it open, is the last one.
+
         Args:
             operation: The name of the `BucketBackend` method, which shows whether the request is a write.
             request: Makes one attempt.
@@ -123,6 +125,7 @@ class RetriedRequests:
         attempt = 0
         while True:
             attempt += 1
+            was_open = self._link.breaker.is_open
             try:
                 response = await self._in_turn(operation, request, guard)
             except _NotSent as why:
@@ -130,7 +133,7 @@ class RetriedRequests:
             except (OriginUnavailable, OriginThrottled, OriginCorrupted) as error:
                 if operation in WRITES and isinstance(error, OriginUnavailable):
                     in_doubt = error
-                wait_s = self._wait_s(attempt, error)
+                wait_s = None if was_open and self._link.breaker.is_open else self._wait_s(attempt, error)
                 if wait_s is None:
                     if in_doubt is None or in_doubt is error:
                         raise

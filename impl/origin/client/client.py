@@ -1,6 +1,5 @@
 """The client that sends all requests to S3 origins: signed, counted, and within their bandwidth."""
 
-import asyncio
 from collections.abc import AsyncIterator
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass
@@ -11,6 +10,7 @@ import msgspec
 from impl.base.environment import Clock
 from impl.base.errors import AmberioError, NotAtOrigin, OriginError, OriginRefused, OriginUnavailable, RangeNotAtOrigin
 from impl.base.requester import current_read
+from impl.origin.client.exchange import EXCHANGE
 from impl.origin.client.link import PROBE, SILENT_AFTER_S, OriginLink, bursts
 from impl.origin.client.requests import FIRST_BYTE, OriginRequest, signed
 from impl.origin.client.responses import OriginResponse, check_stored, failure_of, not_from_s3, receive
@@ -72,11 +72,17 @@ class OriginClient:
         raise not_from_s3(request)
 
     async def _send(self, request: OriginRequest, *, is_streamed: bool) -> OriginResponse:
-        if request.is_read and not self.link.breaker.admits_read():
+        if not await self.link.breaker.admits(self._probe):
             self.link.note_outage("it leaves all requests unanswered")
-            raise self._not_sent(request)
-        if not request.is_read and self.link.breaker.is_open:
-            await self._require_answer(request)
+            raise failure_of(request, "the origin does not answer", self.link.outage or "", was_sent=False)
+        return await self._send_admitted(request, is_streamed=is_streamed)
+
+    async def _probe(self) -> None:
+        EXCHANGE.set("")  # The probe has its own task, and is no part of the exchange that has started it.
+        with suppress(OriginError):
+            await self._send_admitted(OriginRequest("HEAD", operation=PROBE), is_streamed=False)
+
+    async def _send_admitted(self, request: OriginRequest, *, is_streamed: bool) -> OriginResponse:
         with self.link.request(request.operation or request.method, shows_absence=request.method != "HEAD"):
             response = OriginResponse(
                 request, await self._exchange(request), self.link, self.origin.download_bytes_per_s
@@ -114,20 +120,6 @@ class OriginClient:
         """
         response = await self.open(request, is_streamed=False)
         return response, response.document
-
-    async def _require_answer(self, write: OriginRequest) -> None:
-        """Send a HEAD to a silent origin before a write, and raise OriginUnavailable if it gets no response.
-
-        The write itself would wait for a minute, and then have an unknown outcome.
-        """
-        with suppress(OriginError, TimeoutError):
-            async with asyncio.timeout(SILENT_AFTER_S):
-                await self.send(OriginRequest("HEAD", operation=PROBE))
-        if self.link.breaker.is_open:
-            raise self._not_sent(write)
-
-    def _not_sent(self, request: OriginRequest) -> OriginUnavailable:
-        return failure_of(request, "the origin does not answer", self.link.outage or "", was_sent=False)
 
     async def _exchange(self, request: OriginRequest) -> HttpResponse:
         sent = signed(request, self.origin, self.key, self.clock.now_ms())

@@ -3,7 +3,7 @@
 import asyncio
 import math
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Final
 
@@ -20,8 +20,11 @@ from impl.base.requester import if_missed
 from impl.origin.definition import Origin
 
 SILENT_AFTER_S: Final = 5.0
-UNANSWERED_MAX: Final = 16
+SLOWEST_DECAY: Final = 7 / 8
+"""The factor by which each response reduces the remembered time of the slowest response."""
+PROBE_WAIT_S: Final = 0.5
 PROBE_EVERY_S: Final = 1.0
+PROBE_BURST: Final = 16
 BURST_S: Final = 0.1
 WARN_EVERY_S: Final = 10.0
 PROBE: Final = "probe"
@@ -96,40 +99,67 @@ class Bandwidth:
 
 
 class Breaker:
-    """A circuit breaker, which keeps requests from piling up in front of an origin that does not respond.
+    """A circuit breaker, which keeps requests from waiting for an origin that does not respond.
 
-    The circuit opens when requests have gone unanswered for SILENT_AFTER_S, and any response closes it, even an error.
-    While it is open, `OriginClient` sends a write only after a read has been answered. Once UNANSWERED_MAX requests
-    have failed or are waiting, only one read in PROBE_EVERY_S is sent.
+    The circuit opens when requests have gone unanswered for SILENT_AFTER_S, or for twice the time of the slowest recent
+    response if that is longer. Any response closes it, even an error. While it is open, only probes are sent.
     """
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._reads = self._failures = 0
-        self._silent_since_s = self._failed_s = self._probed_s = 0.0
+        self._silent_since_s = self._failed_s = self._slowest_s = 0.0
+        self._probes: dict[asyncio.Task[None], float] = {}
+        """The probes that wait for a response, with the monotonic times at which they began."""
+        self._next_probe_s = -math.inf
 
     @property
     def is_open(self) -> bool:
-        """Whether the origin has left requests unanswered for SILENT_AFTER_S, and has answered none since."""
+        """Whether the origin has left requests unanswered for too long, and has answered none since."""
         silent_until_s = self._clock.monotonic_s() if self._reads else self._failed_s
-        return silent_until_s - self._silent_since_s > SILENT_AFTER_S
+        return silent_until_s - self._silent_since_s > max(SILENT_AFTER_S, 2 * self._slowest_s)
 
-    def admits_read(self) -> bool:
-        """Return whether a read may be sent now."""
-        is_shedding = self.is_open and self._reads + self._failures >= UNANSWERED_MAX
-        return not is_shedding or self._clock.monotonic_s() - self._probed_s >= PROBE_EVERY_S
+    async def admits(self, probe: Callable[[], Coroutine[None, None, None]]) -> bool:
+        """Return whether a request may be sent. While the circuit is open, that takes a response to a probe.
+
+        Requests share a probe until it fails or is PROBE_EVERY_S old, and wait only for its first PROBE_WAIT_S. The
+        probe goes on without them, so that a slow response closes the circuit too. Probes that fail at once are limited
+        to one in PROBE_EVERY_S, after a burst of PROBE_BURST.
+
+        Args:
+            probe: Sends a read without asking this method, and raises nothing.
+        """
+        if not self.is_open:
+            return True
+        now_s, probed_s = self._clock.monotonic_s(), max(self._probes.values(), default=-math.inf)
+        if now_s >= max(probed_s + PROBE_EVERY_S, self._next_probe_s):
+            self._next_probe_s = max(self._next_probe_s, now_s - PROBE_BURST * PROBE_EVERY_S) + PROBE_EVERY_S
+            self._probes[task := asyncio.create_task(probe())] = probed_s = now_s
+            task.add_done_callback(self._probes.pop)
+        if (wait_s := probed_s + PROBE_WAIT_S - now_s) > 0:
+            await asyncio.wait([next(reversed(self._probes))], timeout=wait_s)
+        return not self.is_open
+
+    def cancel_probes(self) -> None:
+        """Abandon the probes that are waiting for a response."""
+        for probe in self._probes:
+            probe.cancel()
 
     @contextmanager
     def reading(self) -> Iterator[None]:
-        """Count a read as waiting for its response while the block runs.
+        """Count a read as waiting for its response while the block runs. The block must raise if there is none.
 
         Writes are not counted like this. They may take long to send, so they count only once they fail.
         """
-        self._probed_s = self._clock.monotonic_s()
-        self._begin_silence(self._probed_s)
+        self._begin_silence(sent_s := self._clock.monotonic_s())
         self._reads += 1
         try:
             yield
+            self._slowest_s = max(self._clock.monotonic_s() - sent_s, SLOWEST_DECAY * self._slowest_s)
+        except asyncio.CancelledError:
+            if self.is_open:  # A reader that gives up must not close the circuit.
+                self.unanswered(sent_s)
+            raise
         finally:
             self._reads -= 1
 

@@ -199,3 +199,14 @@ def test_no_request_is_queued_behind_those_that_wait_for_a_silent_origin() -> No
         waiting.cancel()
 
     run_in_idle_time(scenario())
+
+
+def test_a_request_is_not_retried_while_the_circuit_stays_open() -> None:
+    async def scenario() -> None:
+        rig = Rig(LIMITS)
+        with rig.link.breaker.reading():
+            rig.clock.s += SILENT_AFTER_S + 1
+            with pytest.raises(OriginUnavailable):
+                await rig.requests.ask("get_object", rig.responding(OriginUnavailable("not sent"), "done"))
+
+    run_in_idle_time(scenario())
