@@ -132,6 +132,7 @@ def settings_of(origin: Origin) -> str:
         "stale reads in outages": origin.is_shared and origin.serves_stale,
         f"events from {origin.event_queue_url}": bool(origin.event_queue_url),
         "events by webhook": bool(origin.event_token_sha256),
+        f"lag up to {duration(origin.lag_s_max)}": not origin.is_shared and origin.lag_s_max > 0,
         f"{size(origin.download_bytes_per_s)}/s down": origin.download_bytes_per_s > 0,
         f"{size(origin.upload_bytes_per_s)}/s up": origin.upload_bytes_per_s > 0,
     }

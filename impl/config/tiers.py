@@ -119,14 +119,16 @@ class ShippingSettings(Section, frozen=True):
     """A node's limits for uploading (shipping) objects to exclusive origins, and for evicting local copies."""
 
     lag_bytes_max: Positive = 4 * GIB
-    """The maximum amount of data that may wait on a node to be uploaded to an origin.
+    """The maximum amount of data that may wait on a node to be uploaded to the default origin, unless `evict` is true.
 
-    Above this limit, writes in `write_back` mode fail with 503 SlowDown.
+    Above this limit, writes in `write_back` mode fail with 503 SlowDown. With `evict`, and for an attached origin, the
+    limit follows from `cache.size_bytes` instead.
     """
-    lag_s_max: Seconds = 3600.0
-    """The maximum time for which a write may wait to be uploaded to an origin.
+    lag_s_max: Annotated[float, Range(0)] = 0.0
+    """The maximum time for which a write may wait to be uploaded to the default origin, or 0 for no limit.
 
-    While an older write is waiting, writes in `write_back` mode fail with 503 SlowDown.
+    While an older write is waiting, writes in `write_back` mode fail with 503 SlowDown. An attached origin has the
+    option `--max-lag` instead.
     """
     evict: Annotated[bool, Agreed()] = False
     """Whether nodes may delete their local copies of objects that are stored at the default origin.

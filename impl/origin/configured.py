@@ -43,6 +43,7 @@ def default_origin(settings: Settings) -> Origin | None:
         lookups="all" if settings.init_scan.enabled else "own" if settings.site.epoch else "none",
         connect_timeout_s=s3.connect_s,
         read_timeout_s=s3.read_s,
+        lag_s_max=section.lag_s_max,
         is_tested=False,
         accepts_ignored_conditions=True,
     )

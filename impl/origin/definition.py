@@ -181,6 +181,8 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     """Whether an operator has allowed reading the origin although another site owns it."""
     is_transferred: bool = False
     """Whether a move or a detach has put all objects in place, and only has to release the former origin."""
+    lag_s_max: float = 0.0
+    """The age of the oldest unshipped write above which writes in `write_back` mode are refused, or 0 for no limit."""
 
     @property
     def after_transfer(self) -> "Origin | None":

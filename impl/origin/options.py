@@ -217,6 +217,16 @@ class OriginOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             applies="shared",
         ),
     ] = None
+    lag_s_max: Annotated[
+        Annotated[float, Meta(ge=0, le=10**10)] | None,
+        Option(
+            "--max-lag",
+            "Maximum lag",
+            "With write_back, refuse writes while one has waited longer for the origin. Default: 0, unlimited.",
+            "duration",
+            applies="exclusive",
+        ),
+    ] = None
     download_bytes_per_s: Annotated[
         _Rate | None,
         Option(

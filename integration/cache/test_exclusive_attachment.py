@@ -250,12 +250,14 @@ def test_the_outage_and_backlog_of_one_origin_do_not_stop_another(nodes: Nodes, 
     for number in range(4):
         down.clients[0].put(f"k{number}", LARGE)
     wait_until(lambda: down.admin("GET cache")["nodes"]["n1"]["lag"]["pending_bytes"] > LAG_BYTES)
+    down.clients[0].put("beyond the limit of the default origin")
+    down.admin("POST origin", lag_s_max=0.001)
     assert refusal(down.clients[0].put, "more") == (503, "SlowDown")
     wait_until(lambda: up.admin("GET cache")["nodes"]["n1"]["lag"]["pending"] == 0)
     expected = fill(up.clients[0], "ours")
     wait_until(lambda: contents(up.origin) == expected)
     moto.reset()
-    wait_until(lambda: len(down.origin.listed()) == 4)
+    wait_until(lambda: len(down.origin.listed()) == 5)
 
 
 def test_a_read_only_origin_is_read_and_refuses_writes(nodes: Nodes, moto: Moto) -> None:

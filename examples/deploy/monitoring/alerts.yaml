@@ -218,7 +218,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Writes on {{ $labels.instance }} wait more than 5 minutes for the origin."
-          description: At archive.lag_s_max, writes are refused. Check the bandwidth and archive.ship_concurrency.
+          description: A full backlog stops writes. Check the bandwidth and archive.ship_concurrency.
           runbook_url: docs/operate/runbooks.md#amberiooriginlagging
 
       - alert: AmberioOriginRefusesObjects

@@ -25,6 +25,7 @@ from impl.base.errors import (
     OriginThrottled,
     OriginUnavailable,
     OutcomeUnknown,
+    Overloaded,
     ReplacedMeanwhile,
 )
 from impl.base.model import (
@@ -70,7 +71,7 @@ from impl.origin.exclusive.restorer import Restorer
 from impl.origin.exclusive.shipper import BeforeRemoval, ShipmentTotals, Shipper
 from impl.origin.exclusive.staging.records import StagingRecords
 from impl.origin.exclusive.staging.stager import HEARTBEAT_S, Stager
-from impl.origin.exclusive.tier import PROBE_EVERY_S
+from impl.origin.exclusive.tier import PROBE_EVERY_S, OriginTier
 from impl.origin.exclusive.versions.registers import VersionBodies, VersionRegisters
 from impl.origin.exclusive.writer import OriginWriter, require_key
 from impl.origin.interface import Lag, OriginRecord
@@ -215,10 +216,20 @@ class Tiering(Job):
             await self.limit.admit_write(tier.id)
 
     async def check_backlog(self, path: str) -> None:
-        """Raise Overloaded if a path is in write-back mode, and too much is waiting to be shipped to its origin."""
+        """Raise Overloaded if a path is in write-back mode, and the backlog of its origin is too large or too old."""
         tier = (await self.resolver.route(path)).target
-        if tier is not None and tier.mode_of(path) == "write_back":
-            self._lanes.scheduler_of(path).check_free_space(self._lanes.pending(path)[1])
+        if tier is not None and tier.mode_of(path) == "write_back" and (reason := self._why_backlog_full(tier, path)):
+            raise Overloaded(f"{reason}; nothing was written; try again when the origin has caught up")
+
+    def _why_backlog_full(self, tier: OriginTier, path: str) -> str | None:
+        if 0 < tier.origin.lag_s_max < (oldest_s := self._lanes.scheduler_of(path).oldest_s):
+            setting = "its --max-lag" if tier.bucket else "archive.lag_s_max"
+            return f"a write has waited {oldest_s:.0f} s for the origin, {setting} is {tier.origin.lag_s_max:g}"
+        if self._settings.is_cache(tier.id):
+            return self.limit.why_throttled(tier.id)
+        if (size_bytes := self._lanes.pending(path)[1]) > self._settings.lag_bytes_max:
+            return f"{size_bytes} bytes wait for the origin, archive.lag_bytes_max is {self._settings.lag_bytes_max}"
+        return None
 
     def source(self, path: str, head: Head) -> Source | None:
         """Return a function that fetches a head's parts from its origin, or None if it has no parts or no origin."""

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 import structlog
 
-from impl.base.errors import AmberioError, NoQuorum, OriginError, OriginThrottled, OriginUnavailable, Overloaded
+from impl.base.errors import AmberioError, NoQuorum, OriginError, OriginThrottled, OriginUnavailable
 from impl.base.model import NOTHING_AFTER, Register, Unshipped
 from impl.node.context import NodeContext
 from impl.node.replica.records import OriginRecords
@@ -128,22 +128,6 @@ class WriteBackScheduler:
             return 0.0
         age_s = max(0.0, (self._clock.now_ms() - self._oldest_ms) / 1000)
         return age_s if self._is_left_over else min(age_s, self._clock.monotonic_s() - self._waiting_since_s)
-
-    def check_free_space(self, size_bytes: int) -> None:
-        """Raise Overloaded if the backlog exceeds `archive.lag_bytes_max`, or is older than `archive.lag_s_max`.
-
-        `size_bytes` is the size of this origin's backlog, and not that of the new write.
-        """
-        if size_bytes > self._settings.lag_bytes_max:
-            raise Overloaded(
-                f"{size_bytes} bytes wait for the origin, archive.lag_bytes_max is {self._settings.lag_bytes_max}; "
-                "nothing was written; try again when the origin has caught up"
-            )
-        if self.oldest_s > self._settings.lag_s_max:
-            raise Overloaded(
-                f"a write has waited {self.oldest_s:.0f} s for the origin, archive.lag_s_max is "
-                f"{self._settings.lag_s_max:g}; nothing was written; try again when the origin has caught up"
-            )
 
     # -- shipping
 
