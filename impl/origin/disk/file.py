@@ -12,7 +12,8 @@ fraction of a use. So a scan by small ranges is one use, and a page in occasiona
 queues are an index, so eviction reads no more than it needs. The limit includes all of SQLite's overhead.
 
 The entries of the index have a queue of their own, because the loss of one entry sends a whole list to the origin.
-They are evicted only beyond their share of the limit, or if no unpinned extent is left.
+They are evicted only beyond their share of the limit, or in favour of pinned items that would not fit otherwise. The
+share does not shrink when unshipped writes take the space, because an outage is when the index is needed most.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -116,6 +117,7 @@ class _Queue(IntEnum):
     MAIN = 1
     PINNED = 2
     INDEX = 3
+    PINNED_INDEX = 4
 
 
 class CacheFile:
@@ -160,7 +162,7 @@ class CacheFile:
     def usage(self, origin: str) -> Usage:
         """Return the cached and the pinned bytes of the origin with this id."""
         sizes = dict(self._execute("select queue, size from totals where origin = ?", (origin,)))
-        return Usage(sum(sizes.values()), sizes.get(_Queue.PINNED, 0))
+        return Usage(sum(sizes.values()), sizes.get(_Queue.PINNED, 0) + sizes.get(_Queue.PINNED_INDEX, 0))
 
     def entry_up_to(self, name: Name) -> bytes | None:
         """Return the value of the last entry of a name's origin and kind whose key is not greater, or None."""
@@ -232,12 +234,15 @@ class CacheFile:
             self._delete(_NAMED, *name)
         return content
 
-    def change(self, values: Mapping[Name, bytes], hit_bytes: Mapping[Name, int], limit_bytes: int) -> list[Name]:
+    def change(
+        self, values: Mapping[Name, bytes], hit_bytes: Mapping[Name, int], limit_bytes: int, reserved_bytes: int = 0
+    ) -> list[Name]:
         """Record hits, store extents, and evict down to `limit_bytes`. Return the evicted names.
 
         Args:
             values: The bytes that begin at each name. Bodies never change, so only the missing bytes are stored.
             hit_bytes: The number of bytes that were read at each name since the last change.
+            reserved_bytes: The amount by which registers and parts have lowered the limit, but not the index's share.
         """
         self._sweep()
         with self._connection:
@@ -246,7 +251,7 @@ class CacheFile:
                 ((*name, name.start + 1, size_bytes) for name, size_bytes in hit_bytes.items()),
             )
             unwritten = [file for name, value in values.items() for file in self._put(name, value)]
-            evicted = self._evict(limit_bytes)
+            evicted = self._evict(limit_bytes, limit_bytes + reserved_bytes)
             if shrinks := self.used_bytes + self.spare_bytes > limit_bytes + SPARE_BYTES_MAX:
                 self._execute("pragma incremental_vacuum").fetchall()
                 self._measure()
@@ -266,7 +271,7 @@ class CacheFile:
         Returns:
             The bytes freed, and the `start` for the next call, which is None if nothing is left.
         """
-        wanted = f"queue != {_Queue.PINNED:d}" if with_pages else "start < 0"
+        wanted = f"queue not in ({_Queue.PINNED:d}, {_Queue.PINNED_INDEX:d})" if with_pages else "start < 0"
         chosen = f"select id from items where {_BELOW} and {wanted} order by key limit ?"
         rows = self._delete(f"id in ({chosen})", origin, start, prefix + _ABOVE, limit)
         return sum(size for _, size in rows), max(rows)[0] if len(rows) == limit else None
@@ -277,7 +282,8 @@ class CacheFile:
             return
         with self._connection:
             unpinned = f"iif(start < 0, {_Queue.INDEX:d}, {_Queue.MAIN:d})"
-            for queue, moved in ((unpinned, sorted({*before} - {*prefixes})), (f"{_Queue.PINNED:d}", prefixes)):
+            pinned = f"iif(start < 0, {_Queue.PINNED_INDEX:d}, {_Queue.PINNED:d})"
+            for queue, moved in ((unpinned, sorted({*before} - {*prefixes})), (pinned, prefixes)):
                 move = f"update items set queue = {queue} where queue != {queue} and"
                 first_entry = f"select id from {_ENTRIES} and key <= ? order by key desc limit 1"
                 for prefix in moved:
@@ -311,7 +317,7 @@ class CacheFile:
     def _insert(self, name: Name, length: int, value: bytes, file_bytes: int = 0, stop: bytes = b"") -> int:
         pins = self._pins.get(name.origin, ())
         if name.key.startswith(pins) or any(name.key < pin < stop for pin in pins):
-            queue = _Queue.PINNED
+            queue = _Queue.PINNED_INDEX if name.start < 0 else _Queue.PINNED
         elif name.start < 0:
             queue = _Queue.INDEX
         else:
@@ -363,10 +369,10 @@ class CacheFile:
         rows_bytes = self._value("pragma page_count") * FILE_PAGE_BYTES - self.spare_bytes
         self.used_bytes = rows_bytes + self._value("select coalesce(sum(file_size), 0) from totals")
 
-    def _evict(self, limit_bytes: int) -> list[Name]:
+    def _evict(self, limit_bytes: int, whole_bytes: int) -> list[Name]:
         evicted = []
         self._measure()
-        while self.used_bytes > limit_bytes and (queue := self._queue_to_shorten(limit_bytes)) is not None:
+        while self.used_bytes > limit_bytes and (queue := self._queue_to_shorten(whole_bytes)) is not None:
             queued = "select id, hit_bytes / length, size, origin, key, version, start from items where queue = ?"
             item, hits, size_bytes, *name = self._value(f"{queued} order by position limit 1", queue)
             if (queue is _Queue.SMALL and hits >= PROMOTION_HITS) or (queue in (_Queue.MAIN, _Queue.INDEX) and hits):
@@ -382,14 +388,18 @@ class CacheFile:
             self._delete("id = ?", item)
         return evicted
 
-    def _queue_to_shorten(self, limit_bytes: int) -> _Queue | None:
+    def _queue_to_shorten(self, whole_bytes: int) -> _Queue | None:
         sizes = dict(self._execute("select queue, sum(size) from totals group by queue"))
-        small_bytes, main_bytes, pinned_bytes, index_bytes = (sizes.get(queue, 0) for queue in _Queue)
-        if index_bytes > (INDEX_SHARE * limit_bytes if small_bytes + main_bytes else 0):
+        small_bytes, main_bytes, pinned_bytes, index_bytes, pinned_index_bytes = (sizes.get(each, 0) for each in _Queue)
+        is_index_large = index_bytes + pinned_index_bytes > INDEX_SHARE * whole_bytes
+        displaces_pins = pinned_bytes and not small_bytes + main_bytes and self.used_bytes > whole_bytes
+        if index_bytes and (is_index_large or displaces_pins):
             return _Queue.INDEX
         if small_bytes > SMALL_SHARE * (small_bytes + main_bytes):
             return _Queue.SMALL
-        return _Queue.MAIN if main_bytes else _Queue.PINNED if pinned_bytes else None
+        if main_bytes or pinned_bytes:
+            return _Queue.MAIN if main_bytes else _Queue.PINNED
+        return _Queue.PINNED_INDEX if is_index_large else None
 
     def _remember(self, name: Name) -> None:
         """Add an evicted name to the ghost queue, and trim that queue to the number of cached items."""

@@ -121,7 +121,7 @@ class CacheStore:
             fitting_bytes = file.used_bytes + file.spare_bytes + self._free_bytes()
             wanted_bytes = max(min(self.limit_bytes - self.reserved_bytes, fitting_bytes), 0)
             step_bytes = max(wanted_bytes, file.used_bytes - SHRINK_BYTES)
-            evicted = file.change(values, hit_bytes, step_bytes)
+            evicted = file.change(values, hit_bytes, step_bytes, self.reserved_bytes)
             self._has_more_to_free = (bool(evicted) and step_bytes > wanted_bytes) or not file.is_swept
             return evicted
 
