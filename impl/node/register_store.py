@@ -96,7 +96,7 @@ class RegisterStore:
     def trace_list(self, prefix: str, after: str | None, page: Listing | ObjectListing) -> None:
         """Record in the trace that a client gets this page."""
         if self._tracer.is_complete and not object_of(prefix).startswith(SYSTEM_START):
-            listed = tuple(item for item in _items(page) if item.generation)  # the others have no register
+            listed = tuple(_items(page))
             self._tracer.emit(
                 events.List(cause=page.scans, prefix=prefix, after=after, next_after=page.next_after, items=listed)
             )

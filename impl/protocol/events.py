@@ -553,6 +553,7 @@ class List(msgspec.Struct, frozen=True, tag_field="event", tag="List", kw_only=T
 
     `next_after` is the end of the page, or null on the last page. The causes are the replicas' responses (`Scan`) from
     which the page was merged. Items have only their current version, unless the listing includes older versions.
+    An item of generation 0 has no register, and comes from the origin or its index.
     """
 
     is_durable: ClassVar[bool] = False

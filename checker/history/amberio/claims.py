@@ -30,7 +30,7 @@ NOT_COMPARED: Final = "what nodes claim about their origin was not compared with
 _KINDS: Final = ("Probe", "Ask", "Fetch", "Evict")
 _SITE_KINDS: Final = ("ReadFence", "InspectFence", "WriteFence", "ReadManifest", "PublishManifest")
 _NOT_IN_LOG: Final = {
-    "Ask": "responses came from a list or through another node",
+    "Ask": "responses came from a list, from the index or through another node",
     "Fetch": "fetches of pages have no request of their own, or are of recorded versions",
     "Evict": "evictions claim that no upload needs their parts",
 }

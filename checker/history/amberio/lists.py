@@ -19,14 +19,15 @@ def paths_in(lists: Iterable[ObjectOperation]) -> set[str]:
     return found
 
 
-def check(checked: Orders, lists: Sequence[ObjectOperation]) -> None:
+def check(checked: Orders, lists: Sequence[ObjectOperation], existing: Mapping[str, str | None]) -> None:
     """Check each list against every path under its prefix, and record anomalies in that path's history.
 
     `checked` has the order of generations of each path. A list of versions is only recorded here, for `versions.check`.
+    `existing` has the ETag of each object that the origin had before the run, which is listed without a generation.
     """
     for operation in lists:
         if operation.listed is not None:
-            _check_objects(checked, operation, dict(operation.listed))
+            _check_objects(checked, operation, dict(operation.listed), existing)
         elif operation.versions is not None:
             by_path: dict[str, list[ListedVersion]] = {}
             for version in operation.versions:
@@ -36,13 +37,17 @@ def check(checked: Orders, lists: Sequence[ObjectOperation]) -> None:
                     _see_versions(order, operation, by_path.get(path, []))
 
 
-def _check_objects(checked: Orders, operation: ObjectOperation, etags: Mapping[str, str]) -> None:
+def _check_objects(
+    checked: Orders, operation: ObjectOperation, etags: Mapping[str, str], existing: Mapping[str, str | None]
+) -> None:
     for path, order in checked.items():
         if not path.startswith(operation.path):
             continue
         etag = etags.get(path)
 
-        def shows(number: int, generation: Generation, etag: str | None = etag) -> bool:
+        def shows(number: int, generation: Generation, etag: str | None = etag, path: str = path) -> bool:
+            if number == 0 and path in existing:
+                return etag == existing[path]
             live = is_live(number, generation)
             if etag is None:
                 return live is not True

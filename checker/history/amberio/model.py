@@ -207,7 +207,8 @@ def check_operations(
         if known.tombstones:
             own, own_lists = understood(own, own_lists, known)
         checked[path] = _checked(PathHistory(path, own, own_lists, written, known))
-    lists.check(checked, without)
+    at_origin = {path: each.etag for path, own in by_path.items() for each in own if existing.is_existing(each)}
+    lists.check(checked, without, at_origin)
     lists.check_copies(checked, copies)
     anomalies: list[Anomaly] = []
     for order in checked.values():

@@ -14,6 +14,7 @@ from itertools import groupby, pairwise
 from operator import attrgetter
 
 from checker.history.amberio import index
+from checker.history.amberio.forgetting import EVICTION
 from checker.history.amberio.generations import NULL_VERSION
 from checker.history.amberio.operations import ObjectOperation
 from checker.history.amberio.traced import Item, Page, TracedResponses
@@ -22,16 +23,21 @@ from checker.verdict import Anomaly
 Span = tuple[int, int]
 Spans = Callable[[ObjectOperation], Span]
 """A function that returns the positions in a node's trace between which an operation was served."""
+Objects = set[tuple[str, str | None]]
+"""A set of objects, each as (path, ETag)."""
 Contents = set[tuple[str, int, bool, str | None]]
 """A set of proposed versions, each as (path, version id, whether it is a delete marker, ETag)."""
 
 
-def check(served: TracedResponses, lists: Sequence[ObjectOperation], spans: Spans) -> Iterator[Anomaly]:
+def check(
+    served: TracedResponses, lists: Sequence[ObjectOperation], spans: Spans, existing: Objects
+) -> Iterator[Anomaly]:
     """Yield anomalies for traced pages that no proposal explains, and for lists that no traced pages explain.
 
-    `lists` are the clients' successful lists. No two of them may end with the same page.
+    `lists` are the clients' successful lists. No two of them may end with the same page. `existing` has the
+    objects that the origin had before the run.
     """
-    yield from _check_pages(served)
+    yield from _check_pages(served, existing)
     contents = _contents(served) if any(each.versions for each in lists) else set()
     last_pages: defaultdict[str, list[tuple[ObjectOperation, Sequence[int]]]] = defaultdict(list)
     for (after, before), operation in sorted(((spans(each), each) for each in lists), key=lambda each: each[0][::-1]):
@@ -68,7 +74,8 @@ def check_sources(served: TracedResponses) -> Iterator[Anomaly]:
             yield Anomaly("merged", text, key=page.prefix)
 
 
-def _check_pages(served: TracedResponses) -> Iterator[Anomaly]:
+def _check_pages(served: TracedResponses, existing: Objects) -> Iterator[Anomaly]:
+    """Check the entries of all pages. One of generation 0 must be an object that the origin may have."""
     pages = [(node, item) for (node, _), own in served.pages.items() for _, page in own for item in page.items]
     if not pages:
         return
@@ -79,6 +86,9 @@ def _check_pages(served: TracedResponses) -> Iterator[Anomaly]:
             versions = proposal.versions
             for shown in (versions, versions[-1:]):  # a list may omit older versions
                 proposed[path].add((proposal.generation, proposal.etag, proposal.deleted, shown))
+    evicted = {each.path for each in served.proposals.values() if (each.write_id or "").startswith(EVICTION)}
+    for path, etag in existing | {(each.path, each.etag) for each in served.proposals.values() if each.path in evicted}:
+        proposed[path].add((0, etag, False, (NULL_VERSION,)))
     for node, (path, *head) in pages:
         if tuple(head) not in proposed[path]:
             entry = f"generation {head[0]}, etag {head[1]} and the versions {head[3]}"

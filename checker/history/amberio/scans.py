@@ -183,7 +183,7 @@ def _left_out(
     A later deletion excuses the omission if none of the responses is the node's own, because the node may then have to
     ask for the heads again. `deleted` has the stamps of each path's deletions.
     """
-    listed = {item[0] for item in page.items}
+    listed = {item[0] for item in page.items if item[1]}
     for path in sorted({path for each in responses for path in each.objects} - listed):
         is_on_page = (page.after is None or path > page.after) and (page.next_after is None or path <= page.next_after)
         if not is_on_page or (internal and path.startswith(internal)):

@@ -88,7 +88,8 @@ def check(served: TracedResponses, operations: Sequence[ObjectOperation], respon
     anomalies += (unserved(read, text) for read, text in contents.check(served, checked))
     if responses.list is not None:
         lists = [each for each in checked if each.kind in LISTS and each.outcome == "ok"]
-        anomalies += pages.check(served, lists, lambda each: windows[each.node].of(each))
+        existing = {(each.path, each.etag) for each in operations if is_existing(each)}
+        anomalies += pages.check(served, lists, lambda each: windows[each.node].of(each), existing)
     return anomalies
 
 

@@ -91,6 +91,9 @@ RIGHT = {
     "an evicted register that comes back": Records(
         [W1, replace(READ, generation=3)], [*EVICTED, *write(3, "import-w", 3, etag=E1), read(3)]
     ),
+    "an object from before the run that is listed without a register": Records(
+        [EXISTING, listed(listed=[(PATH, EXISTING.etag)])], [page((PATH, 0, EXISTING.etag, False, [0]))]
+    ),
     "a write-through": Records([NAMED], of("w", *T1, ARCHIVED), run=THROUGH),
     "a failed write by S3 for which the node imported the object": Records(
         [FAILED_BY_S3], of("f", *write(1, "import", 1, condition="generation_is"))
@@ -145,6 +148,9 @@ WRONG = {
     ),
     "an object from before the run that is not found": Records(
         [EXISTING, operation("r", 20, 30, kind="get", generation=0, status=404, node="n1")], [read(0)]
+    ),
+    "an entry without a register that the path never had": Records(
+        [W1, LOST, listed(listed=[(PATH, "other")])], [*T1, page((PATH, 0, "other", False, [0]))]
     ),
     # writes
     "a write that was never acknowledged": Records([W1], T1[:1]),
