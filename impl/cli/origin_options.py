@@ -128,7 +128,7 @@ def settings_of(origin: Origin) -> str:
         f"encrypted there with {origin.location.sse}": origin.location.sse != "none",
         "requester pays": origin.location.requester_pays,
         "read-only": origin.is_read_only,
-        f"TTL {duration(origin.ttl_s)}": origin.is_shared,
+        f"TTL {duration(origin.ttl_s)}": origin.scope == "bucket",
         "stale reads in outages": origin.is_shared and origin.serves_stale,
         f"events from {origin.event_queue_url}": bool(origin.event_queue_url),
         "events by webhook": bool(origin.event_token_sha256),

@@ -105,8 +105,11 @@ class ExternalCopies(Protocol):
     async def replace_copy(self, path: str) -> int:
         """Send an object to its origin again in place of a damaged copy, and return the new copy's generation."""
 
-    async def may_forget(self, path: str, tombstone: Register) -> bool:
-        """Return whether a tombstone can be removed without a copy at the origin bringing the object back."""
+    async def may_forget(self, path: str, tombstone: Register, confirm: Callable[[], Awaitable[bool]]) -> bool:
+        """Return whether a tombstone can be removed without a copy at the origin bringing the object back.
+
+        `confirm` asks all replicas, and returns whether none of them has accepted another head than the tombstone.
+        """
 
     def may_have_copy(self, path: str) -> bool:
         """Return whether writes of this path were being copied to an origin when the node last checked."""

@@ -143,7 +143,7 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     """The maximum time until the origin begins its response to a read. Any other silence may last twice as long."""
     is_read_only: bool = False
     ttl_s: float = 60.0
-    """The time for which a cached response of the origin is trusted in shared mode."""
+    """The time for which a cached response of the origin is trusted: in an exclusive mode, a list or an absence."""
     serves_stale: bool = False
     """In shared mode, whether expired entries are served while the origin is unreachable."""
     event_queue_url: str = ""

@@ -183,7 +183,6 @@ class OriginOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             "TTL",
             "See the changes of other writers within this time. Default: 60s.",
             "duration",
-            applies="shared",
         ),
     ] = None
     serves_stale: Annotated[

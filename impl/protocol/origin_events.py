@@ -9,7 +9,7 @@ import msgspec
 from msgspec import Meta
 
 Place = Annotated[str, Meta(description="the offset of a page and a digest of its bytes, as offset:digest")]
-Source = Literal["origin", "peer", "list"]
+Source = Literal["origin", "peer", "list", "index"]
 
 
 class _Event(msgspec.Struct, frozen=True, tag=True, tag_field="event", kw_only=True):
@@ -28,7 +28,7 @@ class _Timed(_OfLookup, frozen=True, kw_only=True):
 
 
 class Ask(_OfLookup, frozen=True, kw_only=True):
-    """A node has learned what the origin holds: from the origin itself, from a peer that has asked, or from a list.
+    """A node has learned what the origin holds: from the origin itself, a peer that has asked, a list or the index.
 
     `etag` is null for a missing object, and for a list. If `is_hidden` is true, the object counts as missing, for
     example because it is a stale copy that a transfer has left behind.

@@ -24,6 +24,7 @@ class Feature(Enum):
     GLOBAL_VERSION_IDS = "version ids that replicas keep"
     DISK_TABLE = "changes to the disks of a node, and shards that are spread over them"
     OPAQUE_TOKENS = "tokens that do not show the fingerprint of their master key"
+    EXCLUSIVE_INDEX = "cached lists of exclusive origins, which every eviction of a register must update"
 
 
 class Formats(NamedTuple):
@@ -46,7 +47,15 @@ VERSIONS: Final[Mapping[int, Formats]] = {
         "amberio-rpc/9",
         16,
         4,
-        frozenset({Feature.NAMED_PULSES, Feature.GLOBAL_VERSION_IDS, Feature.DISK_TABLE, Feature.OPAQUE_TOKENS}),
+        frozenset(
+            {
+                Feature.NAMED_PULSES,
+                Feature.GLOBAL_VERSION_IDS,
+                Feature.DISK_TABLE,
+                Feature.OPAQUE_TOKENS,
+                Feature.EXCLUSIVE_INDEX,
+            }
+        ),
     ),
 }
 """The formats of each cluster version that this release supports.

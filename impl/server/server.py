@@ -503,6 +503,7 @@ def _build_tiering(origins: OriginAccess, guards: CheckpointGuards) -> Tiering:
         origins.fetcher,
         cache.pages,
         cache.store,
+        cache.index,
         totals,
         guards.before_removal,
     )

@@ -63,9 +63,10 @@ def test_requests_at_the_origin_do_not_depend_on_what_it_holds(nodes: Nodes, mot
         costs.add(cost(bucket.admin, "PUT origin", **bucket.settings(), mode="write_through"))
     assert len(costs) == 1
     client = bucket.clients[0]
-    assert cost(client.listed) == 1
+    bucket.admin("POST cache/invalidate", prefix="")
     assert [cost(each.get, "k0") for each in bucket.clients] == [1, 0, 0]
     assert [cost(client.get, "missing") for _ in range(2)] == [1, 0]
+    assert [cost(each.listed) for each in bucket.clients] == [1, 0, 0]
     assert [cost(client.put, key, b"ours") for key in ("k0", "new", "k1")] == [2, 2, 3], "k1 must be admitted first"
 
 

@@ -55,6 +55,7 @@ def attached_to(nodes: Nodes, port: int, name: str, mode: str) -> Attached:
     bucket = Attached(nodes, name, origin)
     assert bucket.ask("PUT origin", **bucket.settings("p") | {"secret_access_key": "wrong"}).status == 400
     bucket.admin("PUT origin", **bucket.settings("p"), mode=mode)
+    bucket.admin("POST cache/invalidate", prefix="")  # The tests still put objects at the origin.
     return bucket
 
 
@@ -124,6 +125,15 @@ def test_no_request_reaches_an_object_that_it_does_not_name(bucket: Attached) ->
         with suppress(ClientError):
             attack()
     assert [bucket.origin.get(key) for key in (*others, "p/stolen")] == [b"secret", b"secret", None]
+
+
+def test_an_object_that_the_origin_does_not_list_is_still_read(nodes: Nodes, port: int) -> None:
+    """MinIO lists only `a` if it has both `a` and `a/b`."""
+    bucket = attached_to(nodes, port, f"hidden-{port}", "write_through")
+    for key in ("p/a", "p/a/b"):
+        bucket.origin.put(key, b"theirs")
+    bucket.clients[0].listed()
+    assert bucket.clients[0].get("a/b") == b"theirs"
 
 
 def test_pages_of_any_size_have_all_keys(bucket: Attached) -> None:

@@ -19,6 +19,7 @@ from impl.origin.bucket.interface import OriginBucket
 from impl.origin.bucket.remote import RemoteBucket
 from impl.origin.definition import Location, Origin
 from impl.origin.exclusive.importer import Importer
+from impl.origin.exclusive.known import KnownKeys
 from impl.origin.exclusive.lookup import Lookup
 from impl.origin.exclusive.overlay import Overlay
 from impl.origin.exclusive.resolver import Resolver
@@ -91,7 +92,8 @@ async def taken_over(of: Opened, keys: list[str]) -> list[str]:
     origins.open().guarded.return_value = of.origin_bucket
     resolver = Resolver(context, origins, registers.head, Mock(), lambda _: False, default_was_there=True)
     importer = Importer(context, resolver, registers, registers, Mock())
-    overlay = Overlay(context, resolver, Lookup(context, resolver, registers, registers, Mock(), importer), registers)
+    lookup = Lookup(context, resolver, registers, registers, Mock(), importer, KnownKeys(Mock(), Mock()))
+    overlay = Overlay(context, resolver, lookup, registers)
     paths, after = list[str](), None
     while page := await overlay.page("", 7, after, False, False, False):
         paths += (path for path, _ in page.items)

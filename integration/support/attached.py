@@ -131,10 +131,13 @@ def unattached(nodes: Nodes, moto: Moto) -> Attached:
 def attached(nodes: Nodes, moto: Moto, prefix: str = "", **settings: object) -> Attached:
     """Create a bucket in Moto, attach a new bucket of the cluster to it, and reset Moto's request counters.
 
-    `prefix` is the key prefix at the origin. `settings` override the defaults of `Attached.settings`.
+    `prefix` is the key prefix at the origin. `settings` override the defaults of `Attached.settings`. The cluster
+    does not remember that the origin is empty, so the test may still put objects there.
     """
     bucket = unattached(nodes, moto)
     bucket.admin("PUT origin", **bucket.settings(prefix) | settings)
+    if settings.get("mode", "shared") != "shared":
+        bucket.admin("POST cache/invalidate", prefix="")
     moto.reset()
     return bucket
 

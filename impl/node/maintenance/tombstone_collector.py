@@ -17,7 +17,7 @@ from prometheus_client import Metric
 from impl.base import metrics
 from impl.base.background import BackgroundTask, Job, every
 from impl.base.errors import AmberioError
-from impl.base.model import Ballot, Register
+from impl.base.model import Ballot, Register, ReplicaSet
 from impl.node.context import NodeContext
 from impl.node.replica.replica import Replica
 from impl.protocol.garbage import is_forgettable, may_collect, on_collect
@@ -47,7 +47,7 @@ class TombstoneCollector(Job):
     """The background job that removes this node's tombstones once no replica can hold an older head.
 
     A tombstone is kept for at least `grace_s`, unless it stands for an evicted register. `may_forget` must return
-    whether a path stays deleted without its tombstone, given what its origin holds.
+    whether a path stays deleted without its tombstone, given what its origin holds; see `ExternalCopies.may_forget`.
     """
 
     def __init__(
@@ -56,7 +56,7 @@ class TombstoneCollector(Job):
         replica: Replica,
         *,
         grace_s: float,
-        may_forget: Callable[[str, Register], Awaitable[bool]],
+        may_forget: Callable[[str, Register, Callable[[], Awaitable[bool]]], Awaitable[bool]],
     ) -> None:
         self._advanced = context.settings.advanced
         self._node_id = context.topology.node_id
@@ -162,7 +162,8 @@ class TombstoneCollector(Job):
     async def _collect(self, path: str, accepted: Ballot) -> bool:
         try:
             register = await self._store.registers.read(path)
-            return await self._may_forget(path, register) and await self._forget(path, accepted)
+            confirm = partial(self._is_latest, path, accepted)
+            return await self._may_forget(path, register, confirm) and await self._forget(path, accepted)
         except Exception as error:  # a failure of one path must not block the others
             if isinstance(error, AmberioError):
                 log.debug("not forgotten", path=path, reason=str(error))
@@ -178,8 +179,7 @@ class TombstoneCollector(Job):
         if (await self._store.registers.read(path)).accepted != accepted:
             return False  # written since the scan: a newer tombstone has its own grace time
         request = Read(path, next(self._reads))
-        replies = await asyncio.gather(*(self._ask(node, request) for node in group.nodes))
-        states = {node: reply for node, reply in zip(group.nodes, replies, strict=True) if isinstance(reply, State)}
+        states = await self._states(group, request)
         if epoch != self._fence.epoch or not may_collect(accepted, group, states):
             return False
         decide = partial(
@@ -191,6 +191,19 @@ class TombstoneCollector(Job):
         )
         with self._fence.forgetting:
             return (await self._store.registers.apply(path, slot, decide)).taken
+
+    async def _is_latest(self, path: str, accepted: Ballot) -> bool:
+        """Return whether no replica has another head than this tombstone, which this node still has.
+
+        A quorum read would not do, because it could copy the tombstone back to a replica that has collected it.
+        """
+        states = await self._states(group := self._locate(path)[1], Read(path, next(self._reads)))
+        is_here = self._node_id in group.nodes and (await self._store.registers.read(path)).accepted == accepted
+        return is_here and may_collect(accepted, group, states)
+
+    async def _states(self, group: ReplicaSet, request: Read) -> dict[str, State]:
+        replies = await asyncio.gather(*(self._ask(node, request) for node in group.nodes))
+        return {node: reply for node, reply in zip(group.nodes, replies, strict=True) if isinstance(reply, State)}
 
     async def _ask(self, node: str, request: Read) -> Reply | AmberioError:
         if node != self._node_id:

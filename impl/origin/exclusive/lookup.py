@@ -3,6 +3,7 @@
 The registers are an overlay over the origin. They are forgotten again, so "no register" does not show that nothing has
 happened since the origin was asked. But a register outlasts the last change of its object at the origin by a lookup
 lifetime. So a response is still true if, less than that after the request began, the path is found without a register.
+An absence that the index shows (known.py) counts like a response.
 
 A plain PUT looks nothing up: its shipment finds out what it replaces. A foreign object is admitted (Tiering.tla) only
 by a client's read, or by a change that refers to it. Any other lookup, as for a quota, imports it as unread.
@@ -11,7 +12,9 @@ by a client's read, or by a change that refers to it. Any other lookup, as for a
 import asyncio
 import math
 from collections import OrderedDict
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -37,6 +40,7 @@ from impl.origin.bucket.interface import OriginObject
 from impl.origin.client.exchange import in_exchange
 from impl.origin.exclusive.fetcher import body_at
 from impl.origin.exclusive.importer import Importer, checked, described
+from impl.origin.exclusive.known import MISSING, KnownKeys
 from impl.origin.exclusive.resolver import Resolver, Route
 from impl.origin.exclusive.tier import OriginTier
 from impl.origin.exclusive.trace import NEVER_ASKED, Asked, LookupTrace
@@ -79,7 +83,9 @@ class Lookup:
         coordinator: Coordinator,
         pages: Pages,
         importer: Importer,
+        known: KnownKeys,
     ) -> None:
+        self.known = known
         self.importer = importer
         self._pages = pages
         self._resolver = resolver
@@ -136,7 +142,7 @@ class Lookup:
         Unlike `head`, this ignores an earlier lookup that found no object. The result and the errors are the same.
         """
         self._missing.pop((tier.id, path), None)
-        return (await self._find(path))[0]
+        return (await self._find(path, uses_index=False))[0]
 
     async def has_opaque_entries(self, tier: OriginTier) -> bool:
         """Return whether an origin's lists may misreport evicted objects; see `OriginTier.has_opaque_entries`."""
@@ -173,11 +179,12 @@ class Lookup:
             await self.try_to_find(tier, path)
         return await self._coordinator.run(path, with_terms(change, is_blind=is_for_tier))
 
-    async def may_forget(self, path: str, tombstone: Register) -> bool:
+    async def may_forget(self, path: str, tombstone: Register, confirm: Callable[[], Awaitable[bool]]) -> bool:
         """Return whether a tombstone may be collected without a later lookup bringing its object back.
 
         The result is true for a tombstone that is shipped to the origin, because it is collected only once it is
-        finalized there (impl/protocol/garbage.py). Raises NoQuorum or OriginError if the result is unknown.
+        finalized there (impl/protocol/garbage.py). The index must learn of the deletion first, and `confirm` returns
+        whether the tombstone is still the latest head. Raises AmberioError if the result is unknown.
         """
         if present(tombstone.head) is None:
             return True
@@ -185,9 +192,11 @@ class Lookup:
         if route.former is not None:
             return False
         tier = route.lookup
-        if tier is None or tier.id == tombstone.origin or not decides(route, tombstone.head):
+        if tier is None or not decides(route, tombstone.head) or not self.may_have(tier, path):
             return True
-        return not self.may_have(tier, path) or (not tier.monitor.has_failed and await _ask(tier, path, 0) is None)
+        if tier.id == tombstone.origin:
+            return await self.known.record_register(tier, path, MISSING, confirm)
+        return not tier.monitor.has_failed and await _ask(tier, path, 0) is None
 
     def too_slow(self, path: str) -> OriginUnavailable:
         """Return the error for a path or prefix whose origin responds so slowly that its responses expire."""
@@ -212,6 +221,7 @@ class Lookup:
         admits: bool = False,
         is_optional: bool = False,
         may_forward: bool = True,
+        uses_index: bool = True,
     ) -> tuple[Head | None, float]:
         """Read a path's head, and import it from the origin first if necessary.
 
@@ -220,15 +230,18 @@ class Lookup:
             admits: Whether later shipments may replace the object that is found, even if it is another writer's.
             is_optional: Whether to give up after OPTIONAL_S.
             may_forward: Whether the lookup may be left to the node that caches the object's first pages.
+            uses_index: Whether an absence that the index shows is believed.
 
         Returns:
             The head or None, and the monotonic time until which the lack of a register proves that the path has no
             object.
         """
         asked: dict[str, Asked] = {}
+        is_unavailable = False
         for attempt in range(ATTEMPTS_MAX):
             route = await self._resolver.route(path)  # first: a transfer that ends after the read may import the path
             concurrent = self._asking.get(path)  # its import may come too late for the read, and yet end before it
+            began_s = self._clock.monotonic_s()
             head = await self._reader.head(path)
             if (tier := route.lookup) is None or not self.may_have(tier, path):
                 return head, math.inf
@@ -236,10 +249,15 @@ class Lookup:
                 await self._admit(path, head)
             if decides(route, head):
                 return head, -math.inf
-            missing = self._missing.get((tier.id, path), asked.get(tier.id, NEVER_ASKED))
+            missing = max(self._recently_missing(tier, path), asked.get(tier.id, NEVER_ASKED))
             if (read_s := self._clock.monotonic_s()) - missing.at_s < self.valid_s:
                 self._trace.answer(missing, path, read_s, [(head, tier.id)])
                 return head, missing.at_s + self.valid_s
+            is_absent, is_due = await self._absence(route, path) if uses_index else (False, True)
+            if is_absent and (is_unavailable or not is_due):
+                asked[tier.id] = self._trace.begin()._replace(at_s=began_s)
+                self._trace.ask(asked[tier.id], path, "index")
+                continue
             note_miss()
             if (concurrent := concurrent or self._asking.get(path)) and not attempt and not is_optional:
                 with self._waiters.waiting_for(path):
@@ -247,18 +265,50 @@ class Lookup:
                 continue
             if attempt or tier.monitor.has_failed:  # the link may be too slow for more
                 body_bytes = min(body_bytes, INLINE_BODY_BYTES_MAX)
-            asking = self._asking.setdefault(path, asyncio.Event())
-            try:
-                with suppress(LookupExpired, OriginChanged):
-                    if not (body_bytes == FIRST_BYTES and may_forward and await self._forward(tier, path)):
-                        await self._import(tier, path, head, body_bytes, admits, is_optional)
-                # other lookups may displace the entry before the next attempt
-                asked[tier.id] = self._missing.get((tier.id, path), NEVER_ASKED)
-            finally:
-                asking.set()
-                if self._asking.get(path) is asking:
-                    del self._asking[path]
+            with self._leading(path):
+                asking = self._look_up(tier, path, head, body_bytes, admits, is_optional, may_forward)
+                response = await (self.known.refresh(asking) if is_absent else asking)
+            asked[tier.id], is_unavailable = response or NEVER_ASKED, response is None
         raise self.too_slow(path)
+
+    def _recently_missing(self, tier: OriginTier, path: str) -> Asked:
+        """Return the request by which this node has found a path missing within the TTL, or NEVER_ASKED."""
+        missing = self._missing.get((tier.id, path), NEVER_ASKED)
+        return missing if self._clock.monotonic_s() - missing.at_s < tier.origin.ttl_s else NEVER_ASKED
+
+    async def _absence(self, route: Route, path: str) -> tuple[bool, bool]:
+        """Return the result of `KnownKeys.absence`. A path that may have versions to import is never absent."""
+        if (tier := self.known.tier_of(route)) is None or await self.importer.sources_of(path):
+            return False, True
+        return await self.known.absence(tier, path)
+
+    @contextmanager
+    def _leading(self, path: str) -> Iterator[None]:
+        """Make later lookups of a path wait until the block has ended."""
+        asking = self._asking.setdefault(path, asyncio.Event())
+        try:
+            yield
+        finally:
+            asking.set()
+            if self._asking.get(path) is asking:
+                del self._asking[path]
+
+    async def _look_up(
+        self,
+        tier: OriginTier,
+        path: str,
+        head: Head | None,
+        body_bytes: int,
+        admits: bool,
+        is_optional: bool,
+        may_forward: bool,
+    ) -> Asked:
+        """Make one attempt of `_find` at the origin. Return the request that found no object, or NEVER_ASKED."""
+        self._missing.pop((tier.id, path), None)
+        with suppress(LookupExpired, OriginChanged):
+            if not (body_bytes == FIRST_BYTES and may_forward and await self._forward(tier, path)):
+                await self._import(tier, path, head, body_bytes, admits, is_optional)
+        return self._missing.get((tier.id, path), NEVER_ASKED)
 
     async def _forward(self, tier: OriginTier, path: str) -> bool:
         """Ask the node that caches a path's first pages to look it up, so that they are fetched only once.
@@ -291,7 +341,8 @@ class Lookup:
         """Write the head of the origin's object in the place of `found`, or remember that there is none."""
         asked, has_records = self._trace.begin(), await self.importer.sources_of(path)
         source, tier = tier, await self._moved_to(path) or tier
-        asking = _ask(tier, path, body_bytes, OPTIONAL_S if is_optional else None)
+        ask = partial(_ask, tier, path, body_bytes, OPTIONAL_S if is_optional else None)
+        asking = self.known.record_absence(tier, path, ask)
         with in_exchange(asked.id):
             about, body = await unless_client_leaves(asking, is_shared=lambda: path in self._waiters) or (None, None)
         etag = about.etag if about else None

@@ -1,7 +1,8 @@
 """Lists the registers together with the objects of their origins that have none. Spec: Answer of Lookup.tla.
 
 The origins are listed first, and then the registers with their tombstones. A path with a register is listed as that
-says. For any other, the origin's entry counts like the response to a lookup, and for as long.
+says. For any other, the origin's entry counts like the response to a lookup, and for as long. ListObjects may
+read the index in place of an origin (known.py), and then lists the registers first.
 
 An entry need not have the ETag and size of the head that was evicted, so some are looked up: those of multipart uploads
 that the cluster may have shipped, and all that it may have shipped once an entry of another kind differs, as with
@@ -10,6 +11,7 @@ encryption. The evictor records that beforehand (eviction/rows.py), and a list r
 
 import asyncio
 import re
+from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -35,10 +37,12 @@ from impl.node.interface import Listing
 from impl.origin.bucket.byte_order import REQUESTS_PER_PAGE_MAX
 from impl.origin.bucket.interface import PAGE_MAX, OriginEntry
 from impl.origin.definition import origin_of
+from impl.origin.exclusive.known import EvictedEntry, OriginRange
 from impl.origin.exclusive.lookup import Lookup, decides
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.tier import OriginTier
 from impl.origin.exclusive.trace import LookupTrace
+from impl.protocol.cache import PageQuery
 from impl.protocol.lineage import is_multipart
 
 LIST_S: Final = 30.0
@@ -62,7 +66,15 @@ class Overlay:
         self._lister = lister
 
     async def page(
-        self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool, is_abridged: bool
+        self,
+        prefix: str,
+        limit: int,
+        after: str | None,
+        include_deleted: bool,
+        with_older: bool,
+        is_abridged: bool,
+        *,
+        uses_index: bool = False,
     ) -> Listing | None:
         """Return a page of heads as `Lister.page` does, but including the objects that only origins have.
 
@@ -70,6 +82,9 @@ class Overlay:
 
         Listed objects without a register are imported. If `is_abridged` is true, most objects of a bucket's own origin
         are not: their heads have the generation 0, and only the properties that the origin lists.
+
+        If `uses_index` is true, the page may lack recent objects of other writers. It must be false for a list on which
+        a decision to delete something rests.
 
         Raises:
             NoQuorum, OriginError: The registers, or an origin, cannot be listed.
@@ -85,7 +100,8 @@ class Overlay:
         scans: tuple[str, ...] = ()
         rows = min(limit + 1, PAGE_MAX)
         while True:
-            own, entries, after = await self._range(sources, prefix, rows, after, with_older)
+            list_range = self._indexed_range if uses_index else self._range
+            own, entries, after = await list_range(sources, prefix, rows, after, with_older)
             scans += own.scans
             heads = {path: head for path, head in own.items if is_listed(head, include_deleted, with_older)}
             paths = sorted(path for path in heads.keys() | entries.keys() if after is None or path <= after)
@@ -116,13 +132,39 @@ class Overlay:
             has_more, after = page.next_after is not None, page.next_after
         return [tier for route in routes for tier in reversed(route.sources)]  # the last entry for a path counts
 
-    async def _range(
+    async def _indexed_range(
         self, sources: list[OriginTier], prefix: str, rows: int, after: str | None, with_older: bool
+    ) -> tuple[Listing, Entries, str | None]:
+        """Return the same as `_range`, but from the index if possible (spec: ReadIndex of IndexedLookup.tla)."""
+        ask_origin, known = partial(self._range, sources, prefix, rows, after, with_older), self._lookup.known
+        tier = known.tier_of(route := await self._resolver.route(prefix))
+        if tier is None or sources != [tier] or not (after or prefix).startswith(f"{tier.bucket}/"):
+            return await ask_origin()
+        query = PageQuery(tier.relative_key(prefix), tier.relative_key(after or ""), rows)
+        own = await self._lister.page(prefix, rows, after, True, with_older)
+        found, is_due = await known.page(tier, query)
+        if found is None:
+            return await ask_origin(query)
+        if is_due and (refreshed := await known.refresh(ask_origin(query))):
+            return refreshed
+        decided = {path for path, head in own.items if decides(route, head)}
+        entries = {path: each for path, each in (await self._visible(tier, found)).items() if path not in decided}
+        return own, entries, min(filter(None, (found.end, own.next_after)), default=None)
+
+    async def _range(
+        self,
+        sources: list[OriginTier],
+        prefix: str,
+        rows: int,
+        after: str | None,
+        with_older: bool,
+        query: PageQuery | None = None,
     ) -> tuple[Listing, Entries, str | None]:
         """List one page of the origins, and then one page of the registers.
 
         Returns the registers, the origins' entries that no register overrides, and the path up to which both are
-        complete, which is None at the end of the list.
+        complete, which is None at the end of the list. If the index's `query` for this page is given, the origin's
+        response is published.
         """
         asked = self._trace.begin()
         entries: Entries = {}
@@ -130,9 +172,10 @@ class Overlay:
         for tier in sources:
             if ends and f"{tier.bucket}/" > min(ends):
                 continue
-            found, end = await _list(tier, prefix, rows, after)
-            entries |= {path: (tier, entry) for path, entry in found.items() if await self._belongs(tier, path, entry)}
-            ends += filter(None, (end,))
+            ask = partial(_list, tier, prefix, rows, after)
+            found = await (self._lookup.known.record_page(tier, query, ask) if query else ask())
+            entries |= await self._visible(tier, found)
+            ends += filter(None, (found.end,))
         self._trace.ask(asked, prefix, "list")
         own = await self._lister.page(prefix, rows, after, True, with_older)
         read_s = self._clock.monotonic_s()
@@ -144,6 +187,9 @@ class Overlay:
         overruled = ((head, entries[path][0].id) for path, head in own.items if path in entries)
         self._trace.answer(asked, prefix, read_s, overruled)
         return own, entries, min(filter(None, (*ends, own.next_after)), default=None)
+
+    async def _visible(self, tier: OriginTier, found: OriginRange) -> Entries:
+        return {path: (tier, entry) for path, entry in found.entries.items() if await self._belongs(tier, path, entry)}
 
     async def _belongs(self, tier: OriginTier, path: str, entry: OriginEntry) -> bool:
         if not _is_addressable(path) or not self._lookup.may_have(tier, path):
@@ -166,6 +212,8 @@ class Overlay:
         All entries do if a site was lost during a move, because it may also have deleted objects that it had not
         written.
         """
+        if isinstance(entry, EvictedEntry):
+            return False
         if self._may_be_inherited(tier, entry):
             return True
         if tier.may_be_own(entry.modified_at_ms) and (is_multipart(entry.etag) or tier.id in opaque):
@@ -207,18 +255,16 @@ async def unaddressable_paths(tier: OriginTier, after: str | None, until: str | 
             return paths
 
 
-async def _list(
-    tier: OriginTier, prefix: str, rows: int, after: str | None
-) -> tuple[dict[str, OriginEntry], str | None]:
-    """Return a page of an origin's entries by path, and its last path, or None in its place on the last page."""
+async def _list(tier: OriginTier, prefix: str, rows: int, after: str | None) -> OriginRange:
+    """Ask an origin for a page of its entries."""
     start = f"{tier.bucket}/" if tier.bucket else ""
     prefix = max(prefix, start, key=len)
     if after is not None and not after.startswith(prefix):
         if after > prefix:
-            return {}, None
+            return OriginRange({}, None)
         after = None
     if tier.excess_bytes(prefix) > 0:
-        return {}, None
+        return OriginRange({}, None)
     token = None if after is None else tier.key_of(after).encode()[:KEY_BYTES_MAX].decode(errors="ignore") or None
     for _ in range(REQUESTS_PER_PAGE_MAX):
         try:
@@ -230,7 +276,7 @@ async def _list(
         by_path = ((start + each.key.removeprefix(tier.prefix), each) for each in page.objects)
         found = {path: each for path, each in by_path if path > (after or start) and not tier.is_reserved(path)}
         if (token := page.next_token) is None or found:
-            return found, None if token is None else max(found)
+            return OriginRange(found, None if token is None else max(found))
         if token.startswith(tier.reserved_prefix):
             token = max(token, tier.reserved_prefix + _AFTER_RESERVED)
     raise OriginUnavailable(f"{REQUESTS_PER_PAGE_MAX} responses of the origin have not filled one page")

@@ -87,7 +87,9 @@ class OriginStore:
 
     async def list_objects(self, prefix: str, limit: int, after: str | None) -> ObjectListing:
         with self._load:
-            merged = await self.tiering.overlay.page(*ListQuery(prefix, limit, after, is_abridged=True))
+            merged = await self.tiering.overlay.page(
+                *ListQuery(prefix, limit, after, is_abridged=True), uses_index=True
+            )
         if merged is None:
             return await self._registers.list_objects(prefix, limit, after)
         self._registers.trace_list(prefix, after, page := summarised(merged))

@@ -60,6 +60,7 @@ from impl.origin.exclusive.eviction.limit import CacheLimit
 from impl.origin.exclusive.eviction.rows import RowEvictor
 from impl.origin.exclusive.fetcher import Fetcher
 from impl.origin.exclusive.importer import Importer
+from impl.origin.exclusive.known import KnownKeys
 from impl.origin.exclusive.lanes import Lanes
 from impl.origin.exclusive.lookup import Lookup
 from impl.origin.exclusive.missing_bodies import watching
@@ -74,6 +75,7 @@ from impl.origin.exclusive.staging.stager import HEARTBEAT_S, Stager
 from impl.origin.exclusive.tier import PROBE_EVERY_S, OriginTier
 from impl.origin.exclusive.versions.registers import VersionBodies, VersionRegisters
 from impl.origin.exclusive.writer import OriginWriter, require_key
+from impl.origin.index.index import Index
 from impl.origin.interface import Lag, OriginRecord
 from impl.origin.pages.calls import OriginLag
 from impl.origin.pages.pages import Pages
@@ -118,6 +120,7 @@ class Tiering(Job):
         fetcher: Fetcher,
         pages: Pages,
         files: CacheStore,
+        index: Index,
         totals: ShipmentTotals,
         before_removal: BeforeRemoval,
     ) -> None:
@@ -130,7 +133,9 @@ class Tiering(Job):
 
         # Reading and writing registers
         importer = Importer(context, resolver, reader, coordinator, uploads)
-        self.lookup = lookup = Lookup(context, resolver, reader, coordinator, pages, importer)
+        self.lookup = lookup = Lookup(
+            context, resolver, reader, coordinator, pages, importer, KnownKeys(index, context.version)
+        )
         self.overlay = Overlay(context, resolver, lookup, lister)
         self.discovery = Discovery(context, resolver.default, reader, coordinator)
         self.assigner = assigner = Assigner(context, resolver, reader, coordinator, uploads, fetcher)
@@ -157,7 +162,7 @@ class Tiering(Job):
 
         # Evicting and restoring
         confirmation = Confirmation(context, resolver, shipper)
-        rows = RowEvictor(context, resolver, confirmation, reader, coordinator)
+        rows = RowEvictor(context, resolver, confirmation, reader, coordinator, lookup.known)
         self.limit = limit = CacheLimit(context, resolver, confirmation, rows, lister, files)
         self.bodies = ObjectBodies(settings, paged, self.conflicts, limit)
         self.restorer = restorer_with(self.bodies)
@@ -195,6 +200,7 @@ class Tiering(Job):
         for waiting in self._waiting:
             waiting.cancel()
         await asyncio.gather(*self._waiting, return_exceptions=True)
+        await self.lookup.known.close()
         await self._fetcher.close()
         await self.resolver.close()
 

@@ -5,7 +5,7 @@ If the origin is exclusive, each action can begin a transfer of the bucket's obj
 
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Literal
+from typing import Final, Literal
 
 import msgspec
 import structlog
@@ -49,6 +49,8 @@ from impl.services.registers import walk
 from impl.services.rules.bucket import START, Bucket, check_bucket_name, of_head, path_of
 
 NewCredentials = AccessKey | Literal["environment", "anonymous"]
+
+FIRST_PAGE_KEYS: Final = 100
 
 log = structlog.get_logger(__name__)
 
@@ -130,6 +132,9 @@ class Attachments:
                 await self._delete_key(origin)
             raise
         await self._announce(name, origin)
+        if not origin.is_shared and not origin.is_read_only:
+            with suppress(AmberioError):  # The index keeps this page, so that a small origin is known completely.
+                await self._node.list_objects(f"{name}/", FIRST_PAGE_KEYS, None)
         return origin
 
     async def change(

@@ -45,8 +45,8 @@ async def warm(bucket: SharedBucket, prefix: str, position: Position) -> Step:
     Start with `Position()`, and call again with the result's `next` until that is None. An object that is deleted or
     replaced meanwhile is reported as skipped. Other errors of `SharedBucket` propagate.
     """
-    if position == Position() and (folder := prefix.removesuffix("/")) not in ("", prefix):
-        with suppress(NegativeResponse):  # Clients such as pyarrow test whether a folder's name is an object.
+    if folder := _folder_key(prefix, position):
+        with suppress(NegativeResponse):
             await bucket.lookup(folder, None, bucket.origin.ttl_s)
     page, _ = await bucket.page(PageQuery(prefix, position.after, STEP_OBJECTS), max_age_s=0)
     sizes, is_truncated = {key: each.size_bytes for key, each in page.objects.items()}, page.next_after is not None
@@ -62,6 +62,9 @@ async def warm_exclusive(node: ObjectNode, bucket: str, origin: Origin, prefix: 
     reported as skipped. Errors from listing the bucket propagate.
     """
     start, advanced = f"{bucket}/", node.advanced
+    if folder := _folder_key(prefix, position):
+        with suppress(NegativeResponse):
+            await node.head(start + folder)
     page = await node.list_objects(start + prefix, STEP_OBJECTS, start + position.after if position.after else None)
     sizes = {item.path.removeprefix(start): item.size_bytes for item in page.items}
     block_bytes = advanced.cache_page_bytes * advanced.cache_block_pages
@@ -80,6 +83,11 @@ async def warm_exclusive(node: ObjectNode, bucket: str, origin: Origin, prefix: 
 
     await asyncio.gather(*(read(key, span) for key, span in spans.items()))
     return step
+
+
+def _folder_key(prefix: str, position: Position) -> str:
+    """Return the key `a` in the first step for the prefix `a/`, and otherwise "". Clients such as pyarrow read it."""
+    return prefix[:-1] if position == Position() and prefix.endswith("/") else ""
 
 
 async def _read(node: ObjectNode, path: str, span: range, *, is_last: bool) -> None:

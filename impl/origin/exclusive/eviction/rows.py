@@ -24,6 +24,7 @@ from impl.origin.bucket import labels
 from impl.origin.bucket.interface import OriginEntry
 from impl.origin.exclusive.eviction.confirmation import Confirmation
 from impl.origin.exclusive.eviction.usage import heads_below
+from impl.origin.exclusive.known import KnownKeys, evicted_state
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.tier import OPAQUE_START, OriginTier
 from impl.origin.exclusive.trace import LookupTrace
@@ -52,7 +53,9 @@ class RowEvictor:
         confirmation: Confirmation,
         reader: Reader,
         coordinator: Coordinator,
+        known: KnownKeys,
     ) -> None:
+        self._known = known
         self._context = context
         self._advanced = context.settings.advanced
         self._trace = LookupTrace(context)
@@ -237,6 +240,9 @@ class RowEvictor:
             return
         if entry and tier.bucket and not _is_listed_as(entry, head) and not is_multipart(entry.etag):
             await self._record_opaque_entries(tier)
+        is_unchanged = partial(self._is_unchanged, path, head)
+        if not await self._known.record_register(tier, path, evicted_state(head, entry), is_unchanged):
+            return
         if head.is_imported or await context.store.registers.inspect(path, partial(self._lets_go, path, head)):
             same = Condition("generation_is", generation=head.generation)
             write_id = f"evict-{context.random.token()}"
@@ -245,6 +251,9 @@ class RowEvictor:
                 self._trace.forget(path, context.clock.monotonic_s() - final[1])
             left = (await self._coordinator.run(path, change)).result.head
             self.evicted["registers"] += left is not None and left.is_dropped
+
+    async def _is_unchanged(self, path: str, head: Head) -> bool:
+        return _identity(await self._reader.head(path)) == _identity(head)
 
     async def _record_opaque_entries(self, tier: OriginTier) -> None:
         if not await tier.has_opaque_entries(self._reader):

@@ -222,15 +222,23 @@ def glitches(seed: int) -> AmberioScenario:
 
 # -- lookups
 
+INDEXED_BYTES: Final = 2**15
+"""A size of the cache at which the index of all keys fits, but only a few of their registers."""
+
 
 def lookups(seed: int) -> AmberioScenario:
     """Return a random scenario whose origin has objects from the start, which nodes must look up there.
 
-    Keys stay idle for so long that their registers (the cluster's own records of them) are evicted.
+    Keys stay idle for so long that their registers (the cluster's own records of them) are evicted. In every
+    third seed, the origin is attached to a bucket, so that the index answers S3's lists and missing keys.
     """
     rng = random.Random(f"{seed}/swarm/lookups")
     drawn = (draw(seed + turn * REDRAW_STRIDE) for turn in count())
+    if is_attached := seed % 3 == 0:
+        drawn = (each for each in drawn if each.workload.api == "s3" and each.workload.versioning == "off")
     scenario = next(each for each in drawn if each.origin.evict_above_bytes == 1 and each.cluster.nodes <= 4)
+    if is_attached:
+        scenario = replace(scenario, origin=replace(scenario.origin, scope="bucket", evict_above_bytes=INDEXED_BYTES))
     load, keys, rarer = scenario.workload, rng.randint(4, 24), rng.choice((1, 5, 20))
     mix = {kind: round(weight / rarer, 3) for kind, weight in load.mix.items()} | {"get": 20.0, "list": 1.0}
     # with a wrong clock, a write during an outage takes the object that it replaces for another writer's

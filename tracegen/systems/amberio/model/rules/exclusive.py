@@ -25,6 +25,8 @@ from tracegen.systems.amberio.model.steps import ROOT, Reply, Step
 
 CONFLICT: Final = "409 OriginConflict"
 MISSING: Final = "404 NoSuchKey"
+LONG_TTL_S: Final = 10**9
+"""A TTL that outlasts a run. Without another writer, clients must not notice that the index answers them."""
 
 
 @rule("operator:AttachExclusive")
@@ -125,6 +127,8 @@ def steps_of_conflict(state: State, step: Step) -> Iterator[Step]:
     of_key, origin = partial(in_bucket, Key=given["Key"]), state.buckets[given["Bucket"]].exclusive
     assert origin is not None
     flushing = Step(step.number, ROOT, "operator:FlushExclusive", bucket=given["Bucket"])
+    changing = Step(step.number, ROOT, "operator:ChangeExclusive", bucket=given["Bucket"])
+    yield changing.but(ttl_s=0)  # Within the TTL, a list would not show whether the key has a register.
     yield flushing.but(finalizes=True, then=given.get("then"))
     yield of_key(
         "origin:PutObject" if "theirs" in given else "origin:DeleteObject", url=origin.url, **given.get("theirs", {})
@@ -141,6 +145,7 @@ def steps_of_conflict(state: State, step: Step) -> Iterator[Step]:
         yield of_key("archive:KeepOurs")
     yield of_key("archive:TakeTheirs")
     yield flushing
+    yield changing.but(ttl_s=LONG_TTL_S)
 
 
 @rule("origin:PutObject", "origin:DeleteObject")

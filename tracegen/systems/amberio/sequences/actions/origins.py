@@ -22,8 +22,8 @@ async def attach(operator: ModelOperator, bucket: str, url: str, mode: str, exis
     await operator.attach(bucket, url, mode=mode, **ORIGIN_KEY)
 
 
-async def change(operator: ModelOperator, bucket: str, **settings: str) -> None:
-    """Change the `mode` of a bucket's exclusive origin, or begin to move the bucket to a new `url`."""
+async def change(operator: ModelOperator, bucket: str, **settings: object) -> None:
+    """Change the `mode` or `ttl_s` of a bucket's exclusive origin, or begin to move the bucket to a new `url`."""
     await operator.change_origin(bucket, **settings, **ORIGIN_KEY)
 
 

@@ -1,6 +1,7 @@
 """Incidents in which a bucket's exclusive origin is attached, moved and detached (docs/operate/origins.md)."""
 
 import asyncio
+import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Final
@@ -77,6 +78,38 @@ async def origin_is_released(site: IncidentSite) -> None:
     expect("the fence after a detach", fence_state("second/"), "released")
 
 
+async def origin_is_indexed(site: IncidentSite) -> None:
+    """An attached origin stays listable after a restart in an outage, and its index follows forgotten registers."""
+
+    async def check() -> None:
+        document = (await site.client.must(200, "GET", f"/{BUCKET}?list-type=2")).body.decode()
+        expect("the listed keys", re.findall("<Key>(.*?)</Key>", document), list(live(site)))
+        await site.read(*site.bodies)
+
+    tiny = {"cache": {"size_bytes": 2**15}, "advanced": {"cache_metadata_bytes_min": 1}}
+    await site.operator.reconfigure({"archive": {"request_lifetime_s": 3}, "recovery": {"enabled": True}, **tiny})
+    site.origin.hold([ExistingObject("first/deleted", b"body", "text/plain")])
+    await site.operator.attach(BUCKET, "s3://cloud/first/", mode="write_back", ttl_s=0)
+    await site.client.must(200, "HEAD", f"{BUCKET}/deleted")
+    site.origin.faults.outage = "silent"
+    await site.operator.restart(*site.cluster.nodes)
+    await asyncio.sleep(5 * A_WHILE_S)  # Until its read of the fence has timed out, a node takes no writes.
+    await site.delete(f"{BUCKET}/deleted")
+    await site.put(f"{BUCKET}/new", size_bytes=9)
+    site.bodies[f"{BUCKET}/missing"] = None
+    await check()
+    site.origin.faults.outage = None
+    await site.operator.change_origin(BUCKET, ttl_s=3600)
+    await asyncio.sleep(8 * A_WHILE_S)  # The tombstone is collected.
+    await check()
+    for key in KEYS:
+        site.bodies[f"{BUCKET}/{key}"] = key.encode()
+        await site.client.must(200, "PUT", f"/{BUCKET}/{key}", key.encode())
+    await asyncio.sleep(2 * A_WHILE_S)
+    expect("whether registers were evicted", site.deployment.metric("evicted_registers_total") > 0, True)
+    await check()
+
+
 async def prepare(site: IncidentSite) -> None:
     """Configure the cluster to evict as much and as soon as it can, and create `BUCKET` and the objects in `KEYS`.
 
@@ -137,5 +170,6 @@ def live(site: IncidentSite) -> dict[str, int]:
 INCIDENTS: Final = {
     "origin-is-moved": Incident(origin_is_moved, FORGETTING, seeds=range(1, 7)),
     "origin-is-released": Incident(origin_is_released, THREE),
+    "origin-is-indexed": Incident(origin_is_indexed, FORGETTING),
     "objects-are-left": Incident(objects_are_left, FORGETTING),
 }

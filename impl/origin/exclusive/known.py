@@ -1,0 +1,179 @@
+"""What the index knows of the keys at a bucket's own exclusive origin. Spec: IndexedLookup.tla.
+
+The index describes the origin, and the registers overlay it. Shipments do not update the index. Instead, a register's
+state is published before the register is forgotten. For a path without a register, the index therefore has all of the
+cluster's own writes at any age, provided that the register is read *before* the index.
+
+The TTL only decides when to look for the objects of other writers. An expired entry is still used if the origin is
+unavailable. Reading and filling the index are optional, so their errors merely send a request to the origin.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
+from typing import Final, NamedTuple, TypeVar
+
+from impl.base.errors import AmberioError, OriginThrottled, OriginUnavailable, OriginUnusable
+from impl.base.model import Head, attribute
+from impl.base.summary import STORAGE_CLASS, attributes_in
+from impl.cluster.version import ClusterVersion
+from impl.origin.bucket.interface import OriginEntry
+from impl.origin.exclusive.resolver import Route
+from impl.origin.exclusive.tier import OriginTier
+from impl.origin.index.index import Exchange, Index
+from impl.origin.pages.calls import Key
+from impl.protocol.cache import ANY_AGE, Description, Observation, Page, PageQuery
+from impl.protocol.key_ranges import KeyRange, only
+from impl.protocol.upgrade import Feature
+
+REFRESH_S: Final = 2.0
+"""The maximum time for which a request waits for the origin, if an expired entry can answer it."""
+EXACT: Final = "exact=\n"
+"""The label of an entry that shows a key as clients see it. An entry from the origin's list may not."""
+MISSING: Final = Description(None, labels=EXACT)
+
+T = TypeVar("T")
+
+
+class EvictedEntry(OriginEntry, frozen=True):
+    """An entry with the ETag, size and storage class of an evicted head, which a list can show without a lookup."""
+
+
+class OriginRange(NamedTuple):
+    """A page of an origin's entries by path. It is complete up to the path `end`, or to its end if that is None."""
+
+    entries: dict[str, OriginEntry]
+    end: str | None
+
+
+class KnownKeys:
+    """The component that reads and updates the index for exclusive origins, in terms of the cluster's paths."""
+
+    def __init__(self, index: Index, version: ClusterVersion) -> None:
+        self._version = version
+        self._index = index
+        self._refreshes: set[asyncio.Task[object]] = set()
+
+    def tier_of(self, route: Route) -> OriginTier | None:
+        """Return the origin whose index may answer for a route, or None for the default origin, a move or a detach."""
+        return route.lookup if route.lookup and self._is_indexed(route.lookup) and route.former is None else None
+
+    async def absence(self, tier: OriginTier, path: str) -> tuple[bool, bool]:
+        """Return whether the index shows that a path has no object, and whether the origin should be asked first.
+
+        A store that keeps keys as files may omit `a/b` from its lists, so they prove an absence only in an outage.
+        """
+        with suppress(AmberioError):
+            found = await self._index.get(Key(tier.bucket, tier.id, key := tier.relative_key(path)), ANY_AGE)
+            if found and found.description.etag is None:
+                may_be_hidden = tier.origin.merges_slashes and "/" in key and found.description.labels != EXACT
+                return True, (may_be_hidden or found.age_s >= tier.origin.ttl_s) and not _is_down(tier)
+        return False, True
+
+    async def page(self, tier: OriginTier, query: PageQuery) -> tuple[OriginRange | None, bool]:
+        """Return a page from the index or None, and whether the origin should be asked first."""
+        with suppress(AmberioError):
+            if page := await self._index.page(tier.id, query, ANY_AGE):
+                start = f"{tier.bucket}/"
+                entries = {start + key: _entry(tier.prefix + key, each) for key, each in page.objects.items()}
+                found = OriginRange(entries, page.next_after and start + page.next_after)
+                return found, page.age_s >= tier.origin.ttl_s and not _is_down(tier)
+        return None, True
+
+    async def refresh(self, request: Coroutine[None, None, T]) -> T | None:
+        """Return the result of a request that renews expired entries, or None if the origin is unavailable or slow.
+
+        After REFRESH_S the request goes on in the background, so that a slow origin renews the entries too. The
+        origin's queue (bucket/retries.py) bounds the number of such requests.
+        """
+        self._refreshes.add(task := asyncio.create_task(request))
+        task.add_done_callback(self._refreshes.discard)
+        task.add_done_callback(lambda _: task.cancelled() or task.exception())
+        await asyncio.wait([task], timeout=REFRESH_S)
+        with suppress(OriginUnavailable, OriginThrottled, OriginUnusable):
+            return task.result() if task.done() else None
+        return None
+
+    async def record_absence(self, tier: OriginTier, path: str, ask: Callable[[], Awaitable[T | None]]) -> T | None:
+        """Return the result of a lookup at the origin, after publishing it if it is None (spec: Observe)."""
+        exchange = await self._try_note(tier, only(key := tier.relative_key(path)))
+        if (found := await ask()) is None:
+            await self._try_publish(exchange, Observation.of_keys({key: MISSING}))
+        return found
+
+    async def record_page(
+        self, tier: OriginTier, query: PageQuery, ask: Callable[[], Awaitable[OriginRange]]
+    ) -> OriginRange:
+        """Return the result of a list at the origin, after publishing it (spec: Observe)."""
+        exchange = await self._try_note(tier, keys := query.keys)
+        found = await ask()
+        objects = {
+            tier.relative_key(path): Description(
+                each.etag, each.size_bytes, each.modified_at_ms, _label(each.storage_class)
+            )
+            for path, each in found.entries.items()
+        }
+        if all(key in keys for key in objects):
+            page = Page(objects, [], found.end and tier.relative_key(found.end))
+            await self._try_publish(exchange, page.observation(query))
+        return found
+
+    async def record_register(
+        self, tier: OriginTier, path: str, state: Description | None, confirm: Callable[[], Awaitable[bool]]
+    ) -> bool:
+        """Publish the state of a finalized register, and return whether it may now be forgotten (spec: Confirm).
+
+        Args:
+            state: The result of `evicted_state`, or MISSING.
+            confirm: Reads the register, and returns whether it still has that state.
+
+        Raises:
+            AmberioError: The state may not be published, so the register must stay.
+        """
+        if not self._is_indexed(tier):
+            return True
+        exchange = await self._index.note(tier.id, [only(key := tier.relative_key(path))])
+        if is_confirmed := await confirm():
+            await self._index.publish(exchange, Observation.of_keys({key: state}))
+        return is_confirmed
+
+    async def close(self) -> None:
+        """Cancel the requests that go on in the background."""
+        for task in self._refreshes:
+            task.cancel()
+        await asyncio.gather(*self._refreshes, return_exceptions=True)
+
+    def _is_indexed(self, tier: OriginTier) -> bool:
+        return bool(tier.bucket) and self._version.has(Feature.EXCLUSIVE_INDEX)
+
+    async def _try_note(self, tier: OriginTier, keys: KeyRange) -> Exchange | None:
+        with suppress(AmberioError):
+            return await self._index.note(tier.id, [keys]) if self._is_indexed(tier) else None
+        return None
+
+    async def _try_publish(self, exchange: Exchange | None, seen: Observation) -> None:
+        if exchange is not None:
+            with suppress(AmberioError):
+                await self._index.publish(exchange, seen)
+
+
+def evicted_state(head: Head, entry: OriginEntry | None) -> Description | None:
+    """Return what lists should show of a head after its eviction. Without the origin's entry, an object is unknown."""
+    if head.deleted:
+        return MISSING
+    labels = EXACT + _label(attribute(head.attributes, STORAGE_CLASS))
+    return None if entry is None else Description(head.etag or "", head.size_bytes, entry.modified_at_ms, labels)
+
+
+def _is_down(tier: OriginTier) -> bool:
+    return tier.monitor.link.outage is not None or tier.monitor.link.breaker.is_open
+
+
+def _label(storage_class: str) -> str:
+    return storage_class and f"{STORAGE_CLASS}={storage_class}\n"
+
+
+def _entry(key: str, state: Description) -> OriginEntry:
+    kind = EvictedEntry if state.labels.startswith(EXACT) else OriginEntry
+    storage_class = attribute(attributes_in(state.labels), STORAGE_CLASS)
+    return kind(key, state.size_bytes, state.etag or "", state.modified_ms, storage_class=storage_class)
