@@ -31,7 +31,7 @@ from impl.origin.environment import origin_environment
 from tracegen.backends.origin_flaws import FLAWS, StoreRequest
 from tracegen.backends.origin_responses import EndlessResponse, draw_response, padding
 from tracegen.core.cluster import OriginRoute, Response
-from tracegen.systems.amberio.scripting import xml
+from tracegen.systems.amberio.scripting import common_prefix, xml
 from tracegen.systems.amberio.sim.environment import SimRandom
 from tracegen.systems.amberio.sim.fake_bucket import BucketFailure, FakeBucket
 from tracegen.systems.amberio.sim.origin import BYTES_PER_S, LATENCY_S, BucketRequest, SimBucket
@@ -277,20 +277,25 @@ class _Request:
 
     def _list(self) -> Response:
         query = self._query
-        if query.get("delimiter"):
-            raise BucketFailure(501, "NotImplemented")
+        prefix, delimiter, limit = query.get("prefix", ""), query.get("delimiter", ""), int(query.get("max-keys", 1000))
         after = unquote(query.get("continuation-token", "")) or query.get("start-after") or query.get("marker")
-        page = self._bucket.list_objects(query.get("prefix", ""), after, int(query.get("max-keys", 1000)))
-        listed = xml(IsTruncated=str(bool(page.next_token)).lower(), KeyCount=len(page.objects))
+        found = self._bucket.list_objects(prefix, after, len(self._bucket.objects) if delimiter else limit + 1).objects
+        names = sorted({common_prefix(each.key, prefix, delimiter) or each.key for each in found} - {after})
+        names, is_truncated = names[:limit], 0 < limit < len(names)
+        listed = xml(IsTruncated=str(is_truncated).lower(), KeyCount=len(names))
         is_encoded = "encoding-type" in query
         listed += xml(EncodingType="url") if is_encoded else ""
-        for each in page.objects:
-            key = quote(each.key) if is_encoded else escape(each.key)
-            modified = datetime.fromtimestamp(each.modified_at_ms / 1000, UTC).isoformat()
-            entry = xml(Key=key, ETag=f'"{each.etag}"', Size=each.size_bytes, LastModified=modified)
-            storage_class = self._bucket.head_object(each.key).headers.get("x-amz-storage-class")
+        for name in names:
+            text = quote(name) if is_encoded else escape(name)
+            if common_prefix(name, prefix, delimiter):
+                listed += xml(CommonPrefixes=xml(Prefix=text))
+                continue
+            about = self._bucket.head_object(name)
+            modified = datetime.fromtimestamp(about.modified_at_ms / 1000, UTC).isoformat()
+            entry = xml(Key=text, ETag=f'"{about.etag}"', Size=about.size_bytes, LastModified=modified)
+            storage_class = about.headers.get("x-amz-storage-class")
             listed += xml(Contents=entry + (xml(StorageClass=storage_class) if storage_class else ""))
-        token = xml(NextContinuationToken=quote(page.next_token)) if page.next_token else ""
+        token = xml(NextContinuationToken=quote(names[-1])) if is_truncated else ""
         return _document(ListBucketResult=listed + token)
 
     def _label(self) -> ObjectLabel:
