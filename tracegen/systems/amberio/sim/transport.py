@@ -295,8 +295,11 @@ class _Request:
             entry = xml(Key=text, ETag=f'"{about.etag}"', Size=about.size_bytes, LastModified=modified)
             storage_class = about.headers.get("x-amz-storage-class")
             listed += xml(Contents=entry + (xml(StorageClass=storage_class) if storage_class else ""))
-        token = xml(NextContinuationToken=quote(names[-1])) if is_truncated else ""
-        return _document(ListBucketResult=listed + token)
+        if is_truncated and "list-type" in query:
+            listed += xml(NextContinuationToken=quote(names[-1]))
+        elif is_truncated and delimiter:
+            listed += xml(NextMarker=text)
+        return _document(ListBucketResult=listed)
 
     def _label(self) -> ObjectLabel:
         sent = self._headers
