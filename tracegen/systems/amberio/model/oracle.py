@@ -62,25 +62,26 @@ class Observation(NamedTuple):
     is_last: bool = False
 
 
-def predict(state: State, step: Step, attempt: str = "", choice: bool = False) -> Prediction:
+def predict(state: State, step: Step, attempt: str = "", choice: bool = False, found: Any = None) -> Prediction:
     """Return the outcomes that the model allows for a step, without changing `state`.
 
     Args:
         attempt: A suffix for the names of server-chosen values, which tells a lost attempt from the final one.
         choice: The value that `Request.either` returns to the step's rule.
+        found: The server's successful response, if it is known.
     """
     rule = RULES[step.operation]
-    request = Request(state if rule.is_read else state.copy(), step, attempt, choice)
+    request = Request(state if rule.is_read else state.copy(), step, attempt, choice, found)
     document = request.try_apply()
     if request.errors:
         return Prediction(request.errors + request.optional_errors, otherwise=request.otherwise)
     return Prediction(request.optional_errors, request.state, document, request.otherwise, request.has_choice)
 
 
-def predictions(state: State, step: Step, attempt: str = "") -> list[Prediction]:
+def predictions(state: State, step: Step, attempt: str = "", found: Any = None) -> list[Prediction]:
     """Return all predictions for a step: one, or two if the step's rule branches on `Request.either`."""
-    first = predict(state, step, attempt)
-    return [first, predict(state, step, attempt, choice=True)] if first.has_choice else [first]
+    first = predict(state, step, attempt, found=found)
+    return [first, predict(state, step, attempt, choice=True, found=found)] if first.has_choice else [first]
 
 
 class Oracle:
@@ -176,7 +177,8 @@ class Oracle:
 
     def _after(self, state: State, step: Step, reply: Reply) -> list[State]:
         """Return the possible states after a step that got this response. The list is empty on a mismatch."""
-        return [after for each in predictions(state, step) for after in self._matching(state, step, reply, each)]
+        allowed = predictions(state, step, found=None if reply.error else reply.document)
+        return [after for each in allowed for after in self._matching(state, step, reply, each)]
 
     def _matching(self, state: State, step: Step, reply: Reply, prediction: Prediction) -> list[State]:
         errors, after, document, otherwise, _ = prediction

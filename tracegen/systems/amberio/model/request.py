@@ -36,9 +36,12 @@ class Request:
     Args:
         attempt: A suffix for the names of server-chosen values, which keeps those of a lost attempt distinct.
         choice: The value that `either` returns.
+        found: The server's successful response, if it is known. Where the server has too many choices to try them all,
+            a rule may look at this response to select one of the allowed predictions.
     """
 
-    def __init__(self, state: State, step: Step, attempt: str = "", choice: bool = False) -> None:
+    def __init__(self, state: State, step: Step, attempt: str = "", choice: bool = False, found: Any = None) -> None:
+        self.found = found
         self._choice = choice
         self.has_choice = False
         self.state = state

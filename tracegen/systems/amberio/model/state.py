@@ -330,6 +330,8 @@ class State(Mutable):
     cloud: dict[str, Bucket] = field(default_factory=lambda: {url: Bucket(url, ROOT, Moment(0)) for url in LOCATIONS})
     outdated: dict[tuple[str, str], tuple[tuple[Version, ...], ...]] = field(default_factory=dict)
     """The stale states that the cache may still serve for each (shared bucket, key), oldest first."""
+    expired: dict[tuple[str, str], tuple[tuple[Version, ...], ...]] = field(default_factory=dict)
+    """The states that have left `outdated` only because their TTL has ended, so that a list may still renew them."""
 
     @property
     def own_buckets(self) -> Mapping[str, Bucket]:

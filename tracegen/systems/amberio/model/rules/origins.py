@@ -74,6 +74,7 @@ def status(request: Request) -> object:
 def pin(request: Request) -> object:
     (bucket, origin), named = _attached(request), {request["prefix"] or ""}
     bucket.origin = origin._replace(pins=origin.pins - named if request["is_pinned"] is False else origin.pins | named)
+    renew(request.state, bucket.name, origin, request["prefix"] or "")
     return status(request)
 
 
@@ -83,7 +84,9 @@ def warm(request: Request) -> Document:
 
     Objects under SSE-C are skipped. The client adds up the responses of all calls that the warming takes.
     """
-    objects = request.state.cloud[_attached(request)[1].url].objects
+    bucket, origin = _attached(request)
+    renew(request.state, bucket.name, origin, request["prefix"] or "")
+    objects = request.state.cloud[origin.url].objects
     found = {key: own[0] for key, own in objects.items() if key.startswith(request["prefix"] or "")}
     skipped = {key: ANY for key, version in found.items() if "SSECustomerKeyMD5" in version.encryption}
     sizes = [len(version.body) for key, version in found.items() if key not in skipped]
@@ -107,10 +110,12 @@ def flush(request: Request) -> Document:
 @rule("operator:AwaitTtl")
 def await_ttl(request: Request) -> None:
     """Model a wait of `SHORT_TTL_S` seconds, after which buckets with at most that TTL serve no stale objects."""
-    origins = {name: each.origin for name, each in request.state.buckets.items() if each.origin}
+    state = request.state
+    origins = {name: each.origin for name, each in state.buckets.items() if each.origin}
     for name, origin in request.require(origins, "no bucket has an origin").items():
         if origin.settings["ttl_s"] <= SHORT_TTL_S:
-            _forget(request.state, name)
+            for path in (path for path in state.outdated if path[0] == name):
+                state.expired[path], state.outdated[path] = state.expired.get(path, ()) + state.outdated[path], ()
 
 
 @rule("operator:CycleOrigin")
@@ -138,6 +143,15 @@ def check_may_be_shared(request: Request, bucket: Bucket, error: str = CONFLICT)
     request.check(not bucket.versioning and not any(map(bucket.settings.get, _OF_ONE_WRITER)), error)
 
 
+def renew(state: State, bucket: str, origin: Attachment, prefix: str) -> None:
+    """Model a list of the origin, which may start the TTL again for expired states that have the current ETag."""
+    for (name, key), expired in state.expired.items():
+        if name == bucket and key.startswith(prefix) and (current := state.cloud[origin.url].current(key)):
+            alike = tuple(each for each in expired if each and each[0].etag == current.etag)
+            state.outdated[name, key] = alike + state.outdated[name, key]
+            state.expired[name, key] = tuple(each for each in expired if each not in alike)
+
+
 def _attached(request: Request) -> tuple[Bucket, Attachment]:
     authorize_admin(request)
     bucket = administered_bucket(request)
@@ -157,7 +171,7 @@ def _edited(request: Request, origin: Attachment) -> Attachment:
 def _forget(state: State, bucket: str, prefix: str = "", *pins: str) -> None:
     for name, key in state.outdated:
         if name == bucket and key.startswith(prefix) and not key.startswith(pins):
-            state.outdated[name, key] = ()
+            state.outdated[name, key] = state.expired[name, key] = ()
 
 
 def _shown(name: str, origin: Attachment) -> Document:

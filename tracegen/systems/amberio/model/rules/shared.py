@@ -5,7 +5,8 @@ the same operation by another writer, directly at the origin; its `Bucket` is on
 
 When another writer changes a key, the key's former state is added to `State.outdated`. A cached read is predicted from
 the oldest such state. If the response does not match, that state is discarded, and the next one is tried. Thus no read
-may return an older state than an earlier read did.
+may return an older state than an earlier read did. A list does the same for all its keys at once: each key gets the
+oldest state that fits the response, and loses the states before that one.
 """
 
 from collections.abc import Iterator
@@ -14,13 +15,14 @@ from dataclasses import replace
 from typing import Any, Final
 
 from tracegen.systems.amberio.model import access
-from tracegen.systems.amberio.model.patterns import ANY, OneOf
+from tracegen.systems.amberio.model.patterns import ANY, OneOf, matches
 from tracegen.systems.amberio.model.principals import DENIED
 from tracegen.systems.amberio.model.request import INVALID, Request, is_read, read, rule
 from tracegen.systems.amberio.model.rules.objects import customer_key
-from tracegen.systems.amberio.model.rules.origins import check_may_be_shared, is_offered
-from tracegen.systems.amberio.model.state import Attachment, Bucket, State
+from tracegen.systems.amberio.model.rules.origins import check_may_be_shared, is_offered, renew
+from tracegen.systems.amberio.model.state import Attachment, Bucket, State, Version
 from tracegen.systems.amberio.model.steps import ROOT, Document, Step
+from tracegen.systems.amberio.scripting import common_prefix
 
 NO_CACHE: Final = {"cache-control": "no-cache"}
 _BAD_STATE: Final = "409 InvalidBucketState"
@@ -47,7 +49,9 @@ def at_origin(request: Request) -> Any:
 def get_object(request: Request) -> Document:
     origin, view, path = _origin(request), with_origins(request.state), (request["Bucket"], request["Key"])
     outdated = () if request.given("PartNumber", "SSECustomerKey") else request.state.outdated.get(path, ())
-    if outdated and (request["Extra"] == NO_CACHE or not origin.settings["ttl_s"]):
+    if request.state.expired.get(path):
+        request.state = replace(request.state, expired=request.state.expired | {path: ()})
+    if outdated and _revalidates(request, origin):
         request.state = replace(request.state, outdated=request.state.outdated | {path: ()})
     elif outdated:
         view.buckets[request["Bucket"]].objects = {request["Key"]: outdated[0]}
@@ -59,15 +63,36 @@ def get_object(request: Request) -> Document:
 
 @rule("shared:ListObjects", "shared:ListObjectsV2")
 def list_objects(request: Request) -> Any:
-    """Predict a listing of a shared bucket from its origin's current objects.
+    """Predict a listing of a shared bucket, in which each key may have any state that the cache may still serve.
 
-    Stale states with other ETags are discarded, because no later read may contradict the ETags that a list has shown.
+    A key below a common prefix keeps all its states, because the prefix does not say which of its keys exist.
     """
-    page, outdated = passed_on(request), dict(request.state.outdated)
+    origin, name, found = _origin(request), request["Bucket"], request.found or {}
+    prefix, after = request["Prefix"] or "", request["Marker"] or request["StartAfter"] or ""
+    state = request.state = request.state.copy()
+    renew(state, name, origin, prefix)
+    view = with_origins(state)
+    objects = view.buckets[name].objects = dict(view.buckets[name].objects)
+    etags = {each["Key"]: each["ETag"] for each in found.get("Contents", ())}
+    ambiguous = set[str]()
+    for key in (key for bucket, key in state.outdated if bucket == name and key.startswith(prefix)):
+        states = (*state.outdated[name, key], objects.get(key, ()))
+        folder = common_prefix(key, prefix, request["Delimiter"] or "")
+        if {"Prefix": folder} in found.get("CommonPrefixes", ()):
+            fitting = list(filter(None, states))
+        else:
+            fitting = [each for each in states if _is_listed_as(request, each, etags.get(key))]
+            if fitting and (folder or key) > after:
+                kept = fitting if _revalidates(request, origin) else states[states.index(fitting[0]) :]
+                state.outdated[name, key] = tuple(kept[:-1])
+        if fitting and not _revalidates(request, origin):
+            objects[key] = fitting[0]
+            ambiguous |= {key} if fitting[1:] else set()
+    view.buckets[name].objects = {key: each for key, each in objects.items() if each}
+    page = _by_s3(request, view)
     for entry in page["Contents"]:
-        if (path := (request["Bucket"], entry["Key"])) in outdated:
-            outdated[path] = tuple(each for each in outdated[path] if each and each[0].etag == entry["ETag"])
-    request.state = replace(request.state, outdated=outdated)
+        if entry["Key"] in ambiguous:  # Several of its states have this ETag.
+            entry |= dict.fromkeys(("LastModified", "StorageClass", "ChecksumAlgorithm", "ChecksumType"), ANY)
     return page
 
 
@@ -134,6 +159,15 @@ def _origin(request: Request) -> Attachment:
     return origin
 
 
+def _revalidates(request: Request, origin: Attachment) -> bool:
+    return request["Extra"] == NO_CACHE or not origin.settings["ttl_s"]
+
+
+def _is_listed_as(request: Request, versions: tuple[Version, ...], etag: str | None) -> bool:
+    """Return whether a list shows a state of a key with this ETag. None stands for a key that the list omits."""
+    return bool(etag) and matches(versions[0].etag, etag, dict(request.state.learned)) if versions else not etag
+
+
 def _by_s3(request: Request, view: State) -> Any:
     inner = request.inner(f"s3:{request.step.name}", **request.step.arguments)
     inner.state = view
@@ -152,6 +186,7 @@ def _outdating(state: State, url: str, writer: str = "") -> Iterator[None]:
         for name in (name for name, each in state.buckets.items() if each.origin and each.origin.url == url):
             earlier = (*state.outdated.get((name, key), ()), before.get(key, ()))
             state.outdated[name, key] = () if name == writer else earlier
+        state.expired.pop((writer, key), None)
 
 
 def _read_object(api: str, bucket: Bucket, key: str) -> Step:
@@ -162,7 +197,7 @@ def _read_object(api: str, bucket: Bucket, key: str) -> Step:
 def read_back(state: State) -> Iterator[Step]:
     """Yield reads of all objects at the shared origins, both directly and through each shared bucket.
 
-    A bucket's lists come last, as they invalidate cache entries.
+    A bucket's lists come last, as they may replace cache entries.
     """
     for bucket in state.cloud.values():
         for key, (version,) in bucket.objects.items():

@@ -17,9 +17,9 @@ NAMES: Final = ("edge-1", "edge-2", "edge-3")
 _WEIGHTS: Final = {
     "GetObject": 20,
     "PutObject": 8,
-    **dict.fromkeys(("HeadObject", "DeleteObject", "CopyObject"), 3),
+    **dict.fromkeys(("HeadObject", "DeleteObject", "CopyObject", "ListObjects", "ListObjectsV2"), 3),
     **dict.fromkeys(("PostObject", "DeleteObjects", "PutObjectTagging", "PutBucketPolicy"), 1),
-    **dict.fromkeys(("ListObjects", "ListObjectsV2", "UploadPart", "UploadPartCopy", "CompleteMultipartUpload"), 1),
+    **dict.fromkeys(("UploadPart", "UploadPartCopy", "CompleteMultipartUpload"), 1),
     **dict.fromkeys(("GetObjectTagging", "DeleteObjectTagging", "GetObjectAttributes", "ListObjectVersions"), 0.5),
     **dict.fromkeys(("CreateMultipartUpload", "AbortMultipartUpload", "ListParts", "ListMultipartUploads"), 0.4),
     **dict.fromkeys(("PutBucketVersioning", "PutBucketEncryption", "DeleteBucket"), 0.3),
@@ -100,7 +100,7 @@ def _of_s3(draw: Draw, name: str, bucket: Bucket) -> dict[str, Any]:
 def _through_cache(name: str, draw: Draw) -> Document:
     bucket = _shared_bucket(draw)
     drawn = _of_s3(draw, name, bucket)
-    if name in ("GetObject", "HeadObject"):
+    if name in ("GetObject", "HeadObject", "ListObjects", "ListObjectsV2"):
         drawn["Extra"] = draw.sometimes(NO_CACHE, share=0.15)
     elif name == "DeleteObjects":
         offered = [each for each in drawn["Delete"]["Objects"] if is_offered(each["Key"])]
