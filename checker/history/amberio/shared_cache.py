@@ -2,11 +2,15 @@
 
 The origin has ordered the versions of each key, so nothing is searched. A response may fit several versions, as a 404
 does. It gets the oldest one that the promises allow, which leaves the most freedom to later responses.
+
+A list is not a snapshot, so the history has one operation for each key that a page shows or omits, and one for each
+common prefix. A list cannot tell two versions apart that have the same ETag and Last-Modified.
 """
 
+import math
 from bisect import bisect_left, bisect_right
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import Final, NamedTuple
 
@@ -19,20 +23,31 @@ from checker.verdict import Anomaly, Check
 
 VERSION: Final = "version"
 """The function name of an operation that records a change in the origin's log. Such a change is instant."""
+FOLDER: Final = "folder"
+"""The function name of an operation that records whether a list shows the common prefix in the operation's key."""
+RENEW: Final = "renew"
+"""The function name of an operation in which the cluster may have listed the key at the origin.
+
+Its outcome is unknown if that list may have outlasted the client's request, as after an error or a stale response.
+"""
 WRITES: Final = ("put", "copy", "delete")
+SOME_OBJECT: Final = "*"
+"""The ETag of a response that shows only that an object exists, as its tags or a common prefix do."""
 
 
 class Access(msgspec.Struct, frozen=True):
     """The argument and the result of an operation on a shared bucket, decoded into one record.
 
-    The operation's function is "read", "list", "put", "copy", "delete", or "version" for a change at the origin.
+    The operation's function is "read", "list", one of `WRITES`, `FOLDER`, `RENEW` or `VERSION`.
     """
 
     site: str = ""
     stamp: int | None = None
     """The unique number of a put or copy, which is stored in the object's metadata. A list does not show it."""
     etag: str = ""
-    """The object's ETag, or "" if there is no object."""
+    """The object's ETag, `SOME_OBJECT`, or "" if there is no object."""
+    modified_s: int = 0
+    """The object's Last-Modified, or 0 if the response has none."""
     expected: str | None = None
     """The ETag that a conditional write is to replace."""
     ttl_us: int = 0
@@ -54,22 +69,18 @@ class SharedCache(Model):
 
     name = "shared-cache"
     promise = "A site's responses never go back, and lag the origin by less than the TTL; conditions are exact."
+    per_key = False  # A common prefix depends on all keys below it.
 
     def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
-        origin = _Origin([each for each in operations if each.function == VERSION])
-        shown = defaultdict[str, list[_Shown]](list)
-        for each in (each for each in operations if each.function != VERSION):
-            access = _access(each)
-            if each.function in WRITES and access.stamp and (wrong := origin.wrong_effect(each, access)):
-                yield Anomaly("wrong-effect", f"{each} {wrong}", (each,))
-            elif access.is_stale and not access.may_be_stale:
-                yield Anomaly("stale-unasked", f"{each} is stale, which its request does not allow", (each,))
-            elif each.outcome == "ok" or (each.outcome == "failed" and not each.error):
-                found = origin.version_of(each, access, shown[access.site])
-                if isinstance(found, Anomaly):
-                    yield found
-                elif each.function != "list" or access.etag:  # an object can be read after a list has omitted it
-                    shown[access.site].append(_Shown(found, each))
+        by_key, folders = defaultdict[str, list[Operation]](list), list[Operation]()
+        for each in operations:
+            (folders if each.function == FOLDER else by_key[each.key]).append(each)
+            if (access := _access(each)).is_stale and not access.may_be_stale:
+                yield _anomaly("stale-unasked", each, "is stale, which its request does not allow")
+        keys = {name: _Key(own) for name, own in by_key.items()}
+        for key in keys.values():
+            yield from key.check()
+        yield from _check_folders(folders, keys)
 
     def check_run(self, run: TracedRun) -> list[Check]:
         return [*super().check_run(run), claims.check(run)]
@@ -81,40 +92,97 @@ class SharedCache(Model):
         return operation.function == "read" and _access(operation).stamp is not None
 
 
-class _Origin:
-    """The successive versions of one key at the origin. In version 0, there is no object."""
+class _Key:
+    """The successive versions of one key at the origin, and the requests for it. In version 0, there is no object."""
 
-    def __init__(self, log: Sequence[Operation]) -> None:
+    def __init__(self, operations: Sequence[Operation]) -> None:
+        log = [each for each in operations if each.function == VERSION]
+        self._requests = [each for each in operations if each.function not in (VERSION, RENEW)]
         self._versions = [Access(), *map(_access, log)]
         self._times_us = [each.invoke_us for each in log]
         self._stamps = Counter(each.stamp for each in self._versions)
         self._replaced = {new.stamp: old.etag for old, new in pairwise(self._versions)}
+        self._shown = defaultdict[str, list[_Shown]](list)
+        self._renewals = [(_access(each).site, each) for each in operations if each.function == RENEW]
 
-    def wrong_effect(self, write: Operation, access: Access) -> str:
+    def check(self) -> Iterator[Anomaly]:
+        """Yield the anomalies among the requests, and remember the version that each response has shown."""
+        for each in self._requests:
+            access = _access(each)
+            if each.function in WRITES and access.stamp and (wrong := self._wrong_effect(each, access)):
+                yield _anomaly("wrong-effect", each, wrong)
+            elif each.outcome == "ok" or (each.outcome == "failed" and not each.error):
+                found = self.version_of(each, access)
+                if isinstance(found, Anomaly):
+                    yield found
+                else:
+                    self._shown[access.site].append(_Shown(found, each))
+
+    def version_of(self, operation: Operation, access: Access) -> int | Anomaly:
+        """Return the oldest version that a response may have shown, or the anomaly if the promises allow none."""
+        existed = range(self._during(operation).stop)
+        if not (fitting := [number for number in existed if _fits(operation, access, self._versions[number])]):
+            return _anomaly("no-such-version", operation, "fits nothing that the origin has had")
+        recent = existed if access.is_stale else self._during(operation, access.ttl_us)
+        if not (fitting := [each for each in fitting if each in recent or self._is_renewed(operation, access)]):
+            return _anomaly("expired", operation, "shows what was replaced more than its TTL before")
+        for version, earlier in self._shown[access.site]:
+            is_write = earlier.function in WRITES and earlier.outcome == "ok"
+            if earlier.latest_us >= operation.invoke_us or (operation.function == FOLDER and not is_write):
+                continue
+            if earlier.function == "list" and _is_listed_alike(access, self._versions[version]):
+                continue
+            if not (fitting := [number for number in fitting if number >= version]):
+                name = "own-write-missed" if is_write else "goes-back"
+                return _anomaly(name, operation, f"shows an older version than {earlier}", earlier)
+        return fitting[0]
+
+    def deleted_us(self, version: int) -> float:
+        """Return the time of the first deletion after a version, or infinity if there is none."""
+        later = zip(self._times_us[version:], self._versions[version + 1 :], strict=True)
+        return next((at_us for at_us, each in later if not each.etag), math.inf)
+
+    def _during(self, operation: Operation, before_us: int = 0) -> range:
+        """Return the versions that the origin held during an operation, or up to `before_us` earlier."""
+        first = bisect_left(self._times_us, operation.invoke_us - before_us)
+        return range(first, bisect_right(self._times_us, operation.latest_us) + 1)
+
+    def _is_renewed(self, read: Operation, access: Access) -> bool:
+        """Return whether a list may have taken a version within the read's TTL for the one that the read shows."""
+        return bool(access.stamp and access.ttl_us) and any(
+            site == access.site and renewal.invoke_us <= read.latest_us and number in self._during(renewal)
+            for number in self._during(read, access.ttl_us)
+            if _is_listed_alike(access, self._versions[number])
+            for site, renewal in self._renewals
+        )
+
+    def _wrong_effect(self, write: Operation, access: Access) -> str:
         if (times := self._stamps[access.stamp]) > (write.outcome != "failed"):
             return f"has taken effect {times} times"
         if times and access.expected not in (None, self._replaced[access.stamp]):
             return f"has replaced the ETag {self._replaced[access.stamp]!r}"
         return ""
 
-    def version_of(self, operation: Operation, access: Access, shown: Sequence[_Shown]) -> int | Anomaly:
-        existed = range(bisect_right(self._times_us, operation.latest_us) + 1)
-        fitting = [number for number in existed if _fits(operation, access, self._versions[number])]
-        if not fitting:
-            return Anomaly("no-such-version", f"{operation} fits nothing that the origin has had", (operation,))
-        oldest = 0 if access.is_stale else bisect_left(self._times_us, operation.invoke_us - access.ttl_us)
-        if not (fitting := [number for number in fitting if number >= oldest]):
-            return Anomaly("expired", f"{operation} shows what was replaced more than its TTL before", (operation,))
-        for version, earlier in shown:
-            is_write = earlier.function in WRITES and earlier.outcome == "ok"
-            if earlier.latest_us >= operation.invoke_us or (access.is_stale and not is_write):
-                continue
-            if earlier.function == "list" and self._versions[version].etag == access.etag:
-                continue
-            if not (fitting := [number for number in fitting if number >= version]):
-                name = "own-write-missed" if is_write else "goes-back"
-                return Anomaly(name, f"{operation} shows an older version than {earlier}", (earlier, operation))
-        return fitting[0]
+
+def _check_folders(folders: Sequence[Operation], keys: Mapping[str, _Key]) -> Iterator[Anomaly]:
+    """Check that an object explains each common prefix, and that the prefix stays until such an object is deleted."""
+    shown = defaultdict[tuple[str, str], list[tuple[Operation, float]]](list)
+    for each in folders:
+        if (access := _access(each)).etag:
+            below = [(key, key.version_of(each, access)) for name, key in keys.items() if name.startswith(each.key)]
+            if ends_us := [key.deleted_us(found) for key, found in below if isinstance(found, int)]:
+                shown[access.site, each.key].append((each, min(ends_us)))
+            else:
+                yield _anomaly("empty-folder", each, "shows a common prefix whose objects have expired or are deleted")
+            continue
+        for earlier, end_us in shown[access.site, each.key]:
+            if earlier.latest_us < each.invoke_us and each.latest_us < end_us:
+                yield _anomaly("goes-back", each, f"omits the common prefix of {earlier}", earlier)
+                break
+
+
+def _anomaly(name: str, operation: Operation, text: str, *earlier: Operation) -> Anomaly:
+    return Anomaly(name, f"{operation} {text}", (*earlier, operation), key=operation.key)
 
 
 def _access(operation: Operation) -> Access:
@@ -124,4 +192,10 @@ def _access(operation: Operation) -> Access:
 def _fits(operation: Operation, access: Access, version: Access) -> bool:
     if operation.outcome == "failed":
         return version.etag != access.expected
-    return version.etag == access.etag and (operation.function == "list" or version.stamp == access.stamp)
+    if access.etag == SOME_OBJECT:
+        return bool(version.etag)
+    return _is_listed_alike(access, version) and (operation.function == "list" or version.stamp == access.stamp)
+
+
+def _is_listed_alike(access: Access, version: Access) -> bool:
+    return version.etag == access.etag and access.modified_s in (0, version.modified_s)

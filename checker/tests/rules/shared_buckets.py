@@ -1,14 +1,16 @@
-"""Histories of one key of a shared bucket, each of which breaks one promise. Each operation takes a microsecond."""
+"""Histories of one key of a shared bucket, which break one promise or none. Each operation takes a microsecond."""
 
 from pathlib import Path
 
-from checker.history.amberio.shared_cache import VERSION, SharedCache
+from checker.history.amberio.shared_cache import FOLDER, RENEW, SOME_OBJECT, VERSION, SharedCache
 from checker.operations import Operation, Outcome
 from checker.tests.rules.records import RunChecker
 
 OLD, NEW = {"stamp": 1, "etag": "old"}, {"stamp": 2, "etag": "new"}
 CACHED = {"ttl_us": 1000}
 STALE = {"is_stale": True, "may_be_stale": True}
+SOME = {"etag": SOME_OBJECT}
+BRIEFLY = {"ttl_us": 15}
 
 
 def at(time_us: int, function: str, access: object, outcome: Outcome = "ok", error: str = "") -> Operation:
@@ -16,6 +18,7 @@ def at(time_us: int, function: str, access: object, outcome: Outcome = "ok", err
         id=f"{function}{time_us}",
         client="c",
         function=function,
+        key="a/" if function == FOLDER else "a/b",
         argument=access,
         outcome=outcome,
         error=error,
@@ -34,6 +37,18 @@ class SharedHistory:
         return lambda: [each.explanation for each in SharedCache().check(self._operations)]
 
 
+RESTAMPED, DELETED = at(30, VERSION, NEW | {"stamp": 3}), at(30, VERSION, {})
+LATE_READ = at(60, "read", NEW | BRIEFLY)
+
+RIGHT = {
+    "a list within its TTL": SharedHistory(at(30, "list", OLD | CACHED)),
+    "a stale list": SharedHistory(at(30, "list", STALE)),
+    "metadata that a list has renewed": SharedHistory(RESTAMPED, at(50, RENEW, {}), at(50, "list", NEW), LATE_READ),
+    "metadata that an unanswered list has renewed": SharedHistory(at(25, RENEW, {}, "unknown"), RESTAMPED, LATE_READ),
+    "a folder that another writer has emptied": SharedHistory(
+        DELETED, at(35, "read", {}), at(40, FOLDER, SOME | CACHED), at(50, FOLDER, CACHED)
+    ),
+}
 WRONG = {
     "a failed write that the origin has": SharedHistory(at(20, "put", NEW, "failed", "503")),
     "a write over another ETag than its own": SharedHistory(at(20, "put", NEW | {"expected": "other"})),
@@ -46,6 +61,22 @@ WRONG = {
     "a read that is older than a list": SharedHistory(at(30, "list", NEW), at(40, "read", OLD | CACHED)),
     "a stale read that misses an own write": SharedHistory(at(20, "put", NEW), at(40, "read", OLD | STALE)),
     "older metadata under the same ETag": SharedHistory(
-        at(30, VERSION, NEW | {"stamp": 3}), at(40, "read", NEW | {"stamp": 3}), at(50, "read", NEW | CACHED)
+        RESTAMPED, at(40, "read", NEW | {"stamp": 3}), at(50, "read", NEW | CACHED)
     ),
+    "a stale read that is older than a read": SharedHistory(at(30, "read", NEW), at(40, "read", OLD | STALE)),
+    "a read of an object that a list has omitted": SharedHistory(
+        DELETED, at(40, "list", {}), at(50, "read", NEW | CACHED)
+    ),
+    "tags of a deleted object": SharedHistory(DELETED, at(40, "read", SOME)),
+    "a list of another Last-Modified": SharedHistory(at(30, "list", NEW | {"modified_s": 1})),
+    "a list beyond its TTL": SharedHistory(at(40, "list", OLD | BRIEFLY)),
+    "a stale list that omits an own write": SharedHistory(at(20, "put", NEW), at(40, "list", STALE)),
+    "expired metadata after a list of that metadata": SharedHistory(at(25, RENEW, {}), RESTAMPED, LATE_READ),
+    "expired metadata before a list": SharedHistory(RESTAMPED, LATE_READ, at(70, RENEW, {})),
+    "metadata that another site has renewed": SharedHistory(RESTAMPED, at(50, RENEW, {"site": "west"}), LATE_READ),
+    "renewed metadata without a TTL": SharedHistory(RESTAMPED, at(50, RENEW, {}), at(60, "read", NEW)),
+    "a renewal by another ETag": SharedHistory(at(50, RENEW, {}), at(60, "read", OLD | BRIEFLY)),
+    "a folder beyond its TTL": SharedHistory(DELETED, at(50, FOLDER, SOME | BRIEFLY)),
+    "a folder that the cluster has emptied": SharedHistory(DELETED, at(30, "delete", {}), at(40, FOLDER, SOME | STALE)),
+    "a folder that vanishes": SharedHistory(at(30, FOLDER, SOME), at(40, FOLDER, CACHED)),
 }
