@@ -187,6 +187,7 @@ class OriginChange(msgspec.Struct, frozen=True):
         sent_at_s: The time of sending, on the same clock, or 0 if it is unknown.
         is_foreign: Whether the harness made the write, acting as another writer. If such a write has a generation, it
             restored the cluster's object.
+        modified_s: The stored object's Last-Modified in seconds since 1970, or 0 if it is gone or was not logged.
     """
 
     at_s: float
@@ -200,6 +201,7 @@ class OriginChange(msgspec.Struct, frozen=True):
     is_refused: bool = False
     sent_at_s: float = 0.0
     is_foreign: bool = False
+    modified_s: int = 0
 
     @property
     def is_there(self) -> bool:

@@ -296,7 +296,7 @@ def shared_buckets(seed: int) -> AmberioScenario:
     load = LoadShape(
         clients_per_node=max(1, 6 // shape.nodes),
         think_ms=round(rng.choice((5, 15)) * duration_s, 1),
-        keys=rng.randint(1, 6),
+        keys=rng.randint(1, 9),
         hot_keys=1,
         deadline_s=rng.choice((0.5, 2.5)),
         repeat_share=rng.choice((0.0, 0.6)),

@@ -36,7 +36,7 @@ class OriginBucket:
         self._log = log
         self._lock = threading.Lock()
         self._moto = DomainDispatcherApplication(create_backend_app)
-        s3_backends[DEFAULT_ACCOUNT_ID]["aws"].create_bucket(bucket, "us-east-1")
+        self._objects: Any = s3_backends[DEFAULT_ACCOUNT_ID]["aws"].create_bucket(bucket, "us-east-1").keys
 
     def __call__(self, environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
         if environ["REQUEST_METHOD"] in ("GET", "HEAD"):
@@ -46,7 +46,7 @@ class OriginBucket:
         path = environ["PATH_INFO"].encode("latin-1").decode("utf-8", "replace")
         key = path.removeprefix(f"/{self._bucket}/")
         with self._lock:
-            before = self._object(key)
+            before = self._objects.get(key)
             wrong = self._failed_precondition(environ, before)
             if wrong:
                 status, code = wrong
@@ -60,17 +60,17 @@ class OriginBucket:
                 statuses.append(status)
                 return start_response(status, *about)
 
+            is_batch = "delete" in parse_qs(environ["QUERY_STRING"], keep_blank_values=True)
+            deletable = list(self._objects) if is_batch else []
             response = list(self._moto(environ, begin))
-            after = self._object(key)
+            for deleted in (each for each in deletable if each not in self._objects):
+                self._log_change(deleted, None, environ | {"REQUEST_METHOD": "DELETE"})
+            after = self._objects.get(key)
             if after is not before:
                 self._log_change(key, after, environ)
             elif statuses and statuses[0].startswith("412"):
                 self._log_change(key, None, environ, is_refused=True)
             return response
-
-    def _object(self, key: str) -> Any:
-        """Return moto's object for a key, or None if there is none."""
-        return s3_backends[DEFAULT_ACCOUNT_ID]["aws"].buckets[self._bucket].keys.get(key)
 
     def _failed_precondition(self, environ: dict[str, Any], found: Any) -> tuple[str, str] | None:
         """Return the status and error code if the precondition of a CompleteMultipartUpload fails, or else None.
@@ -107,6 +107,7 @@ class OriginBucket:
             is_delete=environ["REQUEST_METHOD"] == "DELETE",
             is_refused=is_refused,
             sent_at_s=_sent_at_s(environ.get("HTTP_X_AMZ_DATE", "")),
+            modified_s=0 if found is None else int(found.last_modified.replace(tzinfo=UTC).timestamp()),
         )
         self._log.write(msgspec.json.encode(change) + b"\n")
 

@@ -3,7 +3,6 @@
 import asyncio
 import hashlib
 import random
-from base64 import b64encode
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass, field
@@ -21,6 +20,7 @@ from tracegen.systems.amberio.origin.s3 import BUCKET, SOMEBODY, location
 from tracegen.systems.amberio.scenario import KEY_PREFIX, AmberioScenario
 from tracegen.systems.amberio.scripting import TIMEOUT_S, xml
 from tracegen.systems.amberio.shared_origin.buckets import SITES
+from tracegen.systems.amberio.shared_origin.requests import batch_delete
 
 PRESENT: Final = "guarded/present"
 MISSING: Final = "guarded/missing"
@@ -124,6 +124,4 @@ def _requests(bucket: str) -> Iterator[StoreRequest]:
 
 
 def _batch_delete(bucket: str, entry: str) -> StoreRequest:
-    body = xml(Delete=xml(Object=entry)).encode()
-    digest = b64encode(hashlib.md5(body, usedforsecurity=False).digest()).decode()
-    return StoreRequest("POST", f"{bucket}?delete", {"content-md5": digest}, body)
+    return StoreRequest("POST", f"{bucket}?delete", *batch_delete(entry))

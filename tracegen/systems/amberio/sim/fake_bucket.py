@@ -181,6 +181,7 @@ class FakeBucket:
                 is_delete=label is None,
                 is_refused=is_refused,
                 sent_at_s=self.sent_at_s,
+                modified_s=self.head_object(key).modified_at_ms // 1000 if etag else 0,
             )
         )
 
