@@ -154,21 +154,21 @@ class SharedBucketClients(Workload):
     async def _check_outage(self, origin: ControlledOrigin) -> None:
         """Read and list everything, cut off the origin, disturb some nodes, and require the same reads and any list.
 
-        The history shows whether the responses are right. A power cut may lose cached pages, but not the index.
+        The history shows whether the responses are right. A kill may lose the latest pages, but not the index.
         """
         rng, site, nodes = self._rng, SITES[0], self._cluster.nodes
         await self._insist("list_all", site, "")
         for key in self._keys:
-            for kind in ("get", rng.choice(list(ASKING_MIX))):
-                await self._insist(kind, site, key)
+            for kind in ("get", rng.choice([*READ_MIX, *ASKING_MIX])):
+                await self._insist(kind, site, key, (200, 206, 404, 416))
         outage: Outage = rng.choice(("refuses", "silent"))
         for node in nodes:
             origin.route(node).faults.outage = outage
         for kind in rng.sample([*ASKING_MIX, *WRITE_MIX], 2):  # A request that fails must not spoil the cache.
             await self._requests.perform(Client("final", site, self._load.deadline_s), kind, rng.choice(self._keys))
-        how = "pause" if self._scenario.cluster.engine == "memory" else rng.choice(("pause", "restart", "power cut"))
+        how = "pause" if self._scenario.cluster.engine == "memory" else rng.choice(("pause", "restart", "kill"))
         await self._disturb(how, rng.choice((nodes, [rng.choice(nodes)])))
-        reads = itertools.product(("list", "head" if how == "power cut" else "get"), self._keys)
+        reads = itertools.product(("list", "head" if how == "kill" else "get"), self._keys)
         await together(self._insist(kind, site, key, when=f" in an outage, after a {how}") for kind, key in reads)
         for node in nodes:
             origin.route(node).faults.outage = None
@@ -182,7 +182,7 @@ class SharedBucketClients(Workload):
             for node in nodes:
                 self._cluster.resume(node)
         else:
-            await (self._operator.stop if how == "restart" else self._operator.cut_power)(*nodes)
+            await asyncio.gather(*map(self._operator.stop if how == "restart" else self._cluster.kill, nodes))
             await self._operator.launch(*nodes)
         await until_connected(self._cluster)
 

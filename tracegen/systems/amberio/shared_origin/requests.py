@@ -31,13 +31,13 @@ from tracegen.systems.amberio.shared_origin.lists import Listing, Page, Shown, d
 DIRECT: Final = "origin"
 STAMP: Final = f"x-amz-meta-{GENERATION}"
 """The metadata header that gives each write a unique number. The origin logs it for each version."""
-READ_MIX: Final = {"get": 8, "range": 3, "head": 2, "list": 8}
+READ_MIX: Final = {"get": 8, "range": 3, "head": 2, "list": 8, "acl": 0.5}
 """The kinds of request that the cache can answer, with their weights."""
-ASKING_MIX: Final = {"revalidate": 2, "relist": 2, "list_all": 0.5, "bypass": 1, "tagging": 0.5, "acl": 0.5}
+ASKING_MIX: Final = {"revalidate": 2, "relist": 2, "list_all": 0.5, "bypass": 1, "tagging": 0.5}
 """The kinds of read that go to the origin. The first three have `Cache-Control: no-cache`."""
 WRITE_MIX: Final = {"put": 3, "swap": 2, "copy": 1, "upload": 0.5, "delete": 2, "delete_many": 1}
 OPERATOR_MIX: Final = {"InvalidateCache": 0.3, "EvictCache": 0.5, "WarmCache": 0.3, "PinCache": 0.2}
-_PAST_CACHE: Final = {"bypass": "?partNumber=1", "tagging": "?tagging", "acl": "?acl"}
+_QUERIES: Final = {"bypass": "?partNumber=1", "tagging": "?tagging", "acl": "?acl"}
 _CACHE: Final = b"x-amberio-cache"
 _EXPLAINED_BY: Final = {403: ("origin_refuse",), 500: ("disk_error",), 507: ("disk_full", "glitches")}
 """The kinds of fault that excuse each unusual HTTP status.
@@ -122,14 +122,16 @@ class Requests:
         self._recorder.record(operation, is_write=function in WRITES and operation.node != DIRECT)
 
     def _draw_read(self, kind: str, key: str) -> _Request:
-        request = _Request("read", "HEAD" if kind == "head" else "GET", key, _PAST_CACHE.get(kind, ""))
+        request = _Request("read", "HEAD" if kind == "head" else "GET", key, _QUERIES.get(kind, ""))
         if kind in ("list", "relist", "list_all"):
             listing = Listing() if kind == "list_all" else Listing.draw(self._rng, key, self.keys)
             request = _Request("list", "GET", "", listing=listing)
         if kind in READ_MIX:
             request.argument = {"ttl_us": round(self._origin.ttl_s * 1e6), "may_be_stale": self._origin.serves_stale}
-        elif kind not in _PAST_CACHE:
+        elif kind not in _QUERIES:
             request.headers["cache-control"] = "no-cache"
+        if kind == "acl":  # Its response does not say where it came from.
+            request.argument["is_stale"] = self._origin.serves_stale
         if kind == "range":
             size_bytes = len(self._bodies.get(self._last_etags.get(key, ""), b""))
             first, last = sorted(self._rng.randint(1, size_bytes + 1) for _ in range(2))
