@@ -8,7 +8,7 @@ import asyncio
 import itertools
 import random
 from collections.abc import Mapping, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from checker.history.amberio.shared_cache import VERSION
 from tracegen.core.calling import together
@@ -42,6 +42,17 @@ ROOMY_BYTES: Final = 2**26
 OUTAGE_TTL_S: Final = 30.0
 """The shortest TTL that outlasts the final outage."""
 PAUSE_S_MAX: Final = 6.0
+PERIOD_S_MAX: Final = 1.5
+RARE: Final = 0.02
+"""The factor for the weight of the requests that a period all but leaves out."""
+
+
+class _Period(NamedTuple):
+    """A time with one mix of requests. It ends at `end_us`, or when the number of healed faults is not `healed`."""
+
+    mix: Mapping[str, float]
+    end_us: float
+    healed: int
 
 
 class SharedBucketClients(Workload):
@@ -63,10 +74,8 @@ class SharedBucketClients(Workload):
         self._operator = Operator(deployment)
         self._mutants = mutants
         self._rng = rng = random.Random(f"{scenario.seed}/shared")
-        self._mix: dict[str, float] = {}
-        for mix in (READ_MIX, ASKING_MIX, WRITE_MIX, OPERATOR_MIX):
-            scale = 1 if mix is READ_MIX else rng.choice((0.2, 1, 1))
-            self._mix |= {kind: scale * weight * rng.choice((0.2, 1, 1)) for kind, weight in mix.items()}
+        self._healed = context.faults
+        self._period = _Period({}, 0, 0)
         self._requests = Requests(scenario, context, deployment, rng)
         self._keys = self._requests.keys
 
@@ -86,12 +95,13 @@ class SharedBucketClients(Workload):
         end_us = clock.now_us() + self._scenario.duration_s * 1e6
 
         async def client(number: int, site: str) -> None:
-            mix = WRITE_MIX if site == DIRECT else self._mix
             while clock.now_us() < end_us or phase.is_load_extended():
-                (kind,) = rng.choices(list(mix), list(mix.values()))
+                mix = self._mix()
+                kinds = list(WRITE_MIX if site == DIRECT else mix)
+                (kind,) = rng.choices(kinds, [mix[each] for each in kinds])
                 key = rng.choice(self._keys[: load.hot_keys or None] if rng.random() < load.hot_share else self._keys)
                 reads_back = site != DIRECT and kind != "get" and rng.random() < 0.5
-                for each in (kind, rng.choice(("get", "get", "list"))) if reads_back else (kind,):
+                for each in (kind, rng.choice(("get", "get", "list", "browse"))) if reads_back else (kind,):
                     await self._requests.perform(Client(f"{site}-{number}", site, load.deadline_s), each, key)
                 await asyncio.sleep(rng.expovariate(1) * load.think_ms / 1000 * (3 if site == DIRECT else 1))
 
@@ -150,6 +160,21 @@ class SharedBucketClients(Workload):
 
     def report_fields(self) -> Mapping[str, object]:
         return {"manifest": CACHE_MANIFEST_NAME, "mutants": tuple(self._mutants)}
+
+    def _mix(self) -> Mapping[str, float]:
+        """Return the current weight of each kind of request.
+
+        The weights are drawn anew for each period, so that folders fill up and empty. After a fault, clients usually
+        just read from the cache, because any other request would replace a wrong entry before a client has seen it.
+        """
+        rng, now_us = self._rng, self._recorder.clock.now_us()
+        if (follows_fault := len(self._healed) != self._period.healed) or now_us >= self._period.end_us:
+            mix, is_quiet = dict[str, float](), follows_fault and rng.random() < 0.8
+            for group in (READ_MIX, ASKING_MIX, WRITE_MIX, OPERATOR_MIX):
+                scale = 1 if group is READ_MIX else RARE if is_quiet else rng.choice((RARE, 1, 1, 3))
+                mix |= {kind: scale * weight * rng.choice((RARE, 1, 1)) for kind, weight in group.items()}
+            self._period = _Period(mix, now_us + rng.uniform(0, PERIOD_S_MAX) * 1e6, len(self._healed))
+        return self._period.mix
 
     async def _check_outage(self, origin: ControlledOrigin) -> None:
         """Read and list everything, cut off the origin, disturb some nodes, and require the same reads and any list.

@@ -31,12 +31,12 @@ from tracegen.systems.amberio.shared_origin.lists import Listing, Page, Shown, d
 DIRECT: Final = "origin"
 STAMP: Final = f"x-amz-meta-{GENERATION}"
 """The metadata header that gives each write a unique number. The origin logs it for each version."""
-READ_MIX: Final = {"get": 8, "range": 3, "head": 2, "list": 8, "acl": 0.5}
-"""The kinds of request that the cache can answer, with their weights."""
-ASKING_MIX: Final = {"revalidate": 2, "relist": 2, "list_all": 0.5, "bypass": 1, "tagging": 0.5}
-"""The kinds of read that go to the origin. The first three have `Cache-Control: no-cache`."""
-WRITE_MIX: Final = {"put": 3, "swap": 2, "copy": 1, "upload": 0.5, "delete": 2, "delete_many": 1}
-OPERATOR_MIX: Final = {"InvalidateCache": 0.3, "EvictCache": 0.5, "WarmCache": 0.3, "PinCache": 0.2}
+READ_MIX: Final = {"get": 8, "range": 3, "head": 2, "list": 5, "browse": 4, "acl": 0.5}
+"""The kinds of request that the cache can answer, with their weights. To browse is to list one folder."""
+ASKING_MIX: Final = {"revalidate": 2, "relist": 1, "rebrowse": 2, "list_all": 0.5, "bypass": 1, "tagging": 0.5}
+"""The kinds of read that go to the origin. The first four have `Cache-Control: no-cache`."""
+WRITE_MIX: Final = {"put": 3, "swap": 2, "copy": 1, "upload": 0.5, "delete": 3, "delete_many": 2}
+OPERATOR_MIX: Final = {"InvalidateCache": 0.2, "EvictCache": 0.2, "WarmCache": 0.3, "PinCache": 0.2}
 _QUERIES: Final = {"bypass": "?partNumber=1", "tagging": "?tagging", "acl": "?acl"}
 _CACHE: Final = b"x-amberio-cache"
 _EXPLAINED_BY: Final = {403: ("origin_refuse",), 500: ("disk_error",), 507: ("disk_full", "glitches")}
@@ -126,6 +126,9 @@ class Requests:
         if kind in ("list", "relist", "list_all"):
             listing = Listing() if kind == "list_all" else Listing.draw(self._rng, key, self.keys)
             request = _Request("list", "GET", "", listing=listing)
+        elif kind in ("browse", "rebrowse"):
+            folder = key[: draw_prefix(self._rng, key).rfind("/") + 1]
+            request = _Request("list", "GET", "", listing=Listing(prefix=folder, delimiter="/"))
         if kind in READ_MIX:
             request.argument = {"ttl_us": round(self._origin.ttl_s * 1e6), "may_be_stale": self._origin.serves_stale}
         elif kind not in _QUERIES:
@@ -144,7 +147,8 @@ class Requests:
         if kind == "delete":
             return _Request("delete", "DELETE", key)
         if kind == "delete_many":
-            batch = [each for each in self.keys if each == key or self._rng.random() < 0.3]
+            prefix = key[: self._rng.randint(1, len(key))]
+            batch = [each for each in self.keys if each.startswith(prefix)]
             start = KEY_PREFIX if site == DIRECT else ""
             headers, body = batch_delete(*(xml(Key=start + each) for each in batch))
             return _Request("delete", "POST", "", "?delete", headers, body, batch=batch)
