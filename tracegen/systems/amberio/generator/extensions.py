@@ -271,6 +271,8 @@ OVERTAKING_SHARE: Final = 0.5
 OUTAGE_SHARE: Final = 0.6
 """The share of seeds whose origin fails as another fault ends. Only then do clients see what a cache has kept."""
 OUTAGE_S: Final = 1.5
+BLACKOUT_SHARE: Final = 0.4
+"""The share of seeds in which all nodes lose power at the end. A majority hides what one node's disk brings back."""
 FLAW_SHARE: Final = 0.5
 """The share of the seeds whose store deviates from S3."""
 
@@ -303,6 +305,9 @@ def shared_buckets(seed: int) -> AmberioScenario:
         sizes=CACHED_SIZES[rng.randint(0, 2) :][: rng.randint(1, 4)],
     )
     shared = SharedOriginShape(rng.choice(TTL_S), rng.random() < 0.7, rng.choice(CACHE_BYTES), _flaw(seed))
+    if shape.engine != "memory" and rng.random() < BLACKOUT_SHARE:
+        faults.append(FaultSpec("power_cut", duration_s + 0.5, 0.2, target="all"))
+        duration_s += 3.0
     scenario = replace(scenario, duration_s=duration_s, origin=NO_ORIGIN, shared_origin=shared)
     return replace(scenario, cluster=shape, workload=load, faults=tuple(faults))
 

@@ -217,6 +217,8 @@ class SharedBucketClients(Workload):
         """Repeat a request until it gets one of the statuses, and report a problem if it never does."""
         client, clock = Client("final", site, FINAL_DEADLINE_S), asyncio.get_running_loop().time
         end_s = clock() + TIMEOUT_S
+        if self._requests.problems:  # The run has failed, and more waiting would hide the reason behind a timeout.
+            return
         while (status := await self._requests.perform(client, kind, key)) not in statuses:
             if clock() > end_s:
                 self._requests.problems.append(f"a {kind} of {site}/{key} gets {status} for {TIMEOUT_S:g} s{when}")

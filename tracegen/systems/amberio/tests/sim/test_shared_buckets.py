@@ -45,9 +45,8 @@ def test_a_run_is_the_same_each_time_and_takes_every_action_as_the_spec_allows(r
     ("true", "forged", "action"),
     [
         ('"installs":false', '"installs":true', "Publish"),
-        ('"is_synced":true', '"is_synced":false', "Store"),
-        ('"is_stale":true', '"is_stale":false', "Answer"),
-        ('"event":"Read"', '"event":"Restart"', "Hit"),
+        ('"event":"Store"', '"event":"Restart"', "Show"),
+        ('"event":"Read"', '"event":"Restart"', "Answer"),
     ],
 )
 def test_tlc_refuses_a_forged_trace(run: RunPaths, true: str, forged: str, action: str, tmp_path: Path) -> None:
@@ -60,12 +59,10 @@ def test_tlc_refuses_a_forged_trace(run: RunPaths, true: str, forged: str, actio
 @pytest.mark.parametrize(
     ("mutant", "action"),
     [
-        ("generation-floor-stays", "Publish"),
-        ("joins-an-overtaken-miss", "Join"),
-        ("joins-an-expired-miss", "Join"),
-        ("hit-across-a-restart", "Hit"),
-        ("stale-across-terms", "ServeStale"),
-        ("published-write-is-not-synced", "Store"),
+        ("publish-always-installs", "Publish"),
+        ("publish-needs-no-majority", "Show"),
+        ("read-needs-no-majority", "Answer"),
+        ("entry-outlives-its-ttl", "Read"),
     ],
 )
 def test_tlc_refuses_the_trace_of_a_mutant(mutant: str, action: str, tmp_path: Path) -> None:
