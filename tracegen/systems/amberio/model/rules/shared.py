@@ -93,6 +93,10 @@ def list_objects(request: Request) -> Any:
     for entry in page["Contents"]:
         if entry["Key"] in ambiguous:  # Several of its states have this ETag.
             entry |= dict.fromkeys(("LastModified", "StorageClass", "ChecksumAlgorithm", "ChecksumType"), ANY)
+        elif not entry["ChecksumType"] and (checksum := objects[entry["Key"]][0].checksum):
+            # The origin lists an encrypted object without its kind of checksum, which the cache may know from a HEAD.
+            entry["ChecksumAlgorithm"] = OneOf((None, [checksum.algorithm]))
+            entry["ChecksumType"] = OneOf((None, checksum.type))
     return page
 
 

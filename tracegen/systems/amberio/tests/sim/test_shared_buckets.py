@@ -37,7 +37,7 @@ def test_a_run_is_the_same_each_time_and_takes_every_action_as_the_spec_allows(r
     assert verdict.status == "accepted", verdict
     actions = manifests.read(spec_file("spec/cache/manifest.toml")).kinds
     assert [each for each in verdict.replay.never_taken if each.split()[0] in actions] == []
-    assert "register.Invalidate" in verdict.replay.never_taken
+    assert "Invalidate" in verdict.replay.never_taken
 
 
 @pytest.mark.deep
