@@ -244,10 +244,10 @@ class _Verification:
         model = str(manifest.path.parent / manifest.history if manifest.history.endswith(".py") else manifest.history)
         if by := self._run_file.history_checked_by:
             self._notes.append(f"the history was not checked here: run.json says that {by} did so during the run")
-            self.checks.append(run_check(unstopped(self._run_file, traces)))
+            self._check_stops(manifest, traces)
         elif self._run_file.traces_only and not (self._run_dir / HISTORY_FILE).exists():
             self._notes.append("run.json says that the run has only traces, so no history of clients was checked")
-            self.checks.append(run_check(unstopped(self._run_file, traces)))
+            self._check_stops(manifest, traces)
         elif manifest.log is None and _has_only_traces(self._run_dir):
             self._notes.append("there are only traces, so no client history was checked")
         else:
@@ -257,6 +257,13 @@ class _Verification:
                 self._notes.append("run.json counts no operations, so nothing shows that the history is complete")
             return
         self._notes += find_model(model).left_unchecked(run)
+
+    def _check_stops(self, manifest: Manifest, traces: Traces) -> None:
+        """Check that each node that ended cleanly has traced its stop. Beside a log, its own trace has that event."""
+        of_nodes = next((other for other in manifest.also if not other.log), None)
+        if manifest.log and of_nodes and self._run_file.stopped:
+            traces = read_traces(self._run_dir, self._for_node_traces(of_nodes))
+        self.checks.append(run_check(unstopped(self._run_file, traces)))
 
     def _replay_others(self, manifest: Manifest, traces: Traces, tool: tlc.Replayer, jvms: int) -> None:
         """Replay each manifest of `also` for which the run has events."""

@@ -62,6 +62,15 @@ def test_a_malformed_trace_counts_against_the_server(run: RunPaths, tmp_path: Pa
     assert [each.name for each in verdict.check("trace").anomalies] == [MALFORMED]
 
 
+def test_beside_a_log_the_stop_of_a_node_is_looked_for_in_its_own_trace(run: RunPaths, tmp_path: Path) -> None:
+    shutil.copytree(run.traces, (cached := RunPaths(tmp_path)).traces)
+    described = {"manifest": "spec/cache/manifest.toml", "traces_only": True, "stopped": ["n1", "n9"]}
+    cached.run.write_text(json.dumps(described))
+    (tmp_path / "cache.ndjson").write_text(json.dumps({"event": "Restart", "node": "n1", "key": "a"}) + "\n")
+    problems = check_run(cached)[0].check("run").anomalies
+    assert [each.explanation for each in problems] == ["n9 ended cleanly, but has no trace"]
+
+
 def test_a_run_fails_if_tlc_crashes(run: RunPaths, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tlc.Tool, "replay", lambda *_, **__: tlc.parse("", 137, 0.0))
     assert check_run(run)[0].refused_by == ("harness",)
