@@ -23,6 +23,7 @@ BENCHMARKS = {
     "healing": "healing:main",
     "origin": "origin:main",
     "cache": "cache.peers:main",
+    "cache_jobs": "cache.jobs:main",
     "eviction": "cache.eviction:main",
     "healing_cost": "healing:cost",
     "replacing": "replacing:main",

@@ -57,6 +57,7 @@ class Moto:
     """
 
     def __init__(self) -> None:
+        logging.getLogger("werkzeug").setLevel(logging.CRITICAL)
         self.trouble: Callable[[dict[str, Any]], Fault | None] = lambda _: None
         self.hold_s = 0.0
         self.seen: list[str] = []
@@ -149,7 +150,6 @@ def _cut(environ: dict[str, Any]) -> None:
 @contextmanager
 def running() -> Iterator[Moto]:
     """Run a Moto S3 server during a `with` block, with the minimum size of an upload's part lowered to one byte."""
-    logging.getLogger("werkzeug").setLevel(logging.CRITICAL)
     smallest, moto.s3.models.S3_UPLOAD_PART_MIN_SIZE = moto.s3.models.S3_UPLOAD_PART_MIN_SIZE, 1
     server = Moto()
     try:

@@ -16,6 +16,7 @@ from integration.support.presets import Preset, account_key
 from tracegen.backends.spawning import free_ports
 
 NAME = BUCKET.lstrip("/")
+TTL_S = 3600
 
 
 @contextmanager
@@ -30,10 +31,10 @@ def origin(home: Path) -> Iterator[tuple[str, str]]:
 
 
 @contextmanager
-def amberio(count: int, mode: str, home: Path, far: str) -> Iterator[str]:
+def amberio(count: int, mode: str, home: Path, far: str, ttl_s: int = TTL_S) -> Iterator[str]:
     """Run `count` nodes that cache the origin at `far` in the given mode, and yield the first node's `host:port`."""
     keys = (account_key("AKIAROOT", "root"), {"access_key_id": KEY_ID, "secret": SECRET, "root": True})
-    settings = {"url": f"s3://{NAME}", "endpoint_url": f"http://{far}", "mode": mode, "ttl_s": 3600}
+    settings = {"url": f"s3://{NAME}", "endpoint_url": f"http://{far}", "mode": mode, "ttl_s": ttl_s}
     settings["accepts_ignored_conditions"] = True  # MinIO ignores If-Match on DELETE
     with running(Nodes(home, count, preset=Preset(keys))) as nodes:
         body = json.dumps(settings | {"access_key_id": KEY_ID, "secret_access_key": SECRET}).encode()
@@ -45,7 +46,7 @@ def amberio(count: int, mode: str, home: Path, far: str) -> Iterator[str]:
 
 
 @contextmanager
-def rclone(home: Path, far: str) -> Iterator[str]:
+def rclone(home: Path, far: str, ttl_s: int = TTL_S) -> Iterator[str]:
     """Run `rclone serve s3` as a cache of the origin at `far`, and yield its `host:port`.
 
     rclone gets its full cache mode, parallel reads, and the options that save it a HEAD request for each read.
@@ -53,8 +54,9 @@ def rclone(home: Path, far: str) -> Iterator[str]:
     host = f"127.0.0.1:{free_ports(1)[0]}"
     remote = f":s3,provider=Minio,endpoint='http://{far}',access_key_id={KEY_ID},secret_access_key={SECRET}:"
     options = (
-        f"--addr {host} --auth-key {KEY_ID},{SECRET} --cache-dir {home} --vfs-cache-mode full --dir-cache-time 1h "
-        "--use-server-modtime --vfs-fast-fingerprint --vfs-read-chunk-streams 8 --vfs-read-chunk-size 4M"
+        f"--addr {host} --auth-key {KEY_ID},{SECRET} --cache-dir {home} --vfs-cache-mode full "
+        f"--dir-cache-time {ttl_s}s --use-server-modtime --vfs-fast-fingerprint "
+        "--vfs-read-chunk-streams 8 --vfs-read-chunk-size 4M"
     )
     command = ["env", "-u", "AWS_CA_BUNDLE", from_conda_forge("rclone"), "serve", "s3", remote, *options.split()]
     with daemons([command], [f"http://{host}"]):
