@@ -13,7 +13,7 @@ MINUTES ?= 60
 PYTEST = $(BIN)/pytest --numprocesses $(JOBS) --dist loadfile --no-loadscope-reorder --durations 10 \
   $(if $(AREA),--area $(AREA)) $(if $(REPORTS),--junitxml "$(REPORTS)/$@.xml")
 
-.PHONY: help setup demo test gate test-gate test-deep search corpus lint atheris fuzz model mutants sim reach sim-long sim-mutants weaken clients engines pyiceberg-suite upgrade-test volumes log-tier guest bench bench-peers containers week image dist docs reference fixtures lock clean
+.PHONY: help setup demo test gate test-gate test-deep search corpus lint atheris fuzz model mutants sim reach sim-long sim-mutants weaken clients engines pyiceberg-suite upgrade-test outage-test volumes log-tier guest bench bench-peers containers week image dist docs reference fixtures lock clean
 
 help:  ## list these targets
 	@grep -E '^[a-z-]+:.*##' Makefile | sed -E 's/:.*## /\t/' | expand -t 12
@@ -93,6 +93,9 @@ engines: .venv/.ready  ## engines that store their data in S3 (SlateDB, ZeroFS, 
 
 upgrade-test: .venv/.ready  ## upgrade, roll back and finalize three containers under faults; FROM=a revision, directory or wheel
 	$(BIN)/tracegen run integration/upgrade/rolling.toml --backend docker $(if $(FROM),--set "previous=$(FROM)")
+
+outage-test: .venv/.ready  ## five real jobs on three containers, while the uplink is down and the nodes restart
+	$(BIN)/pytest integration/outage
 
 volumes: .venv/.ready  ## block volumes: 1,000 simulated clusters, every mutant, all of iscsi-test-cu (30 minutes)
 	$(BIN)/tracegen sim --target volumes --seeds 1..1000
