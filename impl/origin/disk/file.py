@@ -288,7 +288,8 @@ class CacheFile:
                 first_entry = f"select id from {_ENTRIES} and key <= ? order by key desc limit 1"
                 for prefix in moved:
                     self._execute(f"{move} {_BELOW}", (origin, prefix, prefix + _ABOVE))
-                    self._execute(f"{move} id = ({first_entry})", (origin, ENTRY, prefix))
+                    for key in _first_keys(prefix):
+                        self._execute(f"{move} id = ({first_entry})", (origin, ENTRY, key))
             self._execute("replace into pins values(?, ?)", (origin, msgspec.msgpack.encode(prefixes)))
         self._pins[origin] = prefixes
 
@@ -316,7 +317,7 @@ class CacheFile:
 
     def _insert(self, name: Name, length: int, value: bytes, file_bytes: int = 0, stop: bytes = b"") -> int:
         pins = self._pins.get(name.origin, ())
-        if name.key.startswith(pins) or any(name.key < pin < stop for pin in pins):
+        if name.key.startswith(pins) or any(name.key <= key < stop for pin in pins for key in _first_keys(pin)):
             queue = _Queue.PINNED_INDEX if name.start < 0 else _Queue.PINNED
         elif name.start < 0:
             queue = _Queue.INDEX
@@ -419,3 +420,11 @@ def files_of(database: Path) -> Sequence[Path]:
 def _checksum(name: Name, value: bytes = b"") -> int:
     """Return a 63-bit checksum of a name and a value, so that a damaged index cannot yield another item's bytes."""
     return xxhash.xxh3_64_intdigest(value, xxhash.xxh3_64_intdigest(msgspec.msgpack.encode(name))) >> 1
+
+
+def _first_keys(prefix: bytes) -> tuple[bytes, bytes]:
+    """Return the keys whose entries a pin protects even if they begin before its prefix.
+
+    For the prefix `a/` these are `a/` and `a`, because clients such as PyArrow read `a` before they list the folder.
+    """
+    return prefix, prefix.removesuffix(b"/")

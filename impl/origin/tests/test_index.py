@@ -177,9 +177,10 @@ def test_the_index_is_evicted_down_to_the_limit_except_where_it_is_pinned(
             {f"z/{number:0500}": Description("etag") for number in range(600)}, PageQuery("z/", "", 1000)
         )
         assert await page_of(pinned, replica) == listed(objects, pinned)
+        assert await replica.state("b") == Description(None)
         assert (await replica.state("a"), replica.store.used_bytes <= MIB) == (None, True)
 
-    asyncio.run(run(dict.fromkeys(("a", "aa", "b/1", "b/2", "c"), Description("etag")), PageQuery("b/", "", 10)))
+    asyncio.run(run(dict.fromkeys(("a", "aa", "b-", "b/1", "b/2", "c"), Description("etag")), PageQuery("b/", "", 10)))
 
 
 def test_pages_do_not_displace_a_small_index(replica: Replica) -> None:
