@@ -127,9 +127,10 @@ def test_no_request_reaches_an_object_that_it_does_not_name(bucket: Attached) ->
     assert [bucket.origin.get(key) for key in (*others, "p/stolen")] == [b"secret", b"secret", None]
 
 
-def test_an_object_that_the_origin_does_not_list_is_still_read(nodes: Nodes, port: int) -> None:
+@pytest.mark.parametrize("mode", ["shared", "write_through"])
+def test_an_object_that_the_origin_does_not_list_is_still_read(nodes: Nodes, port: int, mode: str) -> None:
     """MinIO lists only `a` if it has both `a` and `a/b`."""
-    bucket = attached_to(nodes, port, f"hidden-{port}", "write_through")
+    bucket = attached_to(nodes, port, f"hidden-{mode[:5]}-{port}", mode)
     for key in ("p/a", "p/a/b"):
         bucket.origin.put(key, b"theirs")
     bucket.clients[0].listed()

@@ -10,6 +10,8 @@ from contextlib import ExitStack, aclosing, suppress
 from dataclasses import dataclass
 from typing import Final
 
+from msgspec.structs import replace
+
 from impl.base.errors import (
     AmberioError,
     AttachmentConflict,
@@ -31,7 +33,7 @@ from impl.origin.pages.calls import CacheStatus, Found, Key, Lookup, MaxAges, Wa
 from impl.origin.pages.pages import Pages
 from impl.origin.shared.lookups import Lookups
 from impl.origin.shared.misses import body_of, describe, modified_ms, observation_of, refuse_ciphertext
-from impl.protocol.cache import Description, Observation, Page, PageQuery
+from impl.protocol.cache import ANY_AGE, Description, Observation, Page, PageQuery
 from impl.protocol.key_ranges import KeyRange, only
 
 _ABOUT_OBJECT: Final = (404, 409, 412, 416)
@@ -96,8 +98,11 @@ class SharedBucket:
                 even in an outage.
             needs_checksum: Whether an entry that may lack the object's checksum counts as a miss.
         """
+        call = Lookup(self._key(key), self._ages(max_age_s), wanted, needs_checksum)
         try:
-            found = await self.lookups.lookup(Lookup(self._key(key), self._ages(max_age_s), wanted, needs_checksum))
+            found = await self.lookups.lookup(call)
+            if await self._may_be_hidden(key, found.description):
+                found = await self.lookups.lookup(replace(call, ages=MaxAges(0, call.ages.outage_s)))
         except AmberioError:
             note_miss()
             raise
@@ -206,6 +211,17 @@ class SharedBucket:
     async def _head(self, key: str, request: OriginRequest) -> Observation:
         customer_key = {name: value for name, value in request.headers.items() if name.startswith(f"{SSE}-customer-")}
         return observation_of(key, await describe(await self.origins.client(self.name, self.origin), key, customer_key))
+
+    async def _may_be_hidden(self, key: str, description: Description) -> bool:
+        """Return whether a key is absent only according to a list that may have omitted it.
+
+        A store that keeps keys as files, such as MinIO, does not list `a/b` if `a` is an object too.
+        """
+        if self.origin.merges_slashes and description.etag is None and description.headers is None:
+            while key := key.rpartition("/")[0]:
+                if (above := await self.index.get(self._key(key), ANY_AGE)) and above.description.etag:
+                    return True
+        return False
 
     def _ages(self, max_age_s: float | None) -> MaxAges:
         ttl_s = self.origin.ttl_s if max_age_s is None else min(max_age_s, self.origin.ttl_s)

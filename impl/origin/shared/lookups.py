@@ -13,7 +13,7 @@ from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
-from impl.base.errors import AmberioError, OriginRefused, Overloaded, PeerError
+from impl.base.errors import AmberioError, OriginRefused, Overloaded
 from impl.base.request_scope import unless_client_leaves
 from impl.base.shares import Holder, Shares
 from impl.origin.client.exchange import in_exchange
@@ -69,11 +69,8 @@ class Lookups:
         """Describe a key. A miss goes to the node that caches the key's first block, so that all misses meet there."""
         if call.ages.ttl_s and (found := await self._known(call, Freshness(call.ages.ttl_s))):
             return found
-        *others, last = self._calls.by_preference(partition_of(call.key.origin_id, call.key.key))
-        for node in others:
-            with suppress(PeerError):
-                return await unless_client_leaves(self._calls.ask(node, call, Found))
-        return await unless_client_leaves(self._calls.ask(last, call, Found))
+        nodes = self._calls.by_preference(partition_of(call.key.origin_id, call.key.key))
+        return await unless_client_leaves(self._calls.ask_first(nodes, call, Found))
 
     async def after_miss(self, call: Lookup) -> Found:
         """Describe a key for which a coordinator has found no fresh entry."""
