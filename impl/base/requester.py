@@ -66,6 +66,8 @@ class Arrival(msgspec.Struct):
     method: str = ""
     reads_all: bool = False
     """Whether the request is known to read the whole body of an object."""
+    max_age_s: int | None = None
+    """The maximum age of cached responses of an origin that the client accepts, if its Cache-Control sets one."""
     has_missed: bool = False
     """Whether the request has had to wait for an origin."""
     on_miss: tuple[Callable[[], None], ...] = ()
@@ -78,6 +80,11 @@ def current_read() -> Arrival | None:
     """Return the current request's `Arrival` if it is an unanswered GET or HEAD, and otherwise None."""
     arrival = ARRIVAL.get()
     return arrival if arrival and arrival.at_ms and arrival.method in ("GET", "HEAD") else None
+
+
+def requested_max_age_s() -> int | None:
+    """Return the `Arrival.max_age_s` of the current request, or None if there is no unanswered GET or HEAD."""
+    return arrival.max_age_s if (arrival := current_read()) else None
 
 
 def note_miss() -> None:

@@ -94,6 +94,19 @@ def test_an_object_of_another_writer_appears_after_the_ttl_or_an_invalidation(
     assert (client.get("read"), client.listed()) == (b"", ["listed", "read"])
 
 
+def test_no_cache_shows_an_object_of_another_writer_at_once(nodes: Nodes, moto: Moto) -> None:
+    bucket = known_empty(nodes, moto, mode="write_through", ttl_s=3600)
+    for name in nodes.names:
+        client, keys = BucketClient(nodes.client(name, "AKIAROOT"), bucket.name), [f"{name}/listed", f"{name}/read"]
+        for key in keys:
+            bucket.origin.put(key)
+        assert (client.get(keys[1]), client.listed(Prefix=name)) == (None, [])
+        client.s3.meta.events.register(
+            "before-call.s3", lambda params, **_: params["headers"].update({"Cache-Control": "no-cache"})
+        )
+        assert (client.get(keys[1]), client.listed(Prefix=name)) == (b"", keys)
+
+
 def test_a_detach_fetches_objects_that_the_index_does_not_know(nodes: Nodes, moto: Moto) -> None:
     bucket = known_empty(nodes, moto, mode="write_through", ttl_s=3600)
     bucket.origin.put("theirs", b"theirs")

@@ -1,6 +1,7 @@
 """Requests and responses as the APIs see them, and the operations that lead from one to the other."""
 
 import asyncio
+import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Final, Protocol
 
@@ -265,6 +266,8 @@ async def respond_to(request: Request, operation: Operation) -> Response:
     response with status 500.
     """
     ARRIVAL.set(arrival := Arrival(request.received_ms, request.method))
+    if directives := request.headers.get(b"cache-control"):
+        arrival.max_age_s = _max_age_s(directives.lower())
     named = None
     if client_id := request.headers.get(CLIENT_REQUEST_ID):
         CLIENT_REQUEST.set(named := ClientRequest(client_id[:CLIENT_REQUEST_ID_BYTES_MAX].decode(errors="replace")))
@@ -279,6 +282,13 @@ async def respond_to(request: Request, operation: Operation) -> Response:
         arrival.at_ms = 0
         if named is not None:
             named.is_finished = True
+
+
+def _max_age_s(directives: bytes) -> int | None:
+    """Return the maximum age that a request's Cache-Control allows, if it sets one (RFC 9111, section 5.2.1)."""
+    if b"no-cache" in directives:
+        return 0
+    return int(found[1]) if (found := re.search(rb"max-age=([0-9]{1,9})\b", directives)) else None
 
 
 async def read_body(request: Request, limit_bytes: int) -> bytes:

@@ -1,6 +1,5 @@
 """Access to the objects of a bucket in shared mode, as the target of an S3 request or as the source of a copy."""
 
-import re
 from collections.abc import AsyncGenerator, Mapping
 from typing import Final, NamedTuple
 
@@ -23,7 +22,6 @@ from impl.services.rules.bucket import Bucket, Tag, object_path
 
 STATUS: Final = "x-amberio-cache"
 """The response header that says how the cache found an object's metadata or a list: hit, miss, stale, or bypass."""
-_MAX_AGE: Final = re.compile(r"max-age=([0-9]{1,9})\b")
 COPIED: Final = ("cache-control", "content-", "expires", "x-amz-meta-")
 
 
@@ -32,14 +30,6 @@ def shared_bucket(call: S3Call, bucket: Bucket | None = None) -> SharedBucket:
     bucket = bucket or call.found
     assert bucket.origin is not None
     return call.backend.cache.shared(bucket.name, bucket.origin)
-
-
-def max_age_s(call: S3Call) -> int | None:
-    """Return the maximum age that the request's Cache-Control allows, if it sets one (RFC 9111, section 5.2.1)."""
-    directives = call.headers.get("cache-control", "").lower()
-    if "no-cache" in directives:
-        return 0
-    return int(found[1]) if (found := _MAX_AGE.search(directives)) else None
 
 
 def check_key(origin: Origin, key: str) -> None:

@@ -15,6 +15,7 @@ from typing import Final, NamedTuple, TypeVar
 
 from impl.base.errors import AmberioError, OriginThrottled, OriginUnavailable, OriginUnusable
 from impl.base.model import Head, attribute
+from impl.base.requester import requested_max_age_s
 from impl.base.summary import STORAGE_CLASS, attributes_in
 from impl.cluster.version import ClusterVersion
 from impl.origin.bucket.interface import OriginEntry
@@ -46,6 +47,11 @@ class OriginRange(NamedTuple):
     end: str | None
 
 
+def ttl_s(tier: OriginTier) -> float:
+    """Return the TTL for the current request: that of the origin, unless the request's Cache-Control shortens it."""
+    return tier.origin.ttl_s if (max_age_s := requested_max_age_s()) is None else min(max_age_s, tier.origin.ttl_s)
+
+
 class KnownKeys:
     """The component that reads and updates the index for exclusive origins, in terms of the cluster's paths."""
 
@@ -67,7 +73,7 @@ class KnownKeys:
             found = await self._index.get(Key(tier.bucket, tier.id, key := tier.relative_key(path)), ANY_AGE)
             if found and found.description.etag is None:
                 may_be_hidden = tier.origin.merges_slashes and "/" in key and found.description.labels != EXACT
-                return True, (may_be_hidden or found.age_s >= tier.origin.ttl_s) and not _is_down(tier)
+                return True, (may_be_hidden or found.age_s >= ttl_s(tier)) and not _is_down(tier)
         return False, True
 
     async def page(self, tier: OriginTier, query: PageQuery) -> tuple[OriginRange | None, bool]:
@@ -77,7 +83,7 @@ class KnownKeys:
                 start = f"{tier.bucket}/"
                 entries = {start + key: _entry(tier.prefix + key, each) for key, each in page.objects.items()}
                 found = OriginRange(entries, page.next_after and start + page.next_after)
-                return found, page.age_s >= tier.origin.ttl_s and not _is_down(tier)
+                return found, page.age_s >= ttl_s(tier) and not _is_down(tier)
         return None, True
 
     async def refresh(self, request: Coroutine[None, None, T]) -> T | None:

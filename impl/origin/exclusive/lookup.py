@@ -40,7 +40,7 @@ from impl.origin.bucket.interface import OriginObject
 from impl.origin.client.exchange import in_exchange
 from impl.origin.exclusive.fetcher import body_at
 from impl.origin.exclusive.importer import Importer, checked, described
-from impl.origin.exclusive.known import MISSING, KnownKeys
+from impl.origin.exclusive.known import MISSING, KnownKeys, ttl_s
 from impl.origin.exclusive.resolver import Resolver, Route
 from impl.origin.exclusive.tier import OriginTier
 from impl.origin.exclusive.trace import NEVER_ASKED, Asked, LookupTrace
@@ -274,7 +274,7 @@ class Lookup:
     def _recently_missing(self, tier: OriginTier, path: str) -> Asked:
         """Return the request by which this node has found a path missing within the TTL, or NEVER_ASKED."""
         missing = self._missing.get((tier.id, path), NEVER_ASKED)
-        return missing if self._clock.monotonic_s() - missing.at_s < tier.origin.ttl_s else NEVER_ASKED
+        return missing if self._clock.monotonic_s() - missing.at_s < ttl_s(tier) else NEVER_ASKED
 
     async def _absence(self, route: Route, path: str) -> tuple[bool, bool]:
         """Return the result of `KnownKeys.absence`. A path that may have versions to import is never absent."""
@@ -305,6 +305,7 @@ class Lookup:
     ) -> Asked:
         """Make one attempt of `_find` at the origin. Return the request that found no object, or NEVER_ASKED."""
         self._missing.pop((tier.id, path), None)
+        may_forward &= ttl_s(tier) == tier.origin.ttl_s  # Another node would apply the whole TTL.
         with suppress(LookupExpired, OriginChanged):
             if not (body_bytes == FIRST_BYTES and may_forward and await self._forward(tier, path)):
                 await self._import(tier, path, head, body_bytes, admits, is_optional)

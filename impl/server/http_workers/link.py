@@ -31,7 +31,14 @@ class NodeLink:
         client, arrival, named = CLIENT.get(), ARRIVAL.get() or _NO_ARRIVAL, CLIENT_REQUEST.get()
         name = "" if named is None or named.is_finished else named.id
         caller = Caller(
-            client.address, client.account, client.origin, arrival.at_ms, arrival.method, arrival.reads_all, name
+            client.address,
+            client.account,
+            client.origin,
+            arrival.at_ms,
+            arrival.method,
+            arrival.reads_all,
+            arrival.max_age_s,
+            name,
         )
         return self._channel.begin(encode((caller, message)))
 

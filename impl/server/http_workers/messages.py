@@ -72,6 +72,7 @@ class Caller(msgspec.Struct, frozen=True, array_like=True):
     arrived_ms: int
     method: str
     reads_all: bool
+    max_age_s: int | None
     client_request_id: str
 
 

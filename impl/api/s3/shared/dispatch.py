@@ -19,6 +19,7 @@ from impl.api.s3.shared import deletes, lists, reads, writes
 from impl.api.s3.shared.forwarding import headers_of, passed_on, query_of, require_checked
 from impl.api.s3.wire import acls, sse
 from impl.api.s3.wire.requests import RestoreRequest
+from impl.base.requester import requested_max_age_s
 from impl.base.s3_errors import AccessControlListNotSupported, AccessDenied, NoSuchKey, NotImplementedByS3
 from impl.origin.client.requests import OriginRequest, content_md5
 
@@ -91,11 +92,15 @@ async def _restore(call: S3Call) -> Response:
 
 
 async def _get_acl(call: S3Call) -> Response:
+    status = "bypass"
     if query := query_of(call):
         (await shared_bucket(call).bypass(OriginRequest("HEAD", call.key, query))).close()
-    elif (await shared_bucket(call).lookup(call.key, None, cached.max_age_s(call))).description.etag is None:
-        raise NoSuchKey(Key=call.key)
-    return xml_response(acls.policy_of(owner_of(call.found.owner), PRIVATE))
+    else:
+        found = await shared_bucket(call).lookup(call.key, None, requested_max_age_s())
+        if found.description.etag is None:
+            raise NoSuchKey(Key=call.key)
+        status = found.status
+    return xml_response(acls.policy_of(owner_of(call.found.owner), PRIVATE), ((cached.STATUS, status),))
 
 
 async def _put_acl(call: S3Call) -> Response:

@@ -13,6 +13,7 @@ from impl.api.s3.call import S3Call, xml_response
 from impl.api.s3.object.lists import Keys
 from impl.api.s3.shared.forwarding import query_of, rendered
 from impl.base.request_scope import parsed
+from impl.base.requester import requested_max_age_s
 from impl.base.summary import Summary
 from impl.origin.client.requests import OriginRequest, parse
 from impl.origin.definition import RESERVED, Origin
@@ -32,7 +33,7 @@ async def keys(call: S3Call, prefix: str, delimiter: str, marker: str | None, ma
     cached.check_key(shared.origin, prefix[: prefix.rfind("/") + 1])
 
     async def read(query: PageQuery) -> listing.KeyPage[Summary]:
-        page, status = await shared.page(query, cached.max_age_s(call))
+        page, status = await shared.page(query, requested_max_age_s())
         ages_s.append(page.age_s)
         statuses.add(status)
         items = [

@@ -6,12 +6,13 @@ from typing import Final
 from impl.api.http import conditions
 from impl.api.http.exchange import Response
 from impl.api.s3 import versions
-from impl.api.s3.cached import STATUS, head_of, max_age_s, shared_bucket
+from impl.api.s3.cached import STATUS, head_of, shared_bucket
 from impl.api.s3.call import S3Call
 from impl.api.s3.object import objects
 from impl.api.s3.shared import forwarding
 from impl.api.s3.wire import sse
 from impl.base.errors import NegativeResponse, ReplacedMeanwhile
+from impl.base.requester import requested_max_age_s
 from impl.base.s3_errors import NoSuchKey
 from impl.base.summary import CHECKSUM_START
 from impl.origin.client.requests import OriginRequest
@@ -48,11 +49,11 @@ async def _lookup(call: S3Call, shared: SharedBucket) -> Found | None:
     needs_checksum = call.request.method == "HEAD" and _wants_checksum(call)
     if (version := call.arguments.get("versionId")) is not None:
         with suppress(NegativeResponse):  # it concerns the current version
-            found = await shared.lookup(call.key, None, max_age_s(call), needs_checksum=needs_checksum)
+            found = await shared.lookup(call.key, None, requested_max_age_s(), needs_checksum=needs_checksum)
             if found.description.etag is not None and (versions.ID, version) in (found.description.headers or ()):
                 return found
         return None
-    found = await shared.lookup(call.key, _wanted(call), max_age_s(call), needs_checksum=needs_checksum)
+    found = await shared.lookup(call.key, _wanted(call), requested_max_age_s(), needs_checksum=needs_checksum)
     if found.status != "miss" and (if_match := call.headers.get("if-match")) is not None:
         verdict = conditions.evaluate_read(head_of(found.description), if_match, None, None, None)
         if verdict == "failed":  # the client may know a newer version, from another site
