@@ -95,7 +95,9 @@ export function exchange(request, { onSent, onReceived, signal } = {}) {
     const http = new XMLHttpRequest();
     http.open(request.method, urlOf(request));
     for (const [name, value] of Object.entries(signedHeaders(request))) http.setRequestHeader(name, value);
-    if (["GET", "HEAD"].includes(request.method)) http.setRequestHeader("cache-control", "no-cache");
+    // Browsers keep no lists. With this header, a shared bucket could not be browsed while its origin is down.
+    const mayBeKept = ["GET", "HEAD"].includes(request.method) && !request.query?.["list-type"];
+    if (mayBeKept) http.setRequestHeader("cache-control", "no-cache");
     http.upload.onprogress = (event) => onSent?.(event.loaded);
     http.onprogress = () => http.status === 200 && onReceived?.(http.responseText);
     http.onload = () => (http.status < 300 ? resolve(http) : reject(refusalOf(http)));
