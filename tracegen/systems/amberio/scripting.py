@@ -62,9 +62,3 @@ def xml(**elements: object) -> str:
 def texts(response: Response, name: str) -> list[str]:
     """Return the text of each element with this name in a response's XML body, in any namespace and at any depth."""
     return [each.text or "" for each in ElementTree.fromstring(response.body).iterfind(f".//{{*}}{name}")]
-
-
-def common_prefix(key: str, prefix: str, delimiter: str) -> str:
-    """Return the common prefix that stands for a key in an S3 list, or "" if the list shows the key itself."""
-    at = key.find(delimiter, len(prefix)) if delimiter else -1
-    return key[: at + len(delimiter)] if at >= 0 else ""

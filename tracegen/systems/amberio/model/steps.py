@@ -140,3 +140,9 @@ class Reply(NamedTuple):
 @lru_cache(maxsize=64)
 def _random_bytes(seed: int, size_bytes: int) -> bytes:
     return random.Random(seed).randbytes(size_bytes)
+
+
+def common_prefix(key: str, prefix: str, delimiter: str) -> str:
+    """Return the common prefix that stands for a key in an S3 list, or "" if the list shows the key itself."""
+    at = key.find(delimiter, len(prefix)) if delimiter else -1
+    return key[: at + len(delimiter)] if at >= 0 else ""

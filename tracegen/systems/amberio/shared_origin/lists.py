@@ -9,7 +9,7 @@ from urllib.parse import quote, urlencode
 from xml.etree import ElementTree
 
 from checker.history.amberio.shared_cache import FOLDER, SOME_OBJECT
-from tracegen.systems.amberio.scripting import common_prefix
+from tracegen.systems.amberio.model.steps import common_prefix
 
 SEGMENTS: Final = ("a", "a0", "b")
 """The names of folders and objects. "a0" is the first key after all those in the folder "a/"."""

@@ -31,7 +31,8 @@ from impl.origin.environment import origin_environment
 from tracegen.backends.origin_flaws import FLAWS, StoreRequest
 from tracegen.backends.origin_responses import EndlessResponse, draw_response, padding
 from tracegen.core.cluster import OriginRoute, Response
-from tracegen.systems.amberio.scripting import common_prefix, xml
+from tracegen.systems.amberio.model.steps import common_prefix
+from tracegen.systems.amberio.scripting import xml
 from tracegen.systems.amberio.sim.environment import SimRandom
 from tracegen.systems.amberio.sim.fake_bucket import BucketFailure, FakeBucket
 from tracegen.systems.amberio.sim.origin import BYTES_PER_S, LATENCY_S, BucketRequest, SimBucket

@@ -9,7 +9,7 @@ from tracegen.systems.amberio.model.access import authorized_bucket, owner_docum
 from tracegen.systems.amberio.model.patterns import OneOf, Unordered
 from tracegen.systems.amberio.model.request import Request, read, rule
 from tracegen.systems.amberio.model.state import Bucket, State, Upload, Version
-from tracegen.systems.amberio.model.steps import Document, Step
+from tracegen.systems.amberio.model.steps import Document, Step, common_prefix
 
 
 @rule("s3:ListObjects", "s3:ListObjectsV2")
@@ -111,10 +111,9 @@ def _rolled_up(request: Request, keys: Iterable[str]) -> tuple[list[str], Docume
     resumed = request["VersionIdMarker"] and after
     single, common = [], {}
     for key in sorted(key for key in keys if key.startswith(prefix) and (key > after or key == resumed)):
-        at = key.find(delimiter, len(prefix)) if delimiter else -1
-        if at < 0:
+        if not (shared := common_prefix(key, prefix, delimiter or "")):
             single.append(key)
-        elif (shared := key[: at + len(delimiter)]) > after:
+        elif shared > after:
             common[shared] = {"Prefix": shared}
     echoed = request.given(
         "Prefix", "Delimiter", "Marker", "StartAfter", "KeyMarker", "VersionIdMarker", "EncodingType"

@@ -21,8 +21,7 @@ from tracegen.systems.amberio.model.request import INVALID, Request, is_read, re
 from tracegen.systems.amberio.model.rules.objects import customer_key
 from tracegen.systems.amberio.model.rules.origins import check_may_be_shared, is_offered, renew
 from tracegen.systems.amberio.model.state import Attachment, Bucket, State, Version
-from tracegen.systems.amberio.model.steps import ROOT, Document, Step
-from tracegen.systems.amberio.scripting import common_prefix
+from tracegen.systems.amberio.model.steps import ROOT, Document, Step, common_prefix
 
 NO_CACHE: Final = {"cache-control": "no-cache"}
 _BAD_STATE: Final = "409 InvalidBucketState"
