@@ -85,22 +85,24 @@ def test_an_expired_object_is_served_in_an_outage_only_if_allowed_and_is_marked(
 @pytest.mark.gate
 def test_nodes_that_were_paused_in_turn_show_the_writes_that_they_missed_in_an_outage(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto)
-    for key in (*KEYS, "folder/n2", "folder/n3"):
+    for key in (*KEYS, "folder/n2", "folder/n3", "other/n2", "other/n3", "other/z"):
         bucket.clients[0].put(key, b"old")
     bucket.clients[0].listed()
     for paused, key in zip(("n2", "n3"), KEYS, strict=False):
         nodes.processes[paused].send_signal(signal.SIGSTOP)
         wait_until(lambda: bucket.admin("GET cache")["silent"])
         wait_until(lambda key=key: nodes.request(f"PUT /{bucket.name}/{key}", b"").status == 200)
-        bucket.clients[0].delete_object(Key=f"folder/{paused}")
+        for folder in ("folder", "other"):
+            bucket.clients[0].delete_object(Key=f"{folder}/{paused}")
         nodes.processes[paused].send_signal(signal.SIGCONT)
         wait_until(lambda: not bucket.admin("GET cache")["silent"])
     moto.trouble = lambda _: "cut"
     for node, client in zip(nodes.names, bucket.clients, strict=True):
         wait_until(lambda at=node: all(nodes.request(f"GET /{bucket.name}/{key}", at=at).status == 200 for key in KEYS))
         assert [client.get(key) for key in KEYS] == [b"", b"", b"old", b"old"]
-        assert client.listed() == KEYS
-        assert "CommonPrefixes" not in client.list_objects_v2(Delimiter="/")
+        assert client.listed() == sorted([*KEYS, "other/z"])
+        assert client.listed(Delimiter="/", MaxKeys=1) == KEYS
+        assert client.list_objects_v2(Delimiter="/")["CommonPrefixes"] == [{"Prefix": "other/"}]
 
 
 @pytest.mark.deep

@@ -41,8 +41,10 @@ from impl.protocol.cache import (
     agreed_page,
     partition_of,
 )
-from impl.protocol.key_ranges import KeyRange, only, union
+from impl.protocol.key_ranges import END, KeyRange, only, union
 
+GROUPED_KEYS: Final = 32
+"""The size of the ungrouped pages from which a grouped one is put together. The rest of a folder is skipped."""
 _NO_MAJORITY: Final = "too few replicas of the cache's index answer; try again"
 
 T = TypeVar("T")
@@ -113,6 +115,8 @@ class Index:
         if page and self._trace.is_on:
             parts = states(page.observation(query).facts, UNKNOWN)
             self._trace.emit_parts("Answer", origin_id, parts, request=request, is_list=True)
+        if page is None and query.is_grouped and freshness.suspicion is Suspicion.OBJECT:
+            return await self._grouped_from_keys(origin_id, query, freshness)
         return page
 
     async def note(self, origin_id: str, keys: Sequence[KeyRange]) -> Exchange:
@@ -160,6 +164,28 @@ class Index:
         term = await self._terms.current()
         if sum(node in nodes for node in term.replicas) >= term.majority:
             await self._terms.end(term)
+
+    async def _grouped_from_keys(self, origin_id: str, query: PageQuery, freshness: Freshness) -> Page | None:
+        """Put a grouped page together from ungrouped ones, or return None if one of those is not known.
+
+        Replicas that have missed different writes may name different witnesses for a folder, although a majority agrees
+        on each of its keys. This costs up to one read for each folder, so it is done only in an outage.
+        """
+        page, last = Page({}, [], None), query.after
+        while True:
+            after = folder + END if (folder := query.folder_of(last)) else last
+            if (keys := await self.page(origin_id, PageQuery(query.prefix, after, GROUPED_KEYS), freshness)) is None:
+                return None
+            page = replace(page, age_s=max(page.age_s, keys.age_s))
+            for name in dict.fromkeys(query.folder_of(key) or key for key in keys.objects):
+                if len(page.objects) + len(page.folders) == query.limit:
+                    return replace(page, next_after=last)
+                if query.folder_of(last := name):
+                    page.folders.append(name)
+                else:
+                    page.objects[name] = keys.objects[name]
+            if keys.next_after is None:
+                return page
 
     async def _begin(self, origin_id: str, keys: Sequence[KeyRange]) -> tuple[str, Term]:
         self._trace.emit("Begin", origin_id, keys, request=(request := self._trace.new_id()))
