@@ -61,5 +61,7 @@ def test_interleaved_lists_are_matched_to_their_pages_for_any_page_size(limits: 
         own, (before, after) = places.get(operation.id, [0, len(traced)]), slack.get(operation.id, (0, 0))
         return own[0] - 1 - before, own[-1] + 1 + after
 
-    assert list(pages.check(served, lists, spans)) == []
-    assert len(list(pages.check(served, [*lists, listed(9)], spans))) == 1, "each list has a last page of its own"
+    assert list(pages.check(served, lists, spans, set())) == []
+    assert len(list(pages.check(served, [*lists, listed(9)], spans, set()))) == 1, (
+        "each list has a last page of its own"
+    )
