@@ -103,7 +103,8 @@ class Page:
             if not key.startswith(GUARDED):
                 modified_s = int(datetime.fromisoformat(entry.findtext("{*}LastModified", "")).timestamp())
                 yield "list", key, {"etag": entry.findtext("{*}ETag", "").strip('"'), "modified_s": modified_s}
-        yield from ((FOLDER, each, {"etag": SOME_OBJECT}) for each in self._folders if not each.startswith(GUARDED))
+        for folder in (each for each in self._folders if not each.startswith(GUARDED)):
+            yield FOLDER, folder, {"etag": SOME_OBJECT}
         omitted = {key: folder for key, folder in self._folder_of.items() if self._omits(folder or key)}
         yield from (("list", key, {}) for key in omitted)
         yield from ((FOLDER, each, {}) for each in dict.fromkeys(omitted.values()) if each)
