@@ -97,9 +97,9 @@ def cache(
     fields["url"] = url
     fields["endpoint_url"] = default_endpoint if endpoint_url is None else endpoint_url
     fields["credentials"] = {None: None, True: "anonymous", False: "environment"}[is_anonymous]
-    location = _edited(
-        Origin("", Location(), mode="write_back"), fields
-    ).location  # a later start may leave out the mode
+    # A later start may leave out the mode. Only the node knows it, so assume one that fits the other options.
+    has_events = fields.get("event_queue_url") or fields.get("event_token_sha256")
+    location = _edited(Origin("", Location(), mode="shared" if has_events else "write_back"), fields).location
     bucket = check_bucket_name(name or location.bucket or Path(location.directory).name)
 
     def attach_and_greet() -> str:

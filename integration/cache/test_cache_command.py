@@ -72,7 +72,8 @@ def mistake(directory: Path, line: str) -> str:
 def test_a_restart_in_an_outage_keeps_the_cache_and_applies_new_options(
     cloud: BucketClient, moto: Moto, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with cache(tmp_path, cloud, "--size 100M --download-limit 8M") as (client, printed):
+    (token := tmp_path / "token").write_text("t" * 32)
+    with cache(tmp_path, cloud, f"--size 100M --download-limit 8M --event-token-file {token}") as (client, printed):
         assert "up to 100.0 MiB" in printed and client.get("2026/cat.jpg") == b"cat"
         assert "nearly fill" not in printed
         client.put("dog.jpg", b"dog")
