@@ -231,8 +231,8 @@ def warm(session: Session, keys: Keys) -> None:
         f"{objects:,} warmed ({size(size_bytes)}), {skipped:,} skipped",
     )
     if not objects and not skipped:
-        warn(f"no key of {bucket} begins with {prefix!r}")
-    raise typer.Exit(1 if skipped or not objects else 0)
+        warn(f"no key of {bucket} begins with {prefix!r}; the cache now knows this prefix as empty")
+    raise typer.Exit(1 if skipped else 0)
 
 
 @command(app, "origin pin models/current/")

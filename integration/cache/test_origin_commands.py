@@ -70,7 +70,7 @@ def test_warming_pinning_evicting_and_invalidating_decide_which_reads_reach_the_
     assert fetched_after("pin {}/hot/", "evict {}") == ["cold"]
     assert fetched_after("invalidate s3://{}/hot/") == ["hot"]
     assert fetched_after("unpin {}/hot/", "evict {}") == ["hot", "cold"]
-    assert "no key" in origin(nodes, f"warm {bucket.name}/none/", code=1).err
+    assert "no key" in origin(nodes, f"warm {bucket.name}/none/").err
 
 
 def test_the_status_shows_what_was_saved_and_fails_in_an_outage(nodes: Nodes, moto: Moto) -> None:
