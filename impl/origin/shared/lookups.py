@@ -145,7 +145,8 @@ class Lookups:
 
     async def _share_miss(self, question: _Question[T]) -> T:
         now_s, name = asyncio.get_running_loop().time, question.name
-        if (earlier := self._in_progress.get(name)) and earlier.expires_s > now_s():
+        is_silent = self._origins.link(question.about.bucket).breaker.is_open  # A new request then fails sooner.
+        if (earlier := self._in_progress.get(name)) and earlier.expires_s > now_s() and not is_silent:
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(earlier.expires_s):
                     await asyncio.shield(earlier.result)
