@@ -9,13 +9,14 @@ from collections.abc import Iterator, Mapping
 from itertools import product
 from pathlib import Path
 
+import apsw
 import pytest
 from msgspec.structs import replace
 
 from impl.base.environment import RealClock, RealDisk, RealRandom
 from impl.config.limits import ADVANCED_DEFAULTS
 from impl.config.schema import GIB, KIB, MIB
-from impl.origin.disk.file import Name
+from impl.origin.disk.file import CacheFile, Name
 from impl.origin.disk.store import CacheStore
 from impl.origin.index.replica import IndexReplica
 from impl.origin.index.trace import IndexTrace
@@ -152,6 +153,39 @@ def test_a_folder_that_was_listed_is_not_shown_as_empty_by_an_older_list(replica
         assert await page_of(folder, replica) is None
 
     asyncio.run(run(PageQuery("a/", "", 10)))
+
+
+def test_a_slow_list_does_not_bring_back_a_folder_that_was_emptied(replica: Replica) -> None:
+    async def run(objects: dict[str, Description], top: PageQuery) -> None:
+        await replica.learn(objects)
+        slow = await replica.noted(listed(objects, top).observation(top))
+        await replica.publish(await replica.noted(Observation.of_keys({"a/1": ABSENT})))
+        await replica.publish(slow)
+        assert await page_of(top, replica) in (None, listed({}, top))
+
+    asyncio.run(run({"a/1": Description("etag")}, PageQuery("", "", 10, is_grouped=True)))
+
+
+def test_an_eviction_is_synced_before_its_key_changes(replica: Replica) -> None:
+    """Otherwise a power cut could undo both, and bring back the old entry."""
+    statements: list[str] = []
+
+    def watch(file: CacheFile) -> None:
+        file._connection.trace_v2(apsw.SQLITE_TRACE_STMT, lambda event: statements.append(event["sql"]))
+
+    async def syncs_for(etag: str) -> int:
+        statements.clear()
+        await replica.publish(await replica.noted(Observation.of_keys({"a": Description(etag)})))
+        return sum("user_version" in each for each in statements)
+
+    async def run(others: dict[str, Description]) -> None:
+        await replica.store.on_thread(lambda: replica.store.with_file(watch, None))
+        assert await syncs_for("old") == 0
+        await replica.learn(others, PageQuery("z/", "", 1000))
+        await replica.store.put({})
+        assert (await replica.state("a"), await syncs_for("new")) == (None, 1)
+
+    asyncio.run(run({f"z/{number:0500}": Description("etag") for number in range(600)}))
 
 
 def test_a_suspicion_outlasts_an_older_response_and_for_the_headers_also_a_list(replica: Replica) -> None:
