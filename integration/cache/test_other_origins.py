@@ -178,3 +178,13 @@ def test_a_body_under_the_key_of_a_folder_is_shipped_or_refused(nodes: Nodes, po
             assert bucket.origin.get(f"p/{key}") == body
         assert client.get(key) == body and bucket.origin.listed(Prefix=f"p/{key}") in ([], [f"p/{key}"])
         client.delete_object(Key=key)
+
+
+@pytest.mark.parametrize(("operation", "limit"), [("list_objects_v2", 1), ("list_object_versions", 0)])
+def test_a_tiny_page_does_not_hide_the_rest_of_its_folder(bucket: Attached, operation: str, limit: int) -> None:
+    client, folder = bucket.clients[0], f"{operation}/"
+    for key in (folder, f"{folder}file"):
+        client.put(key)
+    bucket.admin("POST cache/invalidate", prefix=folder)
+    getattr(client, operation)(Prefix=folder, MaxKeys=limit)
+    assert client.get(f"{folder}file") == b"" and f"{folder}file" in client.listed(Prefix=folder)

@@ -95,6 +95,7 @@ class _Requests:
     async def _list(self, prefix: str, after: str | None, limit: int) -> OriginPage:
         """Return the next names in the origin's order. S3 may first send empty pages, as among delete markers."""
         after = after or ""
+        limit = max(limit, 2)  # If MinIO is asked for one key and the prefix is a key, it claims that no others follow.
         position = {"start-after": after.encode()[:KEY_BYTES_MAX].decode(errors="ignore")} if after else {}
         while self._left:
             self._left -= 1

@@ -89,7 +89,8 @@ def _current_objects(origin: Origin, query: PageQuery, document: bytes) -> Obser
     folders = sorted({key for item, key in named.items() if item.tag == "CommonPrefixes"})
     latest = {key: item for item, key in named.items() if item.findtext("IsLatest") == "true"}
     current = {key: listed_object(item) if item.tag == "Version" else ABSENT for key, item in latest.items()}
-    is_last = root.findtext("IsTruncated") == "false"
+    # A page of zero keys is not marked as truncated, whatever the bucket holds.
+    is_last = root.findtext("IsTruncated") == "false" and root.findtext("MaxKeys") != "0"
     is_grouped_otherwise = root.findtext("Delimiter") and not query.is_grouped
     is_ordered = not (origin.merges_slashes or is_grouped_otherwise) or (is_last and not query.after)
     if not is_ordered or not (is_last or named) or {*named.values()} != {*current, *folders}:
