@@ -92,6 +92,8 @@ _BELOW: Final = "origin = ? and key >= ? and key < ?"
 class Name(NamedTuple):
     """The address of cached data: an origin's id, a key in UTF-8, a version of its body, and a byte offset.
 
+    The version of a body begins with its ETag and a space.
+
     The defaults of `version` and `start` address the entry of the index whose range begins with the key.
     """
 
@@ -292,6 +294,14 @@ class CacheFile:
                         self._execute(f"{move} id = ({first_entry})", (origin, ENTRY, key))
             self._execute("replace into pins values(?, ?)", (origin, msgspec.msgpack.encode(prefixes)))
         self._pins[origin] = prefixes
+
+    def pin_body(self, entry: Name, etag: str | None, *, is_current: bool) -> None:
+        """If an entry's key is pinned, protect its pages with this ETag, or release them if they are not current."""
+        if etag and entry.key.startswith(self._pins.get(entry.origin, ())):
+            self._execute(
+                "update items set queue = ?1 where queue != ?1 and origin = ? and key = ? and version between ? and ?",
+                (_Queue.PINNED if is_current else _Queue.SMALL, entry.origin, entry.key, f"{etag} ", f"{etag}!"),
+            )
 
     def _checked(self, name: Name, key: bytes, checksum: int, value: bytes) -> bytes:
         """Return an entry's value, or raise ValueError if it is damaged. An update must not overlook an entry."""

@@ -70,7 +70,9 @@ class IndexTable:
                 new = installed(fact, note, old, is_list=is_list)
             if old.start != fact.start or not new.description.implies(old.description):
                 self._delete(old)
+                self._file.pin_body(self._name(old.start), old.description.etag, is_current=False)
         self._put(new)
+        self._file.pin_body(self._name(new.start), new.description.etag, is_current=True)
 
     def reconcile(self, fact: Fact, *, is_list: bool) -> list[str]:
         """Remove whatever contradicts a fact of unknown order. Return the keys that now lack the fact's state."""

@@ -225,3 +225,20 @@ def test_pages_do_not_displace_a_small_index(replica: Replica) -> None:
         assert replica.store.evicted_bytes and await page_of(EVERYTHING, replica) == listed(objects, EVERYTHING)
 
     asyncio.run(run(dict.fromkeys(KEYS, Description("etag"))))
+
+
+@pytest.mark.parametrize("is_overwritten", [False, True], ids=["deleted", "overwritten"])
+def test_former_objects_below_a_pin_do_not_displace_current_ones(replica: Replica, is_overwritten: bool) -> None:
+    async def write(key: str, etag: str) -> Name:
+        await replica.learn({key: Description(etag)}, PageQuery(key[0], "", 10))
+        await replica.store.put({(name := Name("origin", key.encode(), f"{etag} size", 0)): bytes(100 * KIB)})
+        return name
+
+    async def run() -> None:
+        replica.store.pin("origin", [""])
+        *_, current = [await write("kept", etag) for etag in ("restored", "replaced", "restored")]
+        for number in range(20):
+            await write("checkpoint" if is_overwritten else f"checkpoint{number}", str(number))
+        assert replica.store.evicted_bytes and await replica.store.read(current, 100 * KIB)
+
+    asyncio.run(run())
