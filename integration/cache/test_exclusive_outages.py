@@ -1,6 +1,7 @@
 """Lists and absences of an exclusive bucket come from the index: within the TTL, and at any age in an outage."""
 
 import random
+import threading
 from collections.abc import Iterator
 from itertools import count
 from pathlib import Path
@@ -105,6 +106,23 @@ def test_no_cache_shows_an_object_of_another_writer_at_once(nodes: Nodes, moto: 
             "before-call.s3", lambda params, **_: params["headers"].update({"Cache-Control": "no-cache"})
         )
         assert (client.get(keys[1]), client.listed(Prefix=name)) == (b"", keys)
+
+
+def test_lists_that_contradict_each_other_leave_no_gap_in_a_known_range(nodes: Nodes, moto: Moto) -> None:
+    def overtake_the_first_list(request: dict[str, str]) -> None:
+        if bucket.origin.bucket in request["PATH_INFO"] and "prefix=data" in request["QUERY_STRING"]:
+            if (number := next(lists)) == 0:
+                bucket.clients[1].listed(Prefix="data/")
+                bucket.origin.put("data/new")
+            elif number == 2:
+                cut_uplink(moto)
+                is_cut.set()
+
+    bucket, lists, is_cut = known_empty(nodes, moto, mode="write_back", ttl_s=0), count(), threading.Event()
+    moto.trouble = overtake_the_first_list
+    bucket.clients[0].listed(Prefix="data/")
+    wait_until(is_cut.is_set)
+    wait_until(lambda: b"data/new" in nodes.request(f"GET /{bucket.name}?prefix=data/").body)
 
 
 def test_a_detach_fetches_objects_that_the_index_does_not_know(nodes: Nodes, moto: Moto) -> None:

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from integration.support.attached import Attached, BucketClient, attached, refusal
-from integration.support.cluster import Nodes
+from integration.support.cluster import Nodes, wait_until
 from integration.support.moto_server import Moto
 
 KEYS = ["a", "a-b", "a.txt", "a/", "a/1", "a/b/1", "a/b/2", "a0", "c/d-1", "c/d-2", "é +%"]
@@ -118,3 +118,26 @@ def test_invalidating_a_prefix_forgets_its_absences_and_no_others(nodes: Nodes, 
         bucket.origin.put(key)
     bucket.admin("POST cache/invalidate", prefix="b/")
     assert [bucket.clients[1].listed(Prefix=prefix) for prefix in ("a/", "b/", "c/")] == [[], ["b/1"], []]
+
+
+def test_a_new_folder_leaves_no_gap_in_a_pinned_listing(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto)
+    bucket.admin("POST cache/pin", prefix="c/")
+    bucket.admin("POST cache/warm", prefix="c/")
+    bucket.origin.put("c/new/1")
+    assert b"c/new/" in nodes.request(f"GET /{bucket.name}?prefix=c/&delimiter=/", cache_control="no-cache").body
+    moto.trouble = lambda request: None if "new" in request["QUERY_STRING"] else "cut"
+    wait_until(lambda: b"c/new/1" in nodes.request(f"GET /{bucket.name}?prefix=c/").body)
+
+
+def test_a_key_whose_head_fails_after_a_change_is_asked_for_again(nodes: Nodes, moto: Moto) -> None:
+    client = (bucket := attached(nodes, moto)).clients[0]
+    client.put("tagged")
+    client.listed()
+    moto.reset()
+    moto.trouble = lambda request: "cut" if request["REQUEST_METHOD"] == "HEAD" else None
+    client.put_object_tagging(Key="tagged", Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
+    seen_before = len(moto.seen)
+    wait_until(lambda: sum("tagged" in line for line in moto.seen) >= 2 * seen_before)  # The first repair fails too.
+    moto.trouble = lambda request: None if request["REQUEST_METHOD"] == "HEAD" else "cut"
+    wait_until(lambda: b"tagged" in nodes.request(f"GET /{bucket.name}").body)

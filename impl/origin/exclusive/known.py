@@ -11,6 +11,7 @@ unavailable. Reading and filling the index are optional, so their errors merely 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
+from functools import partial
 from typing import Final, NamedTuple, TypeVar
 
 from impl.base.errors import AmberioError, OriginThrottled, OriginUnavailable, OriginUnusable
@@ -121,7 +122,9 @@ class KnownKeys:
         }
         if all(key in keys for key in objects):
             page = Page(objects, [], found.end and tier.relative_key(found.end))
-            await self._try_publish(exchange, page.observation(query))
+            if await self._try_publish(exchange, page.observation(query)):
+                read_page = partial(self._index.page, tier.id, query, ANY_AGE)
+                self._index.repairs.start((tier.id, query), read_page, partial(self.record_page, tier, query, ask))
         return found
 
     async def record_register(
@@ -157,10 +160,12 @@ class KnownKeys:
             return await self._index.note(tier.id, [keys]) if self._is_indexed(tier) else None
         return None
 
-    async def _try_publish(self, exchange: Exchange | None, seen: Observation) -> None:
+    async def _try_publish(self, exchange: Exchange | None, seen: Observation) -> bool:
+        """Publish an observation if possible, and return whether a concurrent exchange has left keys unknown."""
         if exchange is not None:
             with suppress(AmberioError):
-                await self._index.publish(exchange, seen)
+                return bool(await self._index.publish(exchange, seen))
+        return False
 
 
 def evicted_state(head: Head, entry: OriginEntry | None) -> Description | None:

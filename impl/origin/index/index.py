@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 from msgspec.structs import replace
 
 from impl.base.errors import NotReady
+from impl.origin.index.repairs import Repairs
 from impl.origin.index.terms import Terms
 from impl.origin.index.trace import UNKNOWN, UNSEEN, IndexTrace, states
 from impl.origin.pages.calls import (
@@ -72,6 +73,7 @@ class Index:
         self._terms = terms
         self._calls = calls
         self._trace = trace
+        self.repairs = Repairs(calls)
 
     async def get(
         self, key: Key, freshness: Freshness, *, with_headers: bool = False, with_body: bool = False
@@ -128,11 +130,11 @@ class Index:
             raise NotReady(_NO_MAJORITY)
         return Exchange(request, origin_id, notes)
 
-    async def publish(self, exchange: Exchange, seen: Observation) -> Collection[str]:
+    async def publish(self, exchange: Exchange, seen: Observation) -> Collection[KeyRange]:
         """Make the origin's response durable at a majority. Call this before any client learns of the response.
 
-        Returns up to a few hundred keys that a concurrent exchange has left unknown. The caller may ask for them again,
-        since a list that covers such a key needs the origin.
+        Returns the single keys and folders that have become unknown, up to 1,000 for each replica. The caller may
+        hand them to `repairs`.
         """
         request, origin_id, notes = exchange
         keys, parts = union(seen.facts), states(seen.facts, UNSEEN if seen.source == "list" else "")

@@ -21,7 +21,7 @@ from impl.protocol.key_ranges import KeyRange, below, is_within, next_key, only,
 
 ENTRY_MEMORY_BYTES: Final = 4096
 """The memory that a decoded entry is assumed to take, with its key and headers."""
-LACKING_MAX: Final = 100
+LACKING_MAX: Final = 1000
 
 
 class IndexReplica:
@@ -166,23 +166,24 @@ class IndexReplica:
         parts: list[Part] = [(fact, {"installs": installs}) for fact, installs in pieces]
         self._trace.emit_parts("Publish", origin_id, parts, request=call.request)
 
-        def store(file: CacheFile) -> list[str]:
-            table, lacking = IndexTable(file, origin_id), []
+        def store(file: CacheFile) -> list[KeyRange]:
+            table, lacking = IndexTable(file, origin_id), list[KeyRange]()
             with file.changing_entries():
                 for fact, installs in pieces:
                     if note and installs:
                         table.install(fact, note, is_list=seen.source == "list")
                     else:
-                        lacking += table.reconcile(fact, is_list=seen.source == "list")
+                        lacking += map(only, table.reconcile(fact, is_list=seen.source == "list"))
                 table.forget_folders(seen.facts)
                 for folder in seen.folders:
-                    table.add_folder(folder, None if any(map(below(folder).overlaps, changed)) else note)
+                    if table.add_folder(folder, None if any(map(below(folder).overlaps, changed)) else note):
+                        lacking.append(below(folder))
                 covered = union((*ranges, *map(below, seen.folders)))
                 for key in (each.start for each in suspected if is_within(each.start, covered)):
                     table.suspect(key)
             return lacking[:LACKING_MAX]
 
-        lacking = self._store.with_file(store, list[str]())
+        lacking = self._store.with_file(store, list[KeyRange]())
         if is_stored := not self._store.has_outdated_file:
             self._trace.emit("Store", origin_id, ranges, request=call.request)
         return Published(is_stored, lacking)

@@ -95,17 +95,22 @@ class IndexTable:
             for folder in self._starting_in(keys, FOLDER):
                 self._delete(folder, FOLDER)
 
-    def add_folder(self, folder: str, note: Note | None) -> None:
-        """Forget a folder's keys if they all seem absent. With a note, also record that the folder has an object."""
+    def add_folder(self, folder: str, note: Note | None) -> bool:
+        """Forget a folder's keys if they all seem absent, and return whether they were forgotten.
+
+        With a note, also record that the folder has an object.
+        """
         keys, empty_to = below(folder), folder
         for entry in self.overlapping(keys):
             if entry.start != empty_to or entry.description.etag is not None:
                 break
             empty_to = entry.stop
-        for entry in self._isolated(keys) if empty_to == keys.stop else ():
+        seems_empty = empty_to == keys.stop
+        for entry in self._isolated(keys) if seems_empty else ():
             self._delete(entry)
         if note:
             self._put(Entry(folder, next_key(folder), ABSENT, note), FOLDER)
+        return seems_empty
 
     def suspect(self, key: str) -> None:
         """Mark a key, and the folders that contain it, for revalidation."""

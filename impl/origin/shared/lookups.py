@@ -23,7 +23,7 @@ from impl.origin.pages.calls import CacheCalls, CacheStatus, Found, HasPages, Ke
 from impl.origin.shared.lists import list_page
 from impl.origin.shared.misses import Misses, observation_of
 from impl.protocol.cache import ANY_AGE, Freshness, Observation, Page, PageQuery, Suspicion, partition_of
-from impl.protocol.key_ranges import only
+from impl.protocol.key_ranges import below, only
 
 STALE_AFTER_S: Final = 2.0
 """The time for which a reader waits for the origin, if it may be served an expired entry instead."""
@@ -31,8 +31,7 @@ STALE_IN_OUTAGE_AFTER_S: Final = 0.25
 """The same time if the last request to the origin has failed. Once the origin is silent, a reader does not wait."""
 MISSES_MAX: Final = 2048
 """The maximum number of misses in progress, shared fairly among origins. A miss goes on if its readers leave."""
-REPAIRS_MAX: Final = 256
-REPAIR_ATTEMPTS: Final = 3
+REPAIR_PAGE_KEYS: Final = 1000
 
 T = TypeVar("T", Found, Page)
 
@@ -63,7 +62,6 @@ class Lookups:
         self._misses = misses
         self._in_progress: dict[Hashable, _Miss] = {}
         self._shares = Shares()
-        self._repairing: set[Key] = set()
 
     async def lookup(self, call: Lookup) -> Found:
         """Describe a key. A miss goes to the node that caches the key's first block, so that all misses meet there."""
@@ -80,38 +78,26 @@ class Lookups:
 
     async def page(self, bucket: str, origin_id: str, query: PageQuery, ages: MaxAges) -> tuple[Page, CacheStatus]:
         """Return a page of a list, and where it came from."""
-
-        async def fetch() -> Page:
-            client = await self._origins.current_client(bucket, origin_id)
-            exchange = await self._index.note(origin_id, [query.keys])
-            listed = await list_page(client, query)
-            await self.publish(bucket, exchange, listed.observation(query))
-            return listed
-
         known, prefix = partial(self._index.page, origin_id, query), Key(bucket, origin_id, query.prefix)
         if ages.ttl_s and (page := await known(Freshness(ages.ttl_s))):
             return page, "hit"
+        fetch = partial(self._fetch_page, prefix, query)
         return await unless_client_leaves(self._answer(_Question((prefix, query, ages), prefix, ages, known, fetch)))
 
     async def publish(self, bucket: str, exchange: Exchange, seen: Observation) -> None:
-        """Publish an observation, and ask again in the background for the keys that a race has left unknown.
+        """Publish an observation, and repair the keys that it leaves unknown.
 
-        One unknown key would make all lists of its range fail in the next outage.
+        A new folder may be large, so only its first page is listed, and only if a pin protects its listing.
         """
-        lacking = await self._index.publish(exchange, seen)
-        for key in (Key(bucket, exchange.origin_id, each) for each in lacking):
-            if key not in self._repairing and len(self._repairing) < REPAIRS_MAX:
-                self._repairing.add(key)
-                self._calls.spawn(self._repair(key))
-
-    async def _repair(self, key: Key) -> None:
-        try:
-            for _ in range(REPAIR_ATTEMPTS):
-                if await self._index.get(key, ANY_AGE, with_headers=True):
-                    return
-                await self._fetch(key, None)
-        finally:
-            self._repairing.discard(key)
+        index, origin_id = self._index, exchange.origin_id
+        for keys in await index.publish(exchange, seen):
+            first, query = Key(bucket, origin_id, keys.start), PageQuery(keys.start, "", REPAIR_PAGE_KEYS)
+            if keys.is_one_key:
+                read_key = partial(index.get, first, ANY_AGE, with_headers=True)
+                index.repairs.start(first, read_key, partial(self._fetch, first, None))
+            elif (origin := await self._origins.of(bucket)) and any(below(pin).overlaps(keys) for pin in origin.pins):
+                read_page = partial(index.page, origin_id, query, ANY_AGE)
+                index.repairs.start((origin_id, query), read_page, partial(self._fetch_page, first, query))
 
     async def _known(self, call: Lookup, freshness: Freshness) -> Found | None:
         """Read a key from the index. A missing checksum counts as a suspicion, so it is accepted in an outage."""
@@ -130,6 +116,14 @@ class Lookups:
             found = await self._misses.ask(client, key, wanted)
         await self.publish(key.bucket, exchange, observation_of(key.key, found.description))
         return found
+
+    async def _fetch_page(self, prefix: Key, query: PageQuery) -> Page:
+        """Ask the origin for a page of a list, and publish the response."""
+        client = await self._origins.current_client(prefix.bucket, prefix.origin_id)
+        exchange = await self._index.note(prefix.origin_id, [query.keys])
+        listed = await list_page(client, query)
+        await self.publish(prefix.bucket, exchange, listed.observation(query))
+        return listed
 
     async def _answer(self, question: _Question[T]) -> tuple[T, CacheStatus]:
         """Return the result of a miss or, if the origin is unavailable, what the index may say in an outage."""
