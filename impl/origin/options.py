@@ -190,7 +190,7 @@ class OriginOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         Option(
             "--serve-stale/--no-serve-stale",
             "Expired objects in an outage",
-            "Serve expired objects while the origin is unreachable.",
+            "Serve expired objects and lists while the origin is unreachable.",
             "boolean",
             {"false": "Refused", "true": "Served"},
             "shared",
