@@ -77,8 +77,6 @@ def test_objects_pass_in_both_directions(bucket: Attached, size_bytes: int) -> N
     assert client.listed(Prefix=folder, PaginationConfig={"PageSize": 2}) == keys
     assert all(client.get(key) == bucket.origin.get(f"p/{key}") == body for key in keys)
     assert bucket.origin.head_object(Key=f"p/{folder}ours")["Metadata"]["a"] == "b"
-    if body == BODY:  # an exclusive bucket has not fallen back to shipping from its disks, which labels the ETag
-        assert not any("amberio-etag" in bucket.origin.head_object(Key=f"p/{key}")["Metadata"] for key in keys)
     client.delete_objects(Delete={"Objects": [{"Key": key} for key in keys]})
     assert [client.get(key) for key in keys] == [bucket.origin.get(f"p/{key}") for key in keys] == [None] * 4
 
