@@ -24,7 +24,7 @@ class Feature(Enum):
     GLOBAL_VERSION_IDS = "version ids that replicas keep"
     DISK_TABLE = "changes to the disks of a node, and shards that are spread over them"
     OPAQUE_TOKENS = "tokens that do not show the fingerprint of their master key"
-    EXCLUSIVE_INDEX = "cached lists of exclusive origins, which every eviction of a register must update"
+    CACHE_INDEX = "the index of the cache, which serves shared buckets and the lists of exclusive origins"
 
 
 class Formats(NamedTuple):
@@ -53,7 +53,7 @@ VERSIONS: Final[Mapping[int, Formats]] = {
                 Feature.GLOBAL_VERSION_IDS,
                 Feature.DISK_TABLE,
                 Feature.OPAQUE_TOKENS,
-                Feature.EXCLUSIVE_INDEX,
+                Feature.CACHE_INDEX,
             }
         ),
     ),

@@ -23,6 +23,16 @@ RELEASES: Final = {folder: json.loads((folder / "link.json").read_bytes()) for f
 SUPPORTED: Final = [folder for folder, link in RELEASES.items() if link["version"] in VERSIONS]
 """The releases whose data directories and links this one supports."""
 STABLE: Final = [folder for folder in RELEASES if not folder.name.startswith("0.")]
+WITHDRAWN: Final = {
+    "0.1.0": {
+        *("CACHE", "pages.Lookup", "pages.Found", "pages.TakeNote", "pages.Publish", "pages.Invalidate"),
+        *("protocol.Description", "protocol.Note"),
+    }
+}
+"""The sample frame and the messages of shared buckets in the last development version, which are no longer understood.
+
+A node does not serve these buckets until the upgrade is finalized. A stable release must not be added here.
+"""
 
 
 def each(folders: list[Path]) -> pytest.MarkDecorator:
@@ -56,7 +66,7 @@ def test_only_new_owners_and_optional_members_are_additions() -> None:
 
 @each(SUPPORTED)
 def test_a_link_of_the_release_is_accepted_in_both_directions_with_every_kind_of_frame(release: Path) -> None:
-    link = RELEASES[release]
+    link, withdrawn = RELEASES[release], WITHDRAWN.get(release.name, set())
     version, dialler = link["version"], links.dialling(link["version"])
     greeting = links.greeting(link["request"], version)
     dialler.check_response(link["response"].encode().removesuffix(b"\r\n\r\n"))
@@ -66,8 +76,10 @@ def test_a_link_of_the_release_is_accepted_in_both_directions_with_every_kind_of
     for name, record in link["records"].items():
         ((kind, _, payload, _),) = frames.feed(bytes.fromhex(record))
         assert kind.name == name
-        wire.decode(payload, type=links.payload_type(name, version))
-    assert names.breaks((release / "payloads.txt").read_text(), links.layouts()) == []
+        if name not in withdrawn:
+            wire.decode(payload, type=links.payload_type(name, version))
+    breaks = names.breaks((release / "payloads.txt").read_text(), links.layouts())
+    assert [each for each in breaks if each.split()[0] not in withdrawn] == []
 
 
 @pytest.mark.gate

@@ -153,7 +153,7 @@ class KnownKeys:
         await asyncio.gather(*self._refreshes, return_exceptions=True)
 
     def _is_indexed(self, tier: OriginTier) -> bool:
-        return bool(tier.bucket) and self._version.has(Feature.EXCLUSIVE_INDEX)
+        return bool(tier.bucket) and self._version.has(Feature.CACHE_INDEX)
 
     async def _try_note(self, tier: OriginTier, keys: KeyRange) -> Exchange | None:
         with suppress(AmberioError):
