@@ -46,7 +46,7 @@ NOT_SAVED: Final = {
     RECORD: "it describes the checkpoint",
     WAREHOUSES_START: "the same",
     SITE_PATH: "a recovered site has another identity",
-    CONTROL_START + "cache-owners": "it names nodes",
+    CONTROL_START + "index-replicas": "it names nodes",
     SYSTEM_START + "membership": "the same",
     SYSTEM_START + "n/": "versions are shipped like objects",
     SYSTEM_START + "x/": "the log ships its own parts",
