@@ -306,7 +306,9 @@ def shared_buckets(seed: int) -> AmberioScenario:
     )
     shared = SharedOriginShape(rng.choice(TTL_S), rng.random() < 0.7, rng.choice(CACHE_BYTES), _flaw(seed))
     if shape.engine != "memory" and rng.random() < BLACKOUT_SHARE:
-        faults.append(FaultSpec("power_cut", duration_s + 0.5, 0.2, target="all"))
+        faults.append(
+            FaultSpec("power_cut", duration_s + 0.5, 0.2, target="+".join(replace(scenario, cluster=shape).nodes))
+        )
         duration_s += 3.0
     scenario = replace(scenario, duration_s=duration_s, origin=NO_ORIGIN, shared_origin=shared)
     return replace(scenario, cluster=shape, workload=load, faults=tuple(faults))
