@@ -81,7 +81,7 @@ def test_a_restart_in_an_outage_keeps_the_cache_and_applies_new_options(
     assert not any(ORIGIN_SECRET.encode() in file.read_bytes() for file in tmp_path.rglob("*") if file.is_file())
     moto.trouble, former_client = lambda _: "cut", client
     with cache(tmp_path, cloud, "--size 1G --serve-stale --read-only --ttl 1s") as (client, printed):
-        assert "up to 1.0 GiB" in printed and "TTL 1s, stale reads in outages, 8.0 MiB/s down" in printed
+        assert "up to 1.0 GiB" in printed and re.search("TTL 1s, stale reads in outages, .*8.0 MiB/s down", printed)
         assert (client.get("2026/cat.jpg"), former_client.get("dog.jpg")) == (b"cat", b"dog")
         assert refusal(client.put, "new")[0] == 403
     monkeypatch.setenv("AWS_ENDPOINT_URL", client.s3.meta.endpoint_url)

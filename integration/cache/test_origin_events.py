@@ -10,8 +10,10 @@ from typing import Any
 import pytest
 from botocore.credentials import Credentials
 
+from impl.base import metrics
 from impl.origin.events.notifications import NOTIFICATION_BYTES_MAX
 from impl.origin.tests.events import event
+from impl.tests.moved import assert_moved
 from integration.support.attached import ORIGIN_SECRET, Attached, BucketClient, attached, unattached
 from integration.support.cluster import Nodes, boto_client, running, wait_until
 from integration.support.moto_server import Moto
@@ -67,6 +69,7 @@ def test_a_queue_is_applied_and_emptied_despite_malformed_messages(nodes: Nodes,
     counts = ["ApproximateNumberOfMessages", "ApproximateNumberOfMessagesNotVisible"]
     wait_until(lambda: {*sqs.get_queue_attributes(QueueUrl=url, AttributeNames=counts)["Attributes"].values()} == {"0"})
     assert nodes.total(f'origin_events_total{{bucket="{bucket.name}",outcome="malformed"}}', poller_of(bucket)) >= 11
+    assert_moved(nodes.scrape(poller_of(bucket)), metrics.ORIGIN_EVENTS)
     bucket.admin("DELETE origin")
 
 

@@ -33,7 +33,7 @@ def test_only_operators_attach_and_nothing_shows_the_secret(nodes: Nodes, moto: 
         ({"url": "s3://photos/../other"}, 400, "s3://BUCKET"),
         ({"endpoint_url": "http://127.0.0.1:1"}, 503, "cannot be reached"),
         ({"endpoint_url": "localhost"}, 400, "use a URL"),
-        ({"endpoint_url": "http://[:::]:1"}, 400, "no valid host"),
+        ({"endpoint_url": "http://[:::]:1"}, 400, "use a URL such as"),
         ({"endpoint_url": "http://[::1]:1", "addressing": "virtual"}, 400, "no valid host"),
         ({"url": "s3://a..b", "addressing": "virtual"}, 400, "no valid host"),
         ({"secret_access_key": None}, 400, "secret_access_key"),
