@@ -15,7 +15,6 @@ import ssl
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
-from functools import lru_cache
 from itertools import chain, islice, takewhile
 from pathlib import Path
 from typing import BinaryIO, Final, Protocol
@@ -29,6 +28,10 @@ LOCKED_DIRECTORIES: Final[set[Path]] = set()
 
 If one of them disappears, a write must fail instead of creating it again, possibly on another file system.
 """
+
+
+_synced: Final = set[Path]()
+"""The directories whose names this process has made durable."""
 
 
 class Clock(Protocol):
@@ -297,27 +300,28 @@ def _make_directory(directory: Path) -> None:
         each.mkdir(exist_ok=True)
 
 
-@lru_cache(maxsize=DIRECTORIES_MAX)
 def _keep_names(directory: Path) -> None:
     """Once per process, sync a directory's parents, up to its mount point or the first that we cannot write to."""
     ours = []
-    while not os.path.ismount(directory) and os.access(directory.parent, os.W_OK):
+    while directory not in _synced and _is_named_by_parent(directory):
         ours.append(directory)
         directory = directory.parent
+    if len(_synced) >= DIRECTORIES_MAX:
+        forget_directories()
+    _synced.add(directory)
     for each in reversed(ours):
-        _keep_name(each)
+        _sync_directory(each.parent)
+        _synced.add(each)
 
 
-@lru_cache(maxsize=DIRECTORIES_MAX)
-def _keep_name(directory: Path) -> None:
-    """Once per process, sync the parent of this directory."""
-    _sync_directory(directory.parent)
+def _is_named_by_parent(directory: Path) -> bool:
+    parent = directory.parent
+    return parent != directory and directory.lstat().st_dev == parent.stat().st_dev and os.access(parent, os.W_OK)
 
 
 def forget_directories() -> None:
     """Forget which directories were synced. Call this after removing one, so that its replacement is synced too."""
-    _keep_names.cache_clear()
-    _keep_name.cache_clear()
+    _synced.clear()
 
 
 def _sync_directory(directory: Path) -> None:
