@@ -20,6 +20,7 @@ from impl.base.background import InProgress
 from impl.base.errors import AmberioError, Damaged, DiskFailed, DiskFull, InternalError, NotReady
 from impl.base.model import TOTAL_SLOTS, slot_of
 from impl.base.signals import Signal
+from impl.base.threads import Threads
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.protocol.disks import DiskTable
 from impl.protocol.placement import place_on_disks
@@ -42,7 +43,6 @@ from impl.storage.engine import (
 from impl.storage.layout import replacement
 from impl.storage.multidisk.views import AbsentEngine, OwnedView
 from impl.storage.reserve import Lender
-from impl.storage.threads import DiskThread
 
 GRACE_S: Final = 0.5
 """The time for which an operation that bypasses a failed disk may continue once the disk's replacement begins."""
@@ -127,8 +127,8 @@ class DataDisk:
         self.own_slots: frozenset[int] | None = None
         """The slots to which queries are restricted while the database may contain rows of other disks, else None."""
         self._options = options
-        self._writer = DiskThread("registers-writer")
-        self._reader = DiskThread("registers-reader")
+        self._writer = Threads("registers-writer")
+        self._reader = Threads("registers-reader")
         self._repairing: asyncio.Future[None] | None = None
         self._checkpoint_timer: asyncio.TimerHandle | None = None
         self._is_closed = False

@@ -19,7 +19,6 @@ import re
 import threading
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Collection, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -32,6 +31,7 @@ from prometheus_client.registry import Collector
 from impl.base import metrics
 from impl.base.environment import Disk
 from impl.base.errors import AmberioError, ChecksumMismatch, DigestMismatch, DiskFull, InternalError, NeverWritten
+from impl.base.threads import CORES, Threads
 from impl.bodies import shard
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.storage.hot_pieces import HotPieces
@@ -52,7 +52,7 @@ class PartStore(Collector):
 
     def __init__(self, files: SlotFiles, advanced: AdvancedSettings = ADVANCED_DEFAULTS) -> None:
         self._files = files
-        self._threads = ThreadPoolExecutor(thread_name_prefix="parts")
+        self._threads = Threads("parts", CORES + 4)
         self._stored = 0
         self._stored_bytes = 0
         self._slot_bytes: Counter[int] = Counter()

@@ -12,6 +12,7 @@ from typing import Final
 
 from impl.base.budget import Budget, Loan
 from impl.base.model import Code, PartRef, Stored
+from impl.base.threads import in_thread
 from impl.config.limits import AdvancedSettings
 from impl.node.limits import PARTS_IN_FLIGHT_MAX
 from impl.storage.parts import sha256
@@ -57,7 +58,7 @@ class _Block:
     async def part_digest(self, chunks: Sequence[bytes]) -> str:
         """Add the next part to the block's digest, and return the part's own digest. Call this in order."""
         async with self._turn:
-            return self.known_digest or await asyncio.to_thread(self._hash, chunks)
+            return self.known_digest or await in_thread(self._hash, chunks)
 
     def _hash(self, chunks: Sequence[bytes]) -> str:
         for chunk in chunks:

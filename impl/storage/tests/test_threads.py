@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 import pytest
 import uvloop
 
-from impl.storage.threads import DiskThread
+from impl.base.threads import Threads
 
 
 @pytest.fixture(params=[asyncio.new_event_loop, uvloop.new_event_loop], ids=["asyncio", "uvloop"])
@@ -20,7 +20,7 @@ def loop(request: pytest.FixtureRequest) -> Iterator[asyncio.AbstractEventLoop]:
 
 
 def test_calls_run_in_order_unless_they_were_cancelled_while_they_waited(loop: asyncio.AbstractEventLoop) -> None:
-    thread, may_begin, ran = DiskThread("disk"), threading.Event(), list[int]()
+    thread, may_begin, ran = Threads("disk"), threading.Event(), list[int]()
 
     async def main() -> None:
         first = loop.run_in_executor(thread, may_begin.wait)
@@ -37,7 +37,7 @@ def test_calls_run_in_order_unless_they_were_cancelled_while_they_waited(loop: a
 
 def test_what_a_failed_call_held_is_freed_without_the_garbage_collector(loop: asyncio.AbstractEventLoop) -> None:
     """An open cursor would keep its connection at an old snapshot."""
-    thread, held = DiskThread("disk"), list[Callable[[], object]]()
+    thread, held = Threads("disk"), list[Callable[[], object]]()
 
     def fail() -> None:
         cursor = set[int]()
@@ -60,7 +60,7 @@ def test_what_a_failed_call_held_is_freed_without_the_garbage_collector(loop: as
 
 def test_the_thread_of_an_abandoned_disk_ends(loop: asyncio.AbstractEventLoop) -> None:
     async def main() -> threading.Thread:
-        thread = DiskThread("disk")
+        thread = Threads("disk")
         await loop.run_in_executor(thread, id, thread)
         return await loop.run_in_executor(thread, lambda _: threading.current_thread(), thread)
 

@@ -12,9 +12,9 @@ from impl.api.s3.wire.checksums import Algorithm, Checksum, Declared, Digests, t
 from impl.api.s3.wire.chunked import ChunkDecoder, decoder_for
 from impl.api.s3.wire.forms import FormFile
 from impl.base.errors import AmberioError
-from impl.base.model import INLINE_BODY_BYTES_MAX
 from impl.base.request_scope import reserve
 from impl.base.s3_errors import EntityTooLarge, MaxMessageLengthExceeded, MissingContentLength
+from impl.base.threads import computed, in_thread
 from impl.node.interface import BodySource, HashedSource
 
 HASHED_INLINE_BYTES: Final = 256 * 1024
@@ -22,9 +22,6 @@ HASHED_INLINE_BYTES: Final = 256 * 1024
 
 Each upload holds this much memory outside any budget.
 """
-
-ON_LOOP_BYTES_MAX: Final = INLINE_BODY_BYTES_MAX
-"""The maximum size that is hashed on the event loop, because handing it to a thread would cost about as much."""
 
 PIECES_MAX: Final = 1024
 """The number of pieces at which they are hashed or joined, whatever their size: a body may come byte by byte."""
@@ -155,8 +152,8 @@ class CheckedBody(HashedSource):
         return await self._body.read()
 
     async def _decode(self, decoder: ChunkDecoder, piece: bytes) -> list[bytes]:
-        if self._payload.kind.signed_chunks and len(piece) > ON_LOOP_BYTES_MAX:  # each chunk is hashed
-            return await asyncio.to_thread(decoder.feed, piece)
+        if self._payload.kind.signed_chunks:  # each chunk is hashed
+            return await computed(len(piece), decoder.feed, piece)
         return decoder.feed(piece)
 
     async def _hash(self, piece: bytes) -> None:
@@ -166,7 +163,7 @@ class CheckedBody(HashedSource):
             return
         await self._hashed()
         pieces, self._unhashed, self._unhashed_bytes = self._unhashed, [], 0
-        self._hashing = asyncio.get_running_loop().run_in_executor(None, self._update, pieces)
+        self._hashing = in_thread(self._update, pieces)
 
     async def _hashed(self) -> None:
         if self._hashing is not None:
@@ -180,10 +177,7 @@ class CheckedBody(HashedSource):
     async def _finish(self) -> None:
         self._ended = True
         await self._hashed()
-        if self._unhashed_bytes > ON_LOOP_BYTES_MAX:
-            await asyncio.to_thread(self._update, self._unhashed)
-        else:
-            self._update(self._unhashed)
+        await computed(self._unhashed_bytes, self._update, self._unhashed)
         self._unhashed = []
         trailers = self._decoder.finish() if self._decoder is not None else {}
         trailer = self.declared.trailer
