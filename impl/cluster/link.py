@@ -11,23 +11,17 @@ from typing import Final
 import msgspec
 import structlog
 
+from impl.base.threads import computed
 from impl.cluster import wire
 from impl.cluster.endpoint import Endpoint
 from impl.cluster.handshake import Seals
 from impl.cluster.wire import BadFrame, Forged, Frame, FrameDecoder, FrameKind, frame, records
+from impl.protocol.upgrade import Feature
 
 QUEUE_BYTES_MAX: Final = 32 * 1024 * 1024
 """The maximum number of bytes queued for a peer that is not reading. Above it, the connection is closed."""
-HASHED_ON_LOOP_BYTES_MAX: Final = 64 * 1024
-"""The largest input that is hashed on the event loop. Handing it to a thread would cost about as much."""
 
 log = structlog.get_logger(__name__)
-
-
-async def digest_of_pages(pages: bytes) -> str:
-    """Return the hex SHA-256 that authenticates cached pages on a link. Large inputs are hashed in a thread."""
-    is_short = len(pages) <= HASHED_ON_LOOP_BYTES_MAX
-    return (hashlib.sha256(pages) if is_short else await asyncio.to_thread(hashlib.sha256, pages)).hexdigest()
 
 
 class Link(asyncio.Protocol):
@@ -59,7 +53,7 @@ class Link(asyncio.Protocol):
         self._before_bytes = endpoint.before_bytes
         self._on_frame = on_frame
         self._on_lost = on_lost
-        self._seal = seals.sending
+        self._seals = seals
         self._frames = FrameDecoder(seals.receiving)
         self._out: list[bytes] = []
         self._is_scheduled = False
@@ -131,6 +125,16 @@ class Link(asyncio.Protocol):
                 self._is_in_part = False
             self._flush()
 
+    async def digest_of_pages(self, pages: bytes) -> str:
+        """Return the value that authenticates cached pages to the peer: their GMAC, or in an upgrade their SHA-256."""
+        if self._endpoint.version.has(Feature.PAGE_MACS):
+            return self._seals.sending.pages_tag(pages)
+        return await _sha256(pages)
+
+    async def are_pages_authentic(self, pages: bytes, digest: str) -> bool:
+        """Return whether received pages match the peer's `digest_of_pages`, of either kind."""
+        return self._seals.receiving.fits_pages(digest, pages) if ":" in digest else digest == await _sha256(pages)
+
     @property
     def is_stale(self) -> bool:
         """Whether the peer sent its latest frame in an earlier membership epoch than this node's (see `Epochs`)."""
@@ -178,7 +182,7 @@ class Link(asyncio.Protocol):
             self._out.clear()
             return
         self._before_bytes()
-        joined = records(self._seal, self._out, self._endpoint.advanced.write_buffer_bytes)
+        joined = records(self._seals.sending, self._out, self._endpoint.advanced.write_buffer_bytes)
         self._out.clear()
         self._counters.sent_bytes += len(joined)
         self._written_bytes += len(joined)
@@ -232,3 +236,7 @@ class Link(asyncio.Protocol):
 
     def resume_writing(self) -> None:
         self._writable.set()
+
+
+async def _sha256(pages: bytes) -> str:
+    return (await computed(len(pages), hashlib.sha256, pages)).hexdigest()

@@ -18,7 +18,6 @@ from impl.base.model import AcceptedPage, Ballot, Rows
 from impl.cluster import wire
 from impl.cluster.channel import PING_S, Channel
 from impl.cluster.endpoint import Endpoint
-from impl.cluster.link import digest_of_pages
 from impl.cluster.liveness import PeerStatus
 from impl.cluster.wire import Frame, FrameKind
 from impl.protocol.liveness import VOUCH_S, IndirectProbe
@@ -182,12 +181,14 @@ class Peers:
             PeerError: The request failed, or the pages do not match their digest.
         """
         channel = (self._control if is_brief else self._bulk)[node]
+        link = channel.link  # The response arrives on this link, which may be replaced before it is verified.
         kind, _, response, chunks = await channel.converse(FrameKind.CACHE, payload, timeout_s)
         if kind is not FrameKind.PART_FOLLOWS:
             return response, b""
         header, pages = wire.decode(response, type=wire.PartHeader), b"".join(chunks)
-        if await digest_of_pages(pages) != header.digest:
-            channel.distrust(reason := f"pages from {node} do not match their digest")
+        assert link is not None
+        if not await link.are_pages_authentic(pages, header.digest):
+            link.distrust(reason := f"pages from {node} do not match their digest")
             raise PeerError(reason)
         return header.cache_response, pages
 

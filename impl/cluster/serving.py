@@ -12,7 +12,7 @@ from impl.base.errors import AmberioError, DigestMismatch, as_ours
 from impl.base.model import AcceptedPage, Ballot, Rows
 from impl.cluster import wire
 from impl.cluster.endpoint import Endpoint
-from impl.cluster.link import Link, digest_of_pages
+from impl.cluster.link import Link
 from impl.cluster.listener import PeerListener, Upgraded
 from impl.cluster.wire import Frame, FrameKind
 from impl.protocol.messages import Archived, Failure, Refused, Reply, Request
@@ -200,7 +200,7 @@ class PeerServer:
         if not pages:
             await link.send_large(FrameKind.RESPONSE, request_id, response)
             return
-        header = wire.PartHeader(0, await digest_of_pages(pages), len(pages), cache_response=response)
+        header = wire.PartHeader(0, await link.digest_of_pages(pages), len(pages), cache_response=response)
         await link.send_part(
             FrameKind.PART_FOLLOWS, request_id, wire.encode(header), wire.pieces(pages, self._advanced.piece_bytes)
         )

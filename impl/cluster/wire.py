@@ -4,7 +4,7 @@ A frame is a header (length of the payload, request id, kind) and a payload in M
 payload, so that a request to several nodes is encoded once. Frames that are sent together form a record: its length,
 its MAC (`Seal`), the frames. After a record that ends with PUT_PART or PART_FOLLOWS, the bytes of the part follow
 unchanged, so that 8 MiB need not be encoded, copied or hashed again. The MAC covers the part's SHA-256, which the
-receiver verifies.
+receiver verifies. For cached pages, it covers their GMAC instead.
 """
 
 import hashlib
@@ -15,6 +15,7 @@ from enum import IntEnum
 from typing import Final
 
 import msgspec
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from impl.base.model import PART_BYTES, Ballot, Register
 from impl.bodies.shard import HEADER_BYTES_MAX
@@ -42,6 +43,8 @@ class Seal:
     def __init__(self, key: bytes) -> None:
         self._keyed = hashlib.blake2b(key=key, digest_size=TAG_BYTES)  # hashes the key once for all records
         self._count = 0
+        self._gmac = AESGCM(hashlib.blake2b(key=key, person=b"pages", digest_size=32).digest())
+        self._pages_count = 0
 
     def tag(self, record: bytes) -> bytes:
         """Return the MAC of the next record, and advance the record counter."""
@@ -54,6 +57,22 @@ class Seal:
     def fits(self, tag: bytes, record: bytes) -> bool:
         """Return whether `tag` is the correct MAC of the next record, and advance the record counter."""
         return hmac.compare_digest(self.tag(record), tag)
+
+    def pages_tag(self, pages: bytes) -> str:
+        """Return a new nonce and the GMAC (NIST SP 800-38D) of cached pages, in the form `NONCE:MAC`.
+
+        Pages are not named by their SHA-256 as parts are, and GMAC is several times faster. A checksum without a key
+        would not do, because an attacker on the link could alter the pages so that it still matches.
+        """
+        self._pages_count += 1
+        return self._pages_tag(f"{self._pages_count:012x}", pages)
+
+    def fits_pages(self, tag: str, pages: bytes) -> bool:
+        """Return whether `tag` is a result of the sender's `pages_tag` for these pages."""
+        return hmac.compare_digest(self._pages_tag(tag.partition(":")[0], pages), tag)
+
+    def _pages_tag(self, nonce: str, pages: bytes) -> str:
+        return f"{nonce}:{self._gmac.encrypt(nonce.encode(), b'', pages).hex()}"
 
 
 HEADER: Final = struct.Struct("!IIB")
@@ -150,7 +169,7 @@ class PartHeader(msgspec.Struct, frozen=True, array_like=True, omit_defaults=Tru
     """The header that identifies a part, a shard or cached pages in a transfer between nodes.
 
     Attributes:
-        digest: The SHA-256 of the bytes, or the seal (checksum) of a shard.
+        digest: The SHA-256 of a part, the seal (checksum) of a shard, or the `Link.digest_of_pages` of pages.
         shard: The name of the shard, or "" if the bytes are not a shard.
         task: The task that stores the shard.
         cache_response: For cached pages, the rest of the cache's response. `slot` then has no meaning.

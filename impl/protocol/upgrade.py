@@ -25,6 +25,7 @@ class Feature(Enum):
     DISK_TABLE = "changes to the disks of a node, and shards that are spread over them"
     OPAQUE_TOKENS = "tokens that do not show the fingerprint of their master key"
     CACHE_INDEX = "the index of the cache, which serves shared buckets and the lists of exclusive origins"
+    PAGE_MACS = "cached pages that are authenticated with GMAC instead of SHA-256"
 
 
 class Formats(NamedTuple):
@@ -54,6 +55,7 @@ VERSIONS: Final[Mapping[int, Formats]] = {
                 Feature.DISK_TABLE,
                 Feature.OPAQUE_TOKENS,
                 Feature.CACHE_INDEX,
+                Feature.PAGE_MACS,
             }
         ),
     ),
