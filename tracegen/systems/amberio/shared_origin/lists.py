@@ -1,7 +1,7 @@
 """The keys and lists of the shared buckets' clients, and what a page of a list says about each key."""
 
 import random
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Final
@@ -16,7 +16,7 @@ SEGMENTS: Final = ("a", "a0", "b")
 GUARDED: Final = "guarded/"
 """The folder of the objects that belong to `misbehaviour.py`, and are not in the history."""
 
-Shown = tuple[str, str, Mapping[str, object]]
+Shown = tuple[str, str, dict[str, object]]
 """The function, the key and the result of one operation in the history."""
 
 
