@@ -51,7 +51,10 @@ def test_interleaved_lists_are_matched_to_their_pages_for_any_page_size(limits: 
         whose = data.draw(st.sampled_from([each for each, left in waiting.items() if left]))
         places[whose].append(len(traced))
         traced.append((len(traced), waiting[whose].pop(0)))
-    proposals = {(path, 1): SimpleNamespace(generation=1, etag=path, deleted=False, versions=(1,)) for path in PATHS}
+    proposals = {
+        (path, 1): SimpleNamespace(generation=1, etag=path, deleted=False, versions=(1,), path=path, write_id=None)
+        for path in PATHS
+    }
     served: Any = SimpleNamespace(pages={("n1", ""): traced}, proposals=proposals)
 
     slack = {each: (data.draw(st.integers(0, 9)), data.draw(st.integers(0, 9))) for each in places}
