@@ -21,6 +21,7 @@ from impl.api.s3.wire.checksums import Algorithm, Declared
 from impl.base.environment import RealDisk
 from impl.base.errors import ChecksumMismatch
 from impl.base.model import Head, ReplicaSet
+from impl.base.threads import Threads
 from impl.config.limits import AdvancedSettings
 from impl.node.parts.uploads import Uploads
 from impl.node.tests.rig import context_of, seen_by
@@ -55,7 +56,8 @@ def costs(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
 
     monkeypatch.setattr(hashlib, "sha256", Sha256)
     monkeypatch.setitem(checksums._HASHERS, Algorithm.SHA256, Sha256)
-    monkeypatch.setattr(ThreadPoolExecutor, "submit", counted("hand_offs", ThreadPoolExecutor.submit))
+    for executor in (ThreadPoolExecutor, Threads):
+        monkeypatch.setattr(executor, "submit", counted("hand_offs", executor.submit))
     for name in ("fsync", "writev", "pread"):
         monkeypatch.setattr(os, name, counted(name, getattr(os, name)))
     return counts

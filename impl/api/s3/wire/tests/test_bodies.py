@@ -113,7 +113,7 @@ def refused_twice(body: CheckedBody, error: type[Exception]) -> bool:
 def hashed_at_once(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     """Set the size thresholds so that bodies are hashed on a thread always, sometimes or never."""
     monkeypatch.setattr(bodies, "HASHED_INLINE_BYTES", request.param)
-    monkeypatch.setattr(bodies, "ON_LOOP_BYTES_MAX", request.param // 2)
+    monkeypatch.setattr("impl.base.threads.ON_LOOP_BYTES_MAX", request.param // 2)
 
 
 def without_deadline(examples: int = 60) -> settings:
