@@ -96,21 +96,20 @@ class IndexTable:
                 self._delete(folder, FOLDER)
 
     def add_folder(self, folder: str, note: Note | None) -> bool:
-        """Forget a folder's keys if they all seem absent, and return whether they were forgotten.
+        """Forget the absences in a folder unless one of its objects is known, and return whether there were any.
 
-        With a note, also record that the folder has an object.
+        Any of them may hide the object for which the origin has listed the folder. With a note, also record that the
+        folder has an object.
         """
-        keys, empty_to = below(folder), folder
-        for entry in self.overlapping(keys):
-            if entry.start != empty_to or entry.description.etag is not None:
-                break
-            empty_to = entry.stop
-        seems_empty = empty_to == keys.stop
-        for entry in self._isolated(keys) if seems_empty else ():
+        keys = below(folder)
+        is_contradicted = any(self.overlapping(keys)) and all(
+            entry.description.etag is None for entry in self.overlapping(keys)
+        )
+        for entry in self._isolated(keys) if is_contradicted else ():
             self._delete(entry)
         if note:
             self._put(Entry(folder, next_key(folder), ABSENT, note), FOLDER)
-        return seems_empty
+        return is_contradicted
 
     def suspect(self, key: str) -> None:
         """Mark a key, and the folders that contain it, for revalidation."""

@@ -91,7 +91,7 @@ class Published(msgspec.Struct, frozen=True, array_like=True):
     Attributes:
         is_stored: False if the replica's disk has failed, so that a restart may bring back outdated entries.
         lacking: The first keys whose observed state was not installed, because another response may be newer, and
-            the folders that were known as empty and now have unknown objects.
+            the folders in which only absences were known, and which now have unknown objects.
     """
 
     is_stored: bool

@@ -155,6 +155,17 @@ def test_a_folder_that_was_listed_is_not_shown_as_empty_by_an_older_list(replica
     asyncio.run(run(PageQuery("a/", "", 10)))
 
 
+def test_a_listed_folder_does_not_become_empty_when_its_last_unknown_key_is_deleted(replica: Replica) -> None:
+    async def run(top: PageQuery) -> None:
+        await replica.learn({})
+        await replica.publish(await replica.noted(Observation.of_keys({"a/1": None})))
+        await replica.learn({"a/2": Description("new")}, top)
+        await replica.publish(await replica.noted(Observation.of_keys({"a/1": ABSENT})))
+        assert await page_of(top, replica) is None
+
+    asyncio.run(run(PageQuery("", "", 10, is_grouped=True)))
+
+
 def test_a_slow_list_does_not_bring_back_a_folder_that_was_emptied(replica: Replica) -> None:
     async def run(objects: dict[str, Description], top: PageQuery) -> None:
         await replica.learn(objects)
