@@ -114,12 +114,13 @@ MayAnswer(r, state) ==
 
 -----------------------------------------------------------------------------
 (* A note that is taken after the origin has responded is of no use.       *)
+(* If the call is delivered twice, the later note replaces the earlier.    *)
 Note(x, n, t, now) ==
     /\ x \in DOMAIN request
     /\ IF request[x].response # NoResponse THEN UNCHANGED request
        ELSE /\ t \in Terms(x)
-            /\ request' = [request EXCEPT ![x].notes = @ @@ (n :>
-                   [term |-> t, process |-> node[n].process, generation |-> node[n].generation, at |-> now])]
+            /\ request' = [request EXCEPT ![x].notes = (n :>
+                   [term |-> t, process |-> node[n].process, generation |-> node[n].generation, at |-> now]) @@ @]
     /\ UNCHANGED <<replicas, node>>
 
 (* The coordinator must now route again, as a new term may have begun.     *)

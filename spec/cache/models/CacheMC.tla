@@ -104,7 +104,8 @@ Answer(r) ==
     LET v == client[r].version IN
     /\ ~client[r].isAnswered /\ client' = [client EXCEPT ![r].isAnswered = TRUE]
     /\ IF r \in Hits THEN NotOlder(r) # {} /\ Show(Min(NotOlder(r)), Readable(r), {})
-       ELSE MayShow(r) /\ Show(v, IF client[r].kind = "list" THEN {} ELSE {v}, IF IsWrite(client[r].kind) THEN {v} ELSE {})
+       ELSE /\ MayShow(r)
+            /\ Show(v, IF client[r].kind = "list" THEN {} ELSE {v}, IF IsWrite(client[r].kind) THEN {v} ELSE {})
     /\ UNCHANGED <<vars, origin, now, spent>>
 
 (* The calls that have not arrived by now are lost.                        *)
