@@ -162,6 +162,8 @@ class TombstoneCollector(Job):
     async def _collect(self, path: str, accepted: Ballot) -> bool:
         try:
             register = await self._store.registers.read(path)
+            if register.accepted != accepted:  # The tombstone is not committed yet, or has been replaced.
+                return False
             confirm = partial(self._is_latest, path, accepted)
             return await self._may_forget(path, register, confirm) and await self._forget(path, accepted)
         except Exception as error:  # a failure of one path must not block the others
