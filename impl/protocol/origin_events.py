@@ -10,6 +10,7 @@ from msgspec import Meta
 
 Place = Annotated[str, Meta(description="the offset of a page and a digest of its bytes, as offset:digest")]
 Source = Literal["origin", "peer", "list", "index"]
+Published = Literal["object", "missing", "unknown", "no_index"]
 
 
 class _Event(msgspec.Struct, frozen=True, tag=True, tag_field="event", kw_only=True):
@@ -58,7 +59,13 @@ class Answer(_Timed, frozen=True, kw_only=True):
 
 
 class Forget(_Timed, frozen=True, kw_only=True):
-    """A node proposes to evict the register of an object or a deletion that was shipped."""
+    """A node proposes to evict the register of an object or a deletion that was shipped.
+
+    `published` is the state of the key that the node has published in the origin's index before (IndexedLookup.tla).
+    """
+
+    is_deleted: bool
+    published: Published
 
 
 class _OfPages(_Event, frozen=True, kw_only=True):

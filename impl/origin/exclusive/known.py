@@ -26,6 +26,7 @@ from impl.origin.index.index import Exchange, Index
 from impl.origin.pages.calls import Key
 from impl.protocol.cache import ANY_AGE, Description, Observation, Page, PageQuery
 from impl.protocol.key_ranges import KeyRange, only
+from impl.protocol.origin_events import Published
 from impl.protocol.upgrade import Feature
 
 REFRESH_S: Final = 2.0
@@ -129,8 +130,10 @@ class KnownKeys:
 
     async def record_register(
         self, tier: OriginTier, path: str, state: Description | None, confirm: Callable[[], Awaitable[bool]]
-    ) -> bool:
-        """Publish the state of a finalized register, and return whether it may now be forgotten (spec: Confirm).
+    ) -> Published | None:
+        """Publish the state of a finalized register, so that it may be forgotten (spec: Confirm).
+
+        Returns what was published, or None if the register has changed and must stay.
 
         Args:
             state: The result of `evicted_state`, or MISSING.
@@ -140,11 +143,12 @@ class KnownKeys:
             AmberioError: The state may not be published, so the register must stay.
         """
         if not self._is_indexed(tier):
-            return True
+            return "no_index"
         exchange = await self._index.note(tier.id, [only(key := tier.relative_key(path))])
-        if is_confirmed := await confirm():
-            await self._index.publish(exchange, Observation.of_keys({key: state}))
-        return is_confirmed
+        if not await confirm():
+            return None
+        await self._index.publish(exchange, Observation.of_keys({key: state}))
+        return "unknown" if state is None else "missing" if state.etag is None else "object"
 
     async def close(self) -> None:
         """Cancel the requests that go on in the background."""

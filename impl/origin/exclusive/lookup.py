@@ -195,7 +195,7 @@ class Lookup:
         if tier is None or not decides(route, tombstone.head) or not self.may_have(tier, path):
             return True
         if tier.id == tombstone.origin:
-            return await self.known.record_register(tier, path, MISSING, confirm)
+            return await self.known.record_register(tier, path, MISSING, confirm) is not None
         return not tier.monitor.has_failed and await _ask(tier, path, 0) is None
 
     def too_slow(self, path: str) -> OriginUnavailable:

@@ -82,12 +82,18 @@ class LookupTrace:
             )
             self._tracer.emit(event)
 
-    def forget(self, path: str, waited_s: float) -> None:
-        """Emit the event Forget for the eviction of a register whose shipment was finalized `waited_s` ago."""
+    def forget(self, path: str, head: Head, published: events.Published, waited_s: float) -> None:
+        """Emit the event Forget for the eviction of a head whose shipment was finalized `waited_s` ago."""
         if eviction := self._tracer.new_id():
-            self._tracer.emit(
-                events.Forget(lookup=eviction, subject=path, age_ms=_ms(waited_s), lifetime_ms=self._lifetime_ms)
+            event = events.Forget(
+                lookup=eviction,
+                subject=path,
+                age_ms=_ms(waited_s),
+                lifetime_ms=self._lifetime_ms,
+                is_deleted=head.deleted,
+                published=published,
             )
+            self._tracer.emit(event)
 
 
 def _ms(seconds: float) -> int:

@@ -241,14 +241,14 @@ class RowEvictor:
         if entry and tier.bucket and not _is_listed_as(entry, head) and not is_multipart(entry.etag):
             await self._record_opaque_entries(tier)
         is_unchanged = partial(self._is_unchanged, path, head)
-        if not await self._known.record_register(tier, path, evicted_state(head, entry), is_unchanged):
+        if not (published := await self._known.record_register(tier, path, evicted_state(head, entry), is_unchanged)):
             return
         if head.is_imported or await context.store.registers.inspect(path, partial(self._lets_go, path, head)):
             same = Condition("generation_is", generation=head.generation)
             write_id = f"evict-{context.random.token()}"
             change = Evict(head.generation) if head.deleted else Forget(write_id, same, context.clock.now_ms())
             if (final := self._final_since.get(path)) and final[0] == head.generation:
-                self._trace.forget(path, context.clock.monotonic_s() - final[1])
+                self._trace.forget(path, head, published, context.clock.monotonic_s() - final[1])
             left = (await self._coordinator.run(path, change)).result.head
             self.evicted["registers"] += left is not None and left.is_dropped
 
