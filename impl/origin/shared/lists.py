@@ -93,7 +93,7 @@ class _Requests:
         return await self._list(prefix, after, limit)
 
     async def _list(self, prefix: str, after: str | None, limit: int) -> OriginPage:
-        """Return the next names in the origin's order. S3 may first send empty pages, as among delete markers."""
+        """Return the next names in the origin's order. Empty pages, which S3 may send first, are skipped."""
         after = after or ""
         limit = max(limit, 2)  # If MinIO is asked for one key and the prefix is a key, it claims that no others follow.
         position = {"start-after": after.encode()[:KEY_BYTES_MAX].decode(errors="ignore")} if after else {}
