@@ -111,7 +111,7 @@ def _chunked(fuzzed: bytes) -> None:
     size, _, rest = fuzzed[1:].partition(b"\n")
     trailer, _, body = rest.partition(b"\n")
     decoder = decoder_for(payload, {b"x-amz-decoded-content-length": size, b"x-amz-trailer": trailer})
-    decoded_bytes = sum(len(piece) for fed in _pieces(body) for piece in decoder.feed(fed))
+    decoded_bytes = sum(len(decoder.feed(piece)) for piece in _pieces(body))
     decoder.finish()
     assert decoded_bytes == decoder.size_bytes, "what was decoded is not what was announced"
 

@@ -13,16 +13,16 @@ import secrets
 import shutil
 import ssl
 import time
-from collections import deque
 from collections.abc import Callable, Sequence
-from itertools import chain, islice, takewhile
+from itertools import chain, takewhile
 from pathlib import Path
 from typing import BinaryIO, Final, Protocol
 
+from impl.base import transport
+from impl.base.file_writes import write_all
+
 DIRECTORIES_MAX: Final = 8192
 """The maximum number of directories that are remembered as already synced. This allows a few for each slot."""
-WRITE_CHUNKS_MAX: Final = 1024
-"""The maximum number of buffers in one call of writev (IOV_MAX)."""
 LOCKED_DIRECTORIES: Final[set[Path]] = set()
 """The data directories that this process has locked.
 
@@ -176,7 +176,7 @@ class RealDisk:
         try:
             descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o644)
             try:
-                _write_all(descriptor, chunks)
+                write_all(descriptor, chunks)
                 os.fsync(descriptor)
             finally:
                 os.close(descriptor)
@@ -269,17 +269,7 @@ class RealNetwork:
         self._tls = tls
 
     async def dial(self, factory: Callable[[], asyncio.Protocol], host: str, port: int) -> None:
-        await asyncio.get_running_loop().create_connection(factory, host, port, ssl=self._tls())
-
-
-def _write_all(descriptor: int, chunks: Sequence[bytes]) -> None:
-    left = deque(memoryview(chunk) for chunk in chunks if chunk)
-    while left:
-        written_bytes = os.writev(descriptor, list(islice(left, WRITE_CHUNKS_MAX)))
-        while left and written_bytes >= len(left[0]):
-            written_bytes -= len(left.popleft())
-        if written_bytes:
-            left[0] = left[0][written_bytes:]
+        await transport.connect(factory(), host, port, self._tls())
 
 
 def make_directory_durably(directory: Path) -> None:

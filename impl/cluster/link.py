@@ -12,6 +12,7 @@ import msgspec
 import structlog
 
 from impl.base.threads import computed
+from impl.base.transport import BlockProtocol
 from impl.cluster import wire
 from impl.cluster.endpoint import Endpoint
 from impl.cluster.handshake import Seals
@@ -24,7 +25,7 @@ QUEUE_BYTES_MAX: Final = 32 * 1024 * 1024
 log = structlog.get_logger(__name__)
 
 
-class Link(asyncio.Protocol):
+class Link(BlockProtocol):
     """An authenticated connection between two nodes, which exchanges frames after the handshake.
 
     Args:
@@ -128,12 +129,19 @@ class Link(asyncio.Protocol):
     async def digest_of_pages(self, pages: bytes) -> str:
         """Return the value that authenticates cached pages to the peer: their GMAC, or in an upgrade their SHA-256."""
         if self._endpoint.version.has(Feature.PAGE_MACS):
-            return self._seals.sending.pages_tag(pages)
-        return await _sha256(pages)
+            seal = self._seals.sending
+            return await computed(len(pages), seal.pages_tag, seal.next_nonce(), pages)
+        return await computed(len(pages), _sha256, pages)
 
-    async def are_pages_authentic(self, pages: bytes, digest: str) -> bool:
-        """Return whether received pages match the peer's `digest_of_pages`, of either kind."""
-        return self._seals.receiving.fits_pages(digest, pages) if ":" in digest else digest == await _sha256(pages)
+    async def authentic_pages(self, chunks: Sequence[bytes], digest: str) -> bytes | None:
+        """Return the joined chunks if they match the peer's `digest_of_pages`, of either kind, and otherwise None."""
+
+        def joined() -> bytes | None:
+            pages = b"".join(chunks)
+            fits = self._seals.receiving.fits_pages(digest, pages) if ":" in digest else digest == _sha256(pages)
+            return pages if fits else None
+
+        return await computed(sum(map(len, chunks)), joined)
 
     @property
     def is_stale(self) -> bool:
@@ -190,6 +198,9 @@ class Link(asyncio.Protocol):
         if self._transport.get_write_buffer_size() > QUEUE_BYTES_MAX:
             self.close("the peer is not reading")
 
+    def expected_bytes(self) -> int:
+        return self._frames.missing_bytes
+
     def data_received(self, data: bytes) -> None:
         self._counters.received_bytes += len(data)
         now_s = self._clock.monotonic_s()
@@ -238,5 +249,5 @@ class Link(asyncio.Protocol):
         self._writable.set()
 
 
-async def _sha256(pages: bytes) -> str:
-    return (await computed(len(pages), hashlib.sha256, pages)).hexdigest()
+def _sha256(pages: bytes) -> str:
+    return hashlib.sha256(pages).hexdigest()

@@ -185,9 +185,9 @@ class Peers:
         kind, _, response, chunks = await channel.converse(FrameKind.CACHE, payload, timeout_s)
         if kind is not FrameKind.PART_FOLLOWS:
             return response, b""
-        header, pages = wire.decode(response, type=wire.PartHeader), b"".join(chunks)
+        header = wire.decode(response, type=wire.PartHeader)
         assert link is not None
-        if not await link.are_pages_authentic(pages, header.digest):
+        if (pages := await link.authentic_pages(chunks, header.digest)) is None:
             link.distrust(reason := f"pages from {node} do not match their digest")
             raise PeerError(reason)
         return header.cache_response, pages

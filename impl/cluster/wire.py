@@ -58,21 +58,22 @@ class Seal:
         """Return whether `tag` is the correct MAC of the next record, and advance the record counter."""
         return hmac.compare_digest(self.tag(record), tag)
 
-    def pages_tag(self, pages: bytes) -> str:
-        """Return a new nonce and the GMAC (NIST SP 800-38D) of cached pages, in the form `NONCE:MAC`.
+    def next_nonce(self) -> str:
+        """Return a nonce for one call of `pages_tag`."""
+        self._pages_count += 1
+        return f"{self._pages_count:012x}"
+
+    def pages_tag(self, nonce: str, pages: bytes) -> str:
+        """Return the nonce and the GMAC (NIST SP 800-38D) of cached pages as `NONCE:MAC`. Any thread may call this.
 
         Pages are not named by their SHA-256 as parts are, and GMAC is several times faster. A checksum without a key
         would not do, because an attacker on the link could alter the pages so that it still matches.
         """
-        self._pages_count += 1
-        return self._pages_tag(f"{self._pages_count:012x}", pages)
+        return f"{nonce}:{self._gmac.encrypt(nonce.encode(), b'', pages).hex()}"
 
     def fits_pages(self, tag: str, pages: bytes) -> bool:
         """Return whether `tag` is a result of the sender's `pages_tag` for these pages."""
-        return hmac.compare_digest(self._pages_tag(tag.partition(":")[0], pages), tag)
-
-    def _pages_tag(self, nonce: str, pages: bytes) -> str:
-        return f"{nonce}:{self._gmac.encrypt(nonce.encode(), b'', pages).hex()}"
+        return hmac.compare_digest(self.pages_tag(tag.partition(":")[0], pages), tag)
 
 
 HEADER: Final = struct.Struct("!IIB")
@@ -337,6 +338,11 @@ class FrameDecoder:
     def is_in_part(self) -> bool:
         """Whether the decoder is in the middle of the raw bytes of a part."""
         return self._part is not None
+
+    @property
+    def missing_bytes(self) -> int:
+        """The number of raw bytes that the current part still lacks, or 0 between parts."""
+        return self._missing_bytes
 
     def feed(self, received: bytes) -> Iterator[Frame]:
         """Consume received bytes, and yield each frame that they complete. Raises BadFrame for invalid input."""

@@ -105,7 +105,7 @@ def test_boto3_requests_are_authenticated_and_their_bodies_decoded(call: Call, e
         assert (verified.identity, verified.kind) == (ALICE, AuthKind.HEADER)
         if verified.payload.kind.chunked:
             decoder = decoder_for(verified.payload, sent.headers)
-            assert b"".join(decoder.feed(body)) == BODY[: decoder.size_bytes]
+            assert decoder.feed(body) == BODY[: decoder.size_bytes]
             assert list(decoder.finish()) == [sent.headers[b"x-amz-trailer"].decode()]
         else:
             verified.payload.check_digest(hashlib.sha256(body).hexdigest())

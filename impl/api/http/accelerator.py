@@ -169,7 +169,8 @@ class _Stream:
             elif connection.is_half_closed:
                 connection.input_ended()
             break
-        connection.pause_reading(bool(self._received))
+        is_body_held_back = self._is_waiting and self._parser.message is not None and self._parser.message.body_bytes
+        connection.pause_reading(bool(self._received or is_body_held_back))
 
     def _deliver(self, message: _Message) -> bool:
         """Make the next call to the request's delegate. Return False if more input must be parsed first."""
@@ -199,9 +200,18 @@ class _Stream:
         elif missing_bytes := parser.message.missing_bytes:
             self._parsed_bytes += parser.bypass(self._received[start : start + missing_bytes])
         else:
-            self._parsed_bytes += parser.feed(self._received[start : start + CHUNKED_FEED_BYTES])
+            self._parse_chunks(parser.message)
         if self._parsed_bytes == len(self._received):
             self._received, self._parsed_bytes = b"", 0
+
+    def _parse_chunks(self, message: _Message) -> None:
+        """Parse all that was received of a chunked body, so that the delegate gets it as one block."""
+        parser, received = self._parser, memoryview(self._received)
+        while parser.message is message and parser.error is None and (start := self._parsed_bytes) < len(received):
+            earlier = len(message.pieces)
+            self._parsed_bytes += parser.feed(received[start : start + CHUNKED_FEED_BYTES])
+            if len(message.pieces) > earlier + 1:  # Each chunk may have just one byte.
+                message.pieces[earlier:] = [b"".join(message.pieces[earlier:])]
 
     def _wait_for(self, pending: Awaitable[None]) -> None:
         self._is_waiting = True
@@ -232,7 +242,7 @@ class _Parser:
         self._overhead_bytes = 0  # fed in the current state, except for the body itself
         self._has_changed_state = False
 
-    def feed(self, piece: bytes) -> int:
+    def feed(self, piece: bytes | memoryview) -> int:
         """Parse bytes, and return how many were consumed. Invalid input sets `error`.
 
         All bytes are consumed unless a request asks to upgrade to another protocol.

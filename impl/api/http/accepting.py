@@ -10,12 +10,13 @@ import errno
 import socket
 import ssl
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
 from typing import Final
 
 import structlog
 
 from impl.api.http.connection import Connection
+from impl.base import transport
+from impl.base.sockets import PlainSocket, TlsSocket
 
 ACCEPT_BATCH: Final = 64
 """The maximum number of connections accepted in one event loop iteration.
@@ -38,11 +39,11 @@ log = structlog.get_logger(__name__)
 
 
 class Accepted(asyncio.Transport):
-    """A placeholder transport for a connection that the event loop does not serve yet. It can only be closed."""
+    """A placeholder transport for a connection whose handshake is not complete. It can only be closed."""
 
     def __init__(self, accepted: socket.socket, address: object) -> None:
         super().__init__({"peername": address})
-        self._socket = accepted
+        self.connected = PlainSocket(accepted)
         self._is_closing = False
 
     def get_write_buffer_size(self) -> int:
@@ -52,10 +53,9 @@ class Accepted(asyncio.Transport):
         return self._is_closing
 
     def close(self) -> None:
-        """End the connection. The event loop, which owns the socket, learns of it as if the client had gone."""
+        """End the connection. The handshake then fails as if the client had gone."""
         self._is_closing = True
-        with suppress(OSError):  # the client has gone already
-            self._socket.shutdown(socket.SHUT_RDWR)
+        self.connected.interrupt()
 
     abort = close
 
@@ -93,8 +93,8 @@ class Port:
     def serve(self, accepted: socket.socket, address: object, tls: ssl.SSLContext | None) -> None:
         """Apply the connection limits to an accepted socket, and start serving it in the background."""
         connection = self._new_connection()
-        connection.accepted(Accepted(accepted, address))
-        task = self._loop.create_task(self._begin(accepted, connection, tls))
+        connection.accepted(placeholder := Accepted(accepted, address))
+        task = self._loop.create_task(self._begin(placeholder, connection, tls))
         self._beginning.add(task)
         task.add_done_callback(self._beginning.discard)
 
@@ -114,24 +114,24 @@ class Port:
                 return
             self.serve(accepted, address, self._tls)
 
-    async def _begin(self, accepted: socket.socket, connection: Connection, tls: ssl.SSLContext | None) -> None:
-        """Hand a connection to the event loop, unless another process takes it.
+    async def _begin(self, placeholder: Accepted, connection: Connection, tls: ssl.SSLContext | None) -> None:
+        """Give a connection its transport, unless another process takes it.
 
         A TLS handshake may last at most `limits.header_s` seconds.
         """
+        accepted = placeholder.connected.raw
         accepted.setblocking(False)
         try:
             if self._take is not None and await self._take(accepted, tls is not None):
                 accepted.close()
                 connection.connection_lost(None)
                 return
-            await self._loop.connect_accepted_socket(
-                lambda: connection,
-                accepted,
-                ssl=tls,
-                ssl_handshake_timeout=None if tls is None else connection.frontend.limits.header_s,
-            )
+            if tls is not None:
+                placeholder.connected = TlsSocket(accepted, tls)
+            async with asyncio.timeout(connection.frontend.limits.header_s):
+                await transport.start(connection, placeholder.connected)
         except Exception as error:
+            accepted.close()
             connection.connection_lost(error)
             if not isinstance(error, OSError):  # those are up to the client
                 log.exception("connection failed", source_ip=connection.source_ip)

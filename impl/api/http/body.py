@@ -7,8 +7,10 @@ from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
 
 from impl.base.errors import AmberioError, BodyCutShort, DigestMismatch, TooLarge
+from impl.base.threads import computed
+from impl.base.transport import BLOCK_BYTES, SMALL_BYTES_MAX
 
-HIGH_BYTES: Final = 1024 * 1024
+HIGH_BYTES: Final = BLOCK_BYTES + SMALL_BYTES_MAX
 LOW_BYTES: Final = 256 * 1024
 PIECE_BYTES: Final = 64
 """The memory overhead that is counted for each buffered piece, because a body may arrive byte by byte."""
@@ -17,7 +19,10 @@ JOINED_BYTES: Final = 64 * 1024
 
 
 class Unread:
-    """A shared counter of the bytes of all request bodies that were received but not yet read, and its limit."""
+    """A shared counter of the bytes of all request bodies that were received but not yet read, and its limit.
+
+    A large block counts until its reader has taken the next one, because the reader may keep it for that long.
+    """
 
     def __init__(self, bytes_max: int = HIGH_BYTES) -> None:
         self.bytes = 0
@@ -87,6 +92,8 @@ class BodyStream:
         self._pieces: deque[bytes] = deque()
         self._unread_bytes = 0
         self._unread = unread or Unread()
+        self._taken_bytes = 0
+        self._has_reader = False
         self._full = False
         self._failure: AmberioError | None = None
         self._waiter: asyncio.Future[None] | None = None
@@ -109,6 +116,11 @@ class BodyStream:
         """Whether the reader is waiting for bytes that the client has not sent yet."""
         return self._waiter is not None
 
+    @property
+    def takes_blocks(self) -> bool:
+        """Whether the body should be fed in large blocks: its request has begun to read it, and memory is free."""
+        return self._has_reader and not (self.ended or self._failure or self._full or self._unread.is_too_much)
+
     async def read(self) -> bytes:
         """Wait for the next bytes of the body and return them, or return b"" at its end.
 
@@ -120,6 +132,7 @@ class BodyStream:
             TooLarge: A body of unannounced size exceeded the limit.
             DigestMismatch: The complete body does not have a required digest.
         """
+        self._has_reader = True
         if self._on_wanted is not None:
             wanted, self._on_wanted = self._on_wanted, None
             wanted()
@@ -142,7 +155,7 @@ class BodyStream:
             self._full = False
             self._on_full(False)
         for required in self._required:
-            required.digest.update(piece)
+            await computed(len(piece), required.digest.update, piece)
         return piece
 
     def _take(self) -> bytes:
@@ -153,7 +166,12 @@ class BodyStream:
             pieces.append(self._pieces.popleft())
             size_bytes += len(pieces[-1])
         self._count(-size_bytes - PIECE_BYTES * len(pieces))
+        self._count_taken(size_bytes if size_bytes > SMALL_BYTES_MAX else 0)
         return pieces[0] if len(pieces) == 1 else b"".join(pieces)
+
+    def _count_taken(self, size_bytes: int) -> None:
+        self._unread.bytes += size_bytes - self._taken_bytes
+        self._taken_bytes = size_bytes
 
     def _count(self, more_bytes: int) -> None:
         self._unread_bytes += more_bytes
@@ -205,6 +223,7 @@ class BodyStream:
         """Drop the unread bytes, and let the connection read on."""
         self._pieces.clear()
         self._count(-self._unread_bytes)
+        self._count_taken(0)
         if self._full:
             self._full = False
             self._on_full(False)

@@ -21,6 +21,7 @@ from impl.base.errors import (
     RequestTimeout,
 )
 from impl.base.requester import Client
+from impl.base.transport import BlockProtocol
 
 HTTP2_METHOD: Final = b"PRI "
 """The first bytes of every HTTP/2 connection (RFC 9113 section 3.4)."""
@@ -84,7 +85,7 @@ class _LostTransport(asyncio.Transport):
         """Do nothing, because the transport is already closed."""
 
 
-class Connection(asyncio.Protocol, ClientSocket):
+class Connection(BlockProtocol, ClientSocket):
     """The node's side of one client connection, which applies flow control and time limits.
 
     Received bytes go to `server`. If `http2` is given, it takes over a connection that begins with the HTTP/2 preface.
@@ -136,6 +137,9 @@ class Connection(asyncio.Protocol, ClientSocket):
         self._stop()
         self.resume_writing()
         self._transport = _LostTransport()
+
+    def expected_bytes(self) -> int:
+        return 0 if self.exchange is None else self.exchange.expected_bytes()
 
     def data_received(self, data: bytes) -> None:
         self._received_s = self.frontend.now_s

@@ -275,6 +275,19 @@ class Exchange(HTTPMessageDelegate):
         """Whether the connection has ended, or the client has closed its sending side."""
         return self._is_closed or self._socket.is_half_closed
 
+    def expected_bytes(self) -> int:
+        """Return how many more bytes of the body the connection should receive at once, or 0 for the usual few.
+
+        A chunked body has no Content-Length, but S3 clients announce a lower bound of its size in another header.
+        """
+        if self.stream is None or not self.stream.takes_blocks:
+            return 0
+        size_bytes = self.stream.size_bytes
+        if size_bytes is None:
+            decoded = self.request.headers.get(b"x-amz-decoded-content-length", b"")
+            size_bytes = int(decoded[:LENGTH_DIGITS_MAX]) if decoded.isdigit() else 0
+        return max(size_bytes - self.stream.received_bytes, 0)
+
     def give_way(self) -> None:
         """End this request, which waits for its client, because others need its resources."""
         if self.stream is not None and self.stream.waited_for:

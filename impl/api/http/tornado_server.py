@@ -18,6 +18,7 @@ from tornado.iostream import IOStream, StreamClosedError
 
 from impl.api.http.connection import Connection, HttpServer
 from impl.base.errors import MalformedRequest
+from impl.base.transport import BLOCK_BYTES
 
 BUFFER_BYTES: Final = 64 * 1024
 """The amount of input waiting for Tornado above which reading from the socket is paused."""
@@ -33,7 +34,7 @@ def tornado_server(delegate: HTTPServerConnectionDelegate) -> HttpServer:
 
     The node's size limits, which can be reloaded, apply instead of Tornado's.
     """
-    server = HTTPServer(delegate, max_body_size=sys.maxsize)
+    server = HTTPServer(delegate, max_body_size=sys.maxsize, chunk_size=BLOCK_BYTES)
 
     def serve(connection: Connection) -> "_Stream":
         stream = _Stream(connection)

@@ -22,6 +22,7 @@ from impl.base.environment import RealDisk
 from impl.base.errors import ChecksumMismatch
 from impl.base.model import Head, ReplicaSet
 from impl.base.threads import Threads
+from impl.base.transport import SMALL_BYTES_MAX
 from impl.config.limits import AdvancedSettings
 from impl.node.parts.uploads import Uploads
 from impl.node.tests.rig import context_of, seen_by
@@ -30,8 +31,6 @@ from impl.storage.parts import PartStore
 from impl.storage.slot_files import SlotFiles
 
 MIB: Final = 1024 * 1024
-RECEIVED_BYTES: Final = 256_000
-"""The most that uvloop reads from a socket at a time."""
 GROUP: Final = ReplicaSet(("n1",), 1)
 BODY: Final = random.Random(1).randbytes(MIB)
 sha256: Final = hashlib.sha256
@@ -73,8 +72,8 @@ class OneNode:
 
     async def put(self, body: bytes, is_signed: bool = False) -> Head:
         stream = BodyStream(len(body), len(body), lambda _: None)
-        for at in range(0, len(body), RECEIVED_BYTES):
-            stream.feed(body[at : at + RECEIVED_BYTES])
+        stream.feed(body[:SMALL_BYTES_MAX])  # This much arrives with the head, and the rest as one block.
+        stream.feed(body[SMALL_BYTES_MAX:])
         stream.feed_end()
         payload = Payload(PayloadKind.EXACT, sha256(body).hexdigest()) if is_signed else Payload(PayloadKind.UNSIGNED)
         stored = await self._uploads.store(CheckedBody(stream, payload, {}, Declared(), Algorithm.CRC64NVME), 0, GROUP)
@@ -85,7 +84,7 @@ class OneNode:
 
 
 @pytest.mark.parametrize("part_bytes", [MIB, 8 * MIB])
-@pytest.mark.parametrize(("is_signed", "hand_offs"), [(False, 4), (True, 3)])
+@pytest.mark.parametrize(("is_signed", "hand_offs"), [(False, 3), (True, 2)])
 def test_a_body_of_one_part_is_hashed_once_written_once_and_synced_twice(
     tmp_path: Path, costs: Counter[str], part_bytes: int, is_signed: bool, hand_offs: int
 ) -> None:

@@ -6,6 +6,7 @@ from typing import NamedTuple, Protocol, cast
 
 from impl.base.errors import BadSeal
 from impl.base.model import Head
+from impl.base.threads import computed
 from impl.node.interface import BodySource
 from impl.services.encryption import frames
 from impl.services.encryption.envelope import DataKey
@@ -33,14 +34,22 @@ class Encrypting:
 
     async def read(self) -> bytes:
         """Return the next encrypted frames, or b"" at the end. Errors of the source propagate."""
-        pending = self._pending
-        while len(pending) < frames.FRAME_BYTES and not self._has_ended:
+        encrypted = b""
+        while not encrypted and not self._has_ended:
             piece = await self._source.read()
             self._has_ended = not piece
             self.plaintext_bytes += len(piece)
-            pending += piece
-        ready = len(pending) if self._has_ended else len(pending) - len(pending) % frames.FRAME_BYTES
-        self._pending, view = pending[ready:], memoryview(pending)
+            encrypted = await computed(len(piece), self._encrypt, piece)
+        return encrypted
+
+    def _encrypt(self, piece: bytes) -> bytes:
+        """Return the frames that a piece completes, and keep the rest. An empty piece completes the last frame."""
+        if piece and len(self._pending) + len(piece) < frames.FRAME_BYTES:
+            self._pending += piece
+            return b""
+        view = memoryview(b"".join((bytes(self._pending), piece)))
+        ready = len(view) - len(view) % frames.FRAME_BYTES if piece else len(view)
+        self._pending = bytearray(view[ready:])
         return b"".join([self._frame(view[at : at + frames.FRAME_BYTES]) for at in range(0, ready, frames.FRAME_BYTES)])
 
     def _frame(self, plaintext: memoryview) -> bytes:
@@ -95,17 +104,34 @@ class Content(NamedTuple):
         if key.envelope.size_bytes != self.head.size_bytes:
             raise BadSeal(f"the envelope of {self.path!r} does not match the size of the body")
         first, last = next(frames.covering(layout, start, end)), next(frames.covering(layout, end - 1, end))
-        pending = memoryview(b"")
+        decryptor = _Decryptor(key, start, end)
         async with aclosing(self._stored(first.stored_start, last.stored_end)) as stored:
-            for frame in frames.covering(layout, start, end):
-                size_bytes = frame.stored_end - frame.stored_start
-                while len(pending) < size_bytes:
-                    if (piece := await anext(stored, None)) is None:
-                        raise BadSeal(f"the encrypted body of {self.path!r} ends early")
-                    pending = memoryview(b"".join((pending, piece)) if pending else piece)
-                plaintext = frames.decrypt(key.cipher, frame, pending[:size_bytes])
-                pending = pending[size_bytes:]
-                yield plaintext[max(start - frame.start, 0) : end - frame.start]
+            while decryptor.next_frame is not None:
+                if (piece := await anext(stored, None)) is None:
+                    raise BadSeal(f"the encrypted body of {self.path!r} ends early")
+                if piece := decryptor.feed(piece):  # A thread for each piece makes a download a third slower.
+                    yield piece
+
+
+class _Decryptor:
+    """Decrypts the bytes [start, end) of a body from the frames that cover them. `next_frame` is None at the end."""
+
+    def __init__(self, key: DataKey, start: int, end: int) -> None:
+        self._cipher = key.cipher
+        self._start, self._end = start, end
+        self._frames = frames.covering(key.envelope.layout, start, end)
+        self._pending = b""
+        self.next_frame = next(self._frames, None)
+
+    def feed(self, piece: bytes | memoryview) -> bytes:
+        """Return the wanted plaintext of the frames that a stored piece completes. Raises BadSeal."""
+        stored, plaintexts = memoryview(self._pending + piece), []
+        while (frame := self.next_frame) and len(stored) >= (size_bytes := frame.stored_end - frame.stored_start):
+            plaintext = frames.decrypt(self._cipher, frame, stored[:size_bytes])
+            plaintexts.append(plaintext[max(self._start - frame.start, 0) : self._end - frame.start])
+            stored, self.next_frame = stored[size_bytes:], next(self._frames, None)
+        self._pending = bytes(stored)
+        return b"".join(plaintexts)
 
 
 async def begun(pieces: Pieces) -> Pieces:

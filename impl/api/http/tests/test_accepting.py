@@ -10,30 +10,16 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, contextmanager
 
 import pytest
-import uvloop
 from structlog.testing import CapturingLogger
 
 from impl.api.http import accepting
 from impl.api.native.api import HEALTH
 from impl.api.tests.rig import Client, Rig, request_bytes, serving
 from impl.config.limits import HttpLimits
+from impl.tests.connections import LOOPS, OURS, THEIRS
 from impl.tests.waiting import until
 
 CROWD = 200
-LOOPS = {"asyncio": asyncio.new_event_loop, "uvloop": uvloop.new_event_loop}
-
-
-def context(protocol: int) -> ssl.SSLContext:
-    """Return a client or server TLS context that needs no certificate."""
-    made = ssl.SSLContext(protocol)
-    made.check_hostname, made.verify_mode = False, ssl.CERT_NONE
-    made.maximum_version = ssl.TLSVersion.TLSv1_2
-    made.set_ciphers("aNULL:@SECLEVEL=0")
-    return made
-
-
-OURS, THEIRS = context(ssl.PROTOCOL_TLS_SERVER), context(ssl.PROTOCOL_TLS_CLIENT)
-
 
 Scenario = Callable[[Rig], Awaitable[None]]
 Run = Callable[[Scenario, HttpLimits, ssl.SSLContext | None], None]
@@ -160,7 +146,7 @@ def test_the_buffers_of_a_connection_are_freed_when_it_ends_without_a_collection
     """Python's cycle collector is triggered by object counts, and a TLS connection has few but large objects."""
 
     def sessions() -> int:
-        return sum(type(each) is ssl.SSLObject and each.server_side for each in gc.get_objects())
+        return sum(type(each) is ssl.SSLSocket and each.server_side for each in gc.get_objects())
 
     async def scenario(rig: Rig) -> None:
         gc.collect()

@@ -11,6 +11,7 @@ from impl.api.native.inputs import BLOBS
 from impl.api.tests.rig import Client, Rig, both_servers, chunked, refusal, request_bytes, run, serving
 from impl.base.errors import Unauthorised
 from impl.base.model import INLINE_BODY_BYTES_MAX
+from impl.base.transport import BlockTransport
 from impl.tests.waiting import WAIT_S, until
 
 LARGE_BYTES = 3 * INLINE_BODY_BYTES_MAX + 17
@@ -407,10 +408,9 @@ def test_events_are_out_before_the_first_byte_of_any_response(
     http_server: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     order: list[str] = []
-    transport = asyncio.selector_events._SelectorSocketTransport  # type: ignore[attr-defined]
-    real_write = transport.write
+    real_write = BlockTransport.write
 
-    def write(self: object, data: bytes) -> None:
+    def write(self: BlockTransport, data: bytes) -> None:
         if bytes(data[:4]) == b"HTTP":
             order.append("answer")
         real_write(self, data)
@@ -422,7 +422,7 @@ def test_events_are_out_before_the_first_byte_of_any_response(
             client.send(b"garbage\r\n\r\n")
             await client.reply()
 
-    monkeypatch.setattr(transport, "write", write)
+    monkeypatch.setattr(BlockTransport, "write", write)
     asyncio.run(main())
     assert order == ["flush", "answer"] * 4
 

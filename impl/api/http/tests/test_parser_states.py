@@ -13,6 +13,7 @@ from impl.api.http.connection import Connection
 from impl.api.http.exchange import Operation, Request, Response
 from impl.api.http.listener import SERVERS
 from impl.api.tests.rig import Rig, both_servers, serving
+from impl.base.transport import BLOCK_BYTES
 from impl.config.limits import HttpLimits
 from impl.tests.waiting import until
 
@@ -208,5 +209,45 @@ def test_a_body_with_a_length_is_not_copied() -> None:
             await until(lambda: bool(read))
             assert read[0] is SMUGGLED
             connection.connection_lost(None)
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize("http_server", SERVERS)
+@pytest.mark.parametrize("is_chunked", [False, True])
+def test_blocks_are_expected_only_once_the_body_is_read_and_while_memory_is_free(
+    http_server: str, is_chunked: bool
+) -> None:
+    size_header = b"Transfer-Encoding: chunked\r\nx-amz-decoded-content-length" if is_chunked else b"Content-Length"
+    block = b"%x\r\n%b\r\n" % (BLOCK_BYTES, bytes(BLOCK_BYTES)) if is_chunked else bytes(BLOCK_BYTES)
+
+    async def scenario() -> None:
+        authorized, sizes = asyncio.Event(), list[int]()
+
+        async def handle(request: Request) -> Response:
+            await authorized.wait()
+            while piece := await request.body.read():  # type: ignore[union-attr]  # a long body is a stream
+                sizes.append(len(piece))
+            return Response(204)
+
+        limits = HttpLimits(unread_bytes_max=BLOCK_BYTES + 1000)
+        async with serving(http_server, limits, operation=Operation("seen", handle)) as rig:
+            first, second = connections = [connected(rig, http_server)[0] for _ in range(2)]
+            for each in connections:
+                each.data_received(
+                    b"PUT /_/api/v1/blobs/a HTTP/1.1\r\nHost: t\r\n%b: %d\r\n\r\n" % (size_header, 3 * BLOCK_BYTES)
+                )
+            await until(lambda: rig.frontend.in_flight == 2)
+            assert first.expected_bytes() == 0
+            authorized.set()
+            await until(lambda: first.expected_bytes() == second.expected_bytes() == 3 * BLOCK_BYTES)
+            for each in connections:
+                each.data_received(block)
+            await until(lambda: sum(sizes) == 2 * BLOCK_BYTES)
+            assert (sizes, first.expected_bytes()) == ([BLOCK_BYTES] * 2, 0), "both readers still hold their blocks"
+            second.connection_lost(None)
+            await until(lambda: first.expected_bytes() == 2 * BLOCK_BYTES)
+            first.connection_lost(None)
+            await until(lambda: rig.frontend.unread.bytes == 0)
 
     asyncio.run(scenario())

@@ -18,7 +18,7 @@ from impl.base.threads import computed, in_thread
 from impl.node.interface import BodySource, HashedSource
 
 HASHED_INLINE_BYTES: Final = 256 * 1024
-"""The size of the batches that a thread hashes while the next bytes arrive.
+"""The minimum size of the batches that a thread hashes while the next bytes arrive.
 
 Each upload holds this much memory outside any budget.
 """
@@ -71,7 +71,6 @@ class CheckedBody(HashedSource):
         if payload.kind is PayloadKind.EXACT:
             wanted.add(Algorithm.SHA256)
         self._digests = Digests(wanted)
-        self._decoded: list[bytes] = []
         self._unhashed: list[bytes] = []
         self._unhashed_bytes = 0
         self._hashing: asyncio.Future[None] | None = None
@@ -112,17 +111,13 @@ class CheckedBody(HashedSource):
             raise
 
     async def _next(self) -> bytes:
-        while not self._decoded:
-            if self._ended:
-                return b""
-            piece = await self._raw()
-            if not piece:
+        while not self._ended:
+            if not (piece := await self._raw()):
                 await self._finish()
-                return b""
-            self._decoded = [piece] if self._decoder is None else _joined(await self._decode(self._decoder, piece))
-        piece = self._decoded.pop(0)
-        await self._hash(piece)
-        return piece
+            elif self._decoder is None or (piece := await computed(len(piece), self._decoder.feed, piece)):
+                await self._hash(piece)
+                return piece
+        return b""
 
     async def read_all(self, bytes_max: int) -> bytes:
         """Read and verify the whole body, and return it. The errors of `read` are passed on.
@@ -150,11 +145,6 @@ class CheckedBody(HashedSource):
             piece, self._body = self._body, b""
             return piece
         return await self._body.read()
-
-    async def _decode(self, decoder: ChunkDecoder, piece: bytes) -> list[bytes]:
-        if self._payload.kind.signed_chunks:  # each chunk is hashed
-            return await computed(len(piece), decoder.feed, piece)
-        return decoder.feed(piece)
 
     async def _hash(self, piece: bytes) -> None:
         self._unhashed.append(piece)

@@ -18,6 +18,7 @@ import hashlib
 import re
 from collections.abc import Iterable, Mapping
 from enum import Enum, auto
+from io import BytesIO
 from typing import Final
 
 from impl.access.auth import Payload, PayloadKind
@@ -97,8 +98,8 @@ class ChunkDecoder:
         self._held = bytearray()
         self._digest = hashlib.sha256()
 
-    def feed(self, piece: bytes) -> list[bytes]:
-        """Consume the next piece of the encoded body, and return the decoded bytes that become available, in order.
+    def feed(self, piece: bytes) -> bytes:
+        """Consume the next piece of the encoded body, and return the decoded bytes that become available, if any.
 
         The bytes of a signed chunk are returned only after its signature has been verified.
 
@@ -110,7 +111,7 @@ class ChunkDecoder:
             MalformedTrailerError: The trailer is too long.
         """
         self._raise_again()
-        decoded: list[bytes] = []
+        decoded = BytesIO()
         view = memoryview(piece)
         try:
             while view:
@@ -125,7 +126,7 @@ class ChunkDecoder:
         except S3Error as error:
             self._fail(error)
             raise
-        return decoded
+        return decoded.getvalue()
 
     def finish(self) -> dict[str, str]:
         """Check that the body is complete, and return its trailing headers by lower-case name.
@@ -190,19 +191,19 @@ class ChunkDecoder:
             raise IncompleteBody(f"the body is {self._left_bytes} bytes shorter than x-amz-decoded-content-length")
         self._state = _State.TRAILER
 
-    def _take_chunk(self, view: memoryview, decoded: list[bytes]) -> memoryview:
+    def _take_chunk(self, view: memoryview, decoded: BytesIO) -> memoryview:
         fresh = view[: self._chunk_left_bytes]
         self._chunk_left_bytes -= len(fresh)
         self._left_bytes -= len(fresh)
         if self._chain is None:
-            decoded.append(bytes(fresh))
+            decoded.write(fresh)
         else:
             self._digest.update(fresh)
             self._held += fresh
         if not self._chunk_left_bytes:
             self._check_signature()
             if self._held:
-                decoded.append(bytes(self._held))
+                decoded.write(self._held)
                 self._held = bytearray()
             self._state = _State.CHUNK_END
         return view[len(fresh) :]

@@ -78,7 +78,7 @@ def _signature(what: str, *rest: str) -> str:
 
 def decode(decoder: ChunkDecoder, body: bytes, cuts: Sequence[int] = ()) -> tuple[bytes, Trailer]:
     places = sorted({0, len(body), *(cut % (len(body) + 1) for cut in cuts)})
-    decoded = [piece for start, end in pairwise(places) for piece in decoder.feed(body[start:end])]
+    decoded = [decoder.feed(body[start:end]) for start, end in pairwise(places)]
     return b"".join(decoded), decoder.finish()
 
 
@@ -119,7 +119,7 @@ def test_a_signed_stream_with_any_altered_byte_is_refused_and_nothing_after_it_c
     decoded = bytearray()
     with pytest.raises(S3Error):
         for piece in [altered] if whole else [altered[at : at + 1] for at in range(len(altered))]:
-            decoded += b"".join(decoder.feed(piece))
+            decoded += decoder.feed(piece)
         decoder.finish()
     ends = accumulate(84 + len(f"{len(chunk):x}") - 1 + len(chunk) + 2 for chunk in chunks)
     untouched = [chunk for chunk, end in zip(chunks, ends, strict=True) if end - 2 <= position]
@@ -177,7 +177,7 @@ def test_a_body_must_have_its_declared_length(
 
 def test_a_chunk_beyond_the_declared_length_is_refused_before_its_data_arrives() -> None:
     decoder = ChunkDecoder(UNSIGNED, 5)
-    assert decoder.feed(b"3\r\nabc\r\n") == [b"abc"]
+    assert decoder.feed(b"3\r\nabc\r\n") == b"abc"
     with pytest.raises(IncompleteBody, match="more than the 5 bytes"):
         decoder.feed(b"3\r\n")
 
@@ -279,16 +279,16 @@ def test_a_chunked_body_from_botocore_decodes_with_its_checksum(raw: bytes, chun
 
 def test_an_unsigned_body_comes_out_as_it_arrives() -> None:
     decoder = ChunkDecoder(UNSIGNED, 10**9)
-    assert decoder.feed(b"3b9aca00\r\nabc") == [b"abc"]
-    assert decoder.feed(b"def") == [b"def"]
+    assert decoder.feed(b"3b9aca00\r\nabc") == b"abc"
+    assert decoder.feed(b"def") == b"def"
 
 
 def test_a_signed_chunk_is_held_until_its_last_byte() -> None:
     body = encode([b"x" * 1000], {}, SIGNED)
     decoder = ChunkDecoder(SIGNED, 1000)
     line = body.index(b"\n") + 1
-    assert decoder.feed(body[: line + 999]) == []
-    assert decoder.feed(body[line + 999 : line + 1000]) == [b"x" * 1000]
+    assert decoder.feed(body[: line + 999]) == b""
+    assert decoder.feed(body[line + 999 : line + 1000]) == b"x" * 1000
 
 
 def test_a_signed_chunk_beyond_the_bound_is_refused_before_it_comes() -> None:
@@ -296,7 +296,7 @@ def test_a_signed_chunk_beyond_the_bound_is_refused_before_it_comes() -> None:
     with pytest.raises(InvalidChunkSizeError):
         decoder.feed(f"{SIGNED_CHUNK_BYTES_MAX + 1:x};chunk-signature={'0' * 64}\r\n".encode())
     right = ChunkDecoder(SIGNED, SIGNED_CHUNK_BYTES_MAX)
-    assert right.feed(f"{SIGNED_CHUNK_BYTES_MAX:x};chunk-signature={'0' * 64}\r\n".encode()) == []
+    assert right.feed(f"{SIGNED_CHUNK_BYTES_MAX:x};chunk-signature={'0' * 64}\r\n".encode()) == b""
 
 
 @pytest.mark.parametrize(
