@@ -362,6 +362,11 @@ INVISIBLE: Final = {
     "Scan: doubled": "a replica may be asked twice",
     "Scan: another with_markers": "there are no delete markers without versions",
     "Read (more than answers): dropped": "it was for a list or a write, or its response never reached the client",
+    "Grant: doubled": "a lease is renewed",
+    **dict.fromkeys(
+        ("Grant: dropped", "Grant: another holder", "Grant: another path"),
+        "only a later write must account for a lease, and there is none; a read under a lease has no event",
+    ),
     "Refuse: dropped": "nothing follows from a refusal",
     "Refuse: doubled": "a message may come twice, and be refused twice",
     "Report (not counted): dropped": "nothing follows from a response that no read counted",

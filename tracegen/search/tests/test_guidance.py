@@ -108,7 +108,7 @@ def test_all_branches_including_unreachable_ones_come_from_the_manifest() -> Non
         for field in kind.branches
         for value in spec.domains[kind.fields[field]].values
     }
-    assert set(coverage.UNREACHABLE) <= known
+    assert set(coverage.UNREACHABLE) <= known | {(name, "") for name in spec.kinds}
 
 
 # -- variations
