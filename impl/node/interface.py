@@ -1,6 +1,5 @@
 """The interfaces through which the APIs and services use a node, and the values that those return."""
 
-import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from typing import Protocol
 
@@ -19,6 +18,7 @@ from impl.base.model import (
 )
 from impl.base.summary import Summary
 from impl.config.limits import AdvancedSettings
+from impl.protocol.etags import md5_etag
 from impl.protocol.events import Outcome
 from impl.protocol.membership import Membership
 from impl.protocol.operations import Condition
@@ -30,8 +30,8 @@ Source = Callable[[PartRef], Awaitable[bytes]]
 
 
 def inline(body: bytes) -> Stored:
-    """Wrap a small body for storage inside its head. The ETag is the first 128 bits of its SHA-256, in hex."""
-    return Stored(body, (), len(body), hashlib.sha256(body).hexdigest()[:32])
+    """Wrap a small body for storage inside its head. The ETag is its hexadecimal MD5."""
+    return Stored(body, (), len(body), md5_etag(body))
 
 
 class WriteResult(Protocol):

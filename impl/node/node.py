@@ -30,6 +30,7 @@ from impl.node.store import ListQuery, ObjectStore
 from impl.node.versions.flusher import Flusher
 from impl.node.versions.reading import READS_MAX, indexed_body, load_for
 from impl.protocol.change import Result, is_attempt_of, resolved
+from impl.protocol.etags import legacy_etag
 from impl.protocol.events import Outcome
 from impl.protocol.membership import Membership
 from impl.protocol.operations import READ, Amend, Condition, Delete, Mark, Put, Write
@@ -131,7 +132,7 @@ class Node:
             OutcomeUnknown: The write may have taken effect. A retry with the same write id finds out.
             Locked: An object lock forbids the write.
         """
-        stored = inline(body) if isinstance(body, bytes) else await self.store(path, body)
+        stored = self._in_cluster_version(inline(body)) if isinstance(body, bytes) else await self.store(path, body)
         return await self.write(path, stored, condition=condition, write_id=write_id, content_type=content_type)
 
     async def store(self, path: str, body: BodySource, inline_bytes_max: int = INLINE_BODY_BYTES_MAX) -> Stored:
@@ -146,7 +147,7 @@ class Node:
             NoQuorum: Too few replicas stored a part. The error is DiskFull if one of them lacked space.
         """
         await self.check_free_space(path)
-        return await self._store.store_body(path, body, inline_bytes_max)
+        return self._in_cluster_version(await self._store.store_body(path, body, inline_bytes_max))
 
     async def check_free_space(self, path: str) -> None:
         """Raise an AmberioError if the store cannot take a new body for this path now. Deletes need no such check."""
@@ -357,6 +358,12 @@ class Node:
             updated_at_ms=_time_written_ms(head, applied),
             applied_at_ms=applied.at_ms if applied else 0,
         )
+
+    def _in_cluster_version(self, stored: Stored) -> Stored:
+        """Return a body with the ETag that all nodes would give it, because a retry may go to an older release."""
+        if stored.body is None or self.has(Feature.MD5_ETAGS):
+            return stored
+        return Stored(stored.body, (), stored.size_bytes, legacy_etag(stored.body))
 
     def _is_id_taken(self, change: Write, result: Result) -> bool:
         """Return whether nothing was done because an earlier, different write used the same write id."""

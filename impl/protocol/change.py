@@ -22,6 +22,7 @@ from impl.base.model import (
     head_of,
 )
 from impl.protocol import origin_fields
+from impl.protocol.etags import legacy_etag, md5_etag
 from impl.protocol.events import ConditionKind, Operation, Outcome
 from impl.protocol.operations import (
     NO_CONDITION,
@@ -224,7 +225,10 @@ def is_attempt_of(change: Write, applied: Applied) -> bool:
     """Return whether `change` is a retry of the write recorded in `applied`, not another write with the same id."""
     if isinstance(change, Put):
         is_same_type = applied.content_type_crc32 in (0, crc32(change.content_type.encode()))
-        is_same_body = (change.etag, change.size_bytes) == (applied.etag, applied.size_bytes)
+        etags = {change.etag}
+        if change.body is not None:  # The first attempt may have been made in another cluster version.
+            etags |= {md5_etag(change.body), legacy_etag(change.body)}
+        is_same_body = applied.etag in etags and change.size_bytes == applied.size_bytes
         return not applied.deleted and is_same_body and is_same_type
     if isinstance(change, Delete):
         return applied.deleted and change.version == applied.version

@@ -18,7 +18,7 @@ from zlib import crc32
 
 from msgspec.structs import replace
 
-from impl.base.model import ENVELOPE, Fingerprint, Head, Lineage, attribute
+from impl.base.model import ENVELOPE, ORIGIN_ETAG, Fingerprint, Head, Lineage, attribute
 
 FORMER_MAX: Final = 64
 """The maximum number of earlier bodies that a lineage remembers. Beyond it, every new body counts as a repeat."""
@@ -147,9 +147,18 @@ def _fingerprints(head: Head, parts: _Parts) -> list[Fingerprint]:
     if parts is not None:
         sizes, digests = [size for size, _ in parts], "".join(digest for _, digest in parts)
         found.append(Fingerprint(head.stored_bytes, crc32(str(sizes).encode()), crc32(digests.encode())))
-    if head.etag and is_md5(head.etag) and not attribute(head.attributes, ENVELOPE):
+    if head.etag and _has_md5_etag(head, parts):
         found.append(Fingerprint(head.stored_bytes, _BY_MD5, crc32(head.etag.encode())))
     return found or [Fingerprint(head.stored_bytes)]
+
+
+def _has_md5_etag(head: Head, parts: _Parts) -> bool:
+    """Return whether a head's ETag is the MD5 of its stored bytes. A `legacy_etag` only looks like one."""
+    if not head.etag or not is_md5(head.etag) or attribute(head.attributes, ENVELOPE):
+        return False
+    if parts is None:
+        return attribute(head.attributes, ORIGIN_ETAG) in ("", head.etag)
+    return not any(digest.startswith(head.etag) for _, digest in parts)
 
 
 def _may_equal(former: Fingerprint, ours: list[Fingerprint]) -> bool:

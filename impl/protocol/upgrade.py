@@ -26,6 +26,7 @@ class Feature(Enum):
     OPAQUE_TOKENS = "tokens that do not show the fingerprint of their master key"
     CACHE_INDEX = "the index of the cache, which serves shared buckets and the lists of exclusive origins"
     PAGE_MACS = "cached pages that are authenticated with GMAC instead of SHA-256"
+    MD5_ETAGS = "MD5 as the ETag of small objects from the native API"
 
 
 class Formats(NamedTuple):
@@ -56,6 +57,7 @@ VERSIONS: Final[Mapping[int, Formats]] = {
                 Feature.OPAQUE_TOKENS,
                 Feature.CACHE_INDEX,
                 Feature.PAGE_MACS,
+                Feature.MD5_ETAGS,
             }
         ),
     ),

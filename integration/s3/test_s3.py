@@ -358,6 +358,11 @@ def test_even_the_connection_layer_refuses_in_xml(nodes: Nodes) -> None:
         assert "error" in nodes.ask("n1", "PUT", "/_" + path, headers=headers).json
 
 
+def test_a_small_native_object_has_the_md5_etag_that_s3_clients_verify(nodes: Nodes, s3: Any, bucket: str) -> None:
+    nodes.put("n1", f"{bucket}/native", b"hello")
+    assert s3.head_object(Bucket=bucket, Key="native")["ETag"] == '"5d41402abc4b2a76b9719d911017c592"'
+
+
 def test_native_lists_and_reads_never_show_system_paths(nodes: Nodes, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="seen/by both", Body=b"x")
     nodes.put("n1", "!before", b"x")

@@ -44,6 +44,7 @@ from impl.components.logtier.interface import Rehydrated, Restored
 from impl.components.logtier.restoring import AllVersions, Batch, Outcome, after_batch, batches, in_head, outcome_of
 from impl.components.logtier.tier import LogTier
 from impl.protocol.change import Result, apply, lacks_version
+from impl.protocol.etags import md5_etag
 from impl.protocol.operations import NO_CONDITION, Change, Write
 from impl.protocol.versions import is_in_register, version_in
 from impl.protocol.write_ids import check_attempt
@@ -142,7 +143,7 @@ class LogObjects:
         if body.size_bytes not in (None, size_bytes):
             raise BodyCutShort(f"the body ended after {size_bytes} of {body.size_bytes} bytes; nothing was written")
         if size_bytes <= inline_bytes_max:
-            return Stored(bytes(waiting), (), size_bytes, hashlib.sha256(waiting).hexdigest()[:32])
+            return Stored(bytes(waiting), (), size_bytes, md5_etag(bytes(waiting)))
         if waiting:
             parts.append(await self._put_part(bytes(waiting)))
         if clock.monotonic_s() - began_s >= retention_s:

@@ -7,8 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from impl.base.model import Head
-from impl.protocol.change import apply
+from impl.base.model import ORIGIN_ETAG, Head
+from impl.protocol.change import apply, is_attempt_of
+from impl.protocol.etags import legacy_etag
 from impl.protocol.lineage import DELETE, FORMER_MAX, earlier_operations, is_first, lineage_of, only_creates
 from impl.protocol.operations import Admit, Amend, Change, Delete, Evict, Forget, Import, Put, with_terms
 from impl.protocol.origin_fields import OriginTerms, inline_part
@@ -58,6 +59,22 @@ def test_repeated_content_is_detected_however_it_is_stored(
 @given(st.lists(BODIES, min_size=1, max_size=30), st.integers(0, 1))
 def test_repeated_content_is_detected_exactly_among_bodies_with_the_same_layout(bodies: list[bytes], cut: int) -> None:
     assert lineage_of(after(*(put(body, cut) for body in bodies))).has_returned == has_returned([*bodies])
+
+
+def test_a_legacy_etag_is_not_taken_for_the_md5_of_other_bytes() -> None:
+    etag = legacy_etag(b"a")
+    assert lineage_of(after(imported(b"a"), put(b"b"), replace(put(b"a"), etag=etag))).has_returned
+    labelled = Import(
+        etag=etag, size_bytes=1, terms=OriginTerms("o"), attributes=((ORIGIN_ETAG, put(b"a").etag or ""),)
+    )
+    assert lineage_of(after(labelled, put(b"b"), put(b"a"))).has_returned
+
+
+def test_a_retry_is_recognised_whichever_cluster_version_computed_the_etag() -> None:
+    new = replace(put(b"a"), write_id="w")
+    old = replace(new, etag=legacy_etag(b"a"))
+    assert is_attempt_of(new, after(old).recent[-1]) and is_attempt_of(old, after(new).recent[-1])
+    assert not is_attempt_of(put(b"b"), after(old).recent[-1])
 
 
 def test_a_lineage_is_bounded_and_forgets_no_body() -> None:

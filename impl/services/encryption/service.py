@@ -13,6 +13,7 @@ from impl.base.environment import Random
 from impl.base.errors import KeyUnavailable, NoSuchMasterKey
 from impl.base.model import Attributes, Head, Stored
 from impl.base.s3_errors import AccessDenied, InvalidRequest
+from impl.base.threads import computed
 from impl.config.storage import DEFAULT_KEY, KEY_NAME
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import SEALED
@@ -186,5 +187,5 @@ class _Hashed:
 
     async def read(self) -> bytes:
         piece = await self._body.read()
-        self.md5.update(piece)
+        await computed(len(piece), self.md5.update, piece)
         return piece

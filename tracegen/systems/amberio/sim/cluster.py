@@ -677,7 +677,7 @@ class SimConnection:
         is_as_sent = method == "PUT" and "x-amz-decoded-content-length" not in dict(headers)
         if is_as_sent and body is not None and isinstance(response, Response) and response.status in STORED:
             is_encrypted = any(field.startswith(b"x-amz-server-side-encryption") for field in response.headers)
-            if target.startswith(BLOBS):  # the native API shows encryption only by an MD5 as ETag
+            if target.startswith(BLOBS) and len(body) > INLINE_BODY_BYTES_MAX:  # Only an MD5 as ETag shows encryption.
                 is_encrypted = hashlib.md5(body).hexdigest().encode() in response.headers.get(b"etag", b"")
             is_logged = b"x-amberio-seq" in response.headers or node.settings.of(LogSettings).decides(_path_in(target))
             if not is_logged and body not in cluster.passed_on:
