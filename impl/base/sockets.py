@@ -5,21 +5,22 @@ which thread makes it.
 """
 
 import asyncio
-import os
 import socket
 import ssl
 import struct
 import threading
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, nullcontext, suppress
+from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final
 
 from impl.base.file_writes import BUFFERS_MAX
 
 TLS_RECORD_BYTES: Final = 16 * 1024
 """The maximum size of the plaintext in one TLS record (RFC 8446 section 5.1)."""
-TLS_WRITE_BYTES: Final = 4 * TLS_RECORD_BYTES
-"""The most that OpenSSL gets in one call. It reports no progress until it has sent all, which time limits wait for."""
+TLS_STEP_BYTES: Final = 4 * TLS_RECORD_BYTES
+"""The most that OpenSSL gets at a time. Its buffers keep their largest size for as long as the connection lasts."""
+TLS_CLOSE_S: Final = 30.0
+"""The longest time for which a closing TLS connection waits for the peer to close too."""
 _SO_MEMINFO: Final = 55
 _MEMINFO: Final = struct.Struct("12xI4xI")
 """The fields SK_MEMINFO_SNDBUF and SK_MEMINFO_WMEM_QUEUED of Linux's socket option SO_MEMINFO."""
@@ -85,14 +86,9 @@ class PlainSocket:
                 await self.readable()
         self.raw.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 1)
 
-    def end_output(self) -> None:
+    async def end_output(self) -> None:
         """Notify the peer that no more bytes will be sent."""
         self.raw.shutdown(socket.SHUT_WR)
-
-    def interrupt(self) -> None:
-        """End the connection, but keep its file descriptor. To all other methods, the peer then seems to have gone."""
-        with suppress(OSError):  # It has really gone.
-            socket.socket.shutdown(self.raw, socket.SHUT_RDWR)  # The method of SSLSocket would switch TLS off.
 
     def close(self) -> None:
         """Close the socket. A thread's current call ends first, because the file descriptor may be reused at once."""
@@ -117,76 +113,96 @@ class PlainSocket:
 
 
 class TlsSocket(PlainSocket):
-    """A connected socket with TLS. Reads and writes exclude each other, because they share OpenSSL's state.
+    """A connected socket with TLS. Renegotiation is not supported.
 
-    `server_name` is the name that the peer's certificate must have, or None if this side is the server. Renegotiation
-    is not supported.
+    `server_name` is the name that the peer's certificate must have, or None if this side is the server.
+
+    OpenSSL does not get the socket itself. It would make system calls for each record, and would not return for as long
+    as a peer keeps sending records without plaintext.
     """
 
-    raw: ssl.SSLSocket
-
     def __init__(self, connected: socket.socket, context: ssl.SSLContext, server_name: str | None = None) -> None:
-        super().__init__(
-            context.wrap_socket(
-                connected, server_side=server_name is None, server_hostname=server_name, do_handshake_on_connect=False
-            )
-        )
+        super().__init__(connected)
+        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self.session = context.wrap_bio(self._incoming, self._outgoing, server_name is None, server_name)
+        self._session_lock = threading.Lock()
+        self._unsent = b""  # This ciphertext belongs to the first step of the next `send`.
 
     async def handshake(self) -> None:
         await super().handshake()
-        while True:
-            try:
-                return self.raw.do_handshake()
-            except ssl.SSLWantReadError:
-                await self.readable()
-            except ssl.SSLWantWriteError:
-                await self.writable()
-            except ssl.SSLError:
-                with suppress(OSError):  # Closing with unread input is a reset, which would discard OpenSSL's alert.
-                    os.read(self.raw.fileno(), TLS_RECORD_BYTES)
-                raise
+        while not await self._continue_handshake():
+            await self.readable()
+            ciphertext, is_last = super().receive(TLS_RECORD_BYTES)
+            if is_last:
+                raise ConnectionResetError("the peer has closed the connection during the TLS handshake")
+            self._incoming.write(ciphertext)
 
     def receive(self, bytes_max: int) -> Received:
-        """Return the plaintext of the records that have arrived, up to the one that reaches `bytes_max`.
-
-        Only whole records are read, because the event loop would not notice a rest that stays inside OpenSSL.
-        """
+        """Read up to `bytes_max` of ciphertext, and return the plaintext of the records that it completes."""
+        ciphertext, is_last = super().receive(bytes_max)
         records: list[bytes] = []
-        records_max = bytes_max // 1024 + 1  # A hostile peer may send one byte in each.
-        with self._read_lock, self._write_lock, suppress(ssl.SSLWantReadError):
-            while bytes_max > 0 and len(records) < records_max:
-                if not (record := self.raw.recv(TLS_RECORD_BYTES)):
-                    return b"".join(records), True
-                records.append(record)
-                bytes_max -= len(record)
-        return b"".join(records), False
+        for start in range(0, len(ciphertext) or 1, TLS_STEP_BYTES):  # The handshake may have left a record.
+            with self._session_lock:
+                is_last |= self._decrypt(memoryview(ciphertext)[start : start + TLS_STEP_BYTES], records)
+        return b"".join(records), is_last
 
     def send(self, pieces: Sequence[bytes | memoryview]) -> int:
-        total_bytes = 0
-        is_one_record = len(pieces) == 1 and len(pieces[0]) <= TLS_RECORD_BYTES
-        with self._write_lock, nullcontext() if is_one_record else self._corked(), suppress(ssl.SSLWantWriteError):
-            for piece in pieces:
-                rest = memoryview(piece)
-                while rest:
-                    sent_bytes = self.raw.send(rest[:TLS_WRITE_BYTES])
-                    total_bytes += sent_bytes
-                    rest = rest[sent_bytes:]
-        return total_bytes
+        sent_bytes = 0
+        for piece in pieces:
+            for start in range(0, len(piece), TLS_STEP_BYTES):
+                step = memoryview(piece)[start : start + TLS_STEP_BYTES]
+                if not self._unsent:
+                    with self._session_lock:
+                        self.session.write(step)
+                        self._unsent = self._outgoing.read()
+                if not self._send_ciphertext():
+                    return sent_bytes
+                sent_bytes += len(step)
+        return sent_bytes
 
     async def gather(self, size_bytes: int, timeout_s: float) -> None:
         await super().gather(size_bytes - TLS_RECORD_BYTES, timeout_s)  # OpenSSL may have most of a record already.
 
-    def end_output(self) -> None:
-        """Send the alert `close_notify`, without waiting for the peer's. Only `close` may be called afterwards."""
-        with self._write_lock, suppress(ssl.SSLWantReadError, ssl.SSLWantWriteError):
-            self.raw.unwrap()
+    async def end_output(self) -> None:
+        """Send the alert `close_notify`, and discard all input until the peer closes. No other call may be running.
 
-    @contextmanager
-    def _corked(self) -> Iterator[None]:
-        """Have Linux combine the writes in this context into large packets. OpenSSL writes each record separately."""
-        if not hasattr(socket, "TCP_CORK"):
-            yield
-            return
-        self.raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
-        yield
-        self.raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 0)
+        Input that reached a closed socket would cause a reset, and the peer would lose what it has not received yet.
+        """
+        with suppress(ssl.SSLError):  # The peer's own alert has not come yet.
+            self.session.unwrap()
+        async with asyncio.timeout(TLS_CLOSE_S):
+            await self._flush()
+            await super().end_output()
+            while not super().receive(TLS_STEP_BYTES)[1]:
+                await self.readable()
+
+    async def _continue_handshake(self) -> bool:
+        """Process the received messages of the handshake, send any reply or alert, and return whether it has ended."""
+        try:
+            self.session.do_handshake()
+        except ssl.SSLWantReadError:
+            return False
+        finally:
+            await self._flush()
+        return True
+
+    def _decrypt(self, ciphertext: memoryview, records: list[bytes]) -> bool:
+        """Append the plaintext of each complete record to `records`, and return whether the input has ended."""
+        self._incoming.write(ciphertext)
+        with suppress(ssl.SSLWantReadError):
+            while record := self.session.read(TLS_RECORD_BYTES):
+                records.append(record)
+            return True
+        if self._outgoing.pending > TLS_RECORD_BYTES:
+            raise ConnectionAbortedError("the peer keeps sending TLS messages that need a reply")
+        return False
+
+    async def _flush(self) -> None:
+        self._unsent += self._outgoing.read()
+        while self._unsent and not self._send_ciphertext():
+            await self.writable()
+
+    def _send_ciphertext(self) -> bool:
+        """Send as much of `_unsent` as the kernel takes, and return whether that was all."""
+        self._unsent = self._unsent[super().send((self._unsent,)) :]
+        return not self._unsent

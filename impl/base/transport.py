@@ -48,7 +48,10 @@ class BlockProtocol(asyncio.Protocol):
 
 
 async def connect(protocol: asyncio.Protocol, host: str, port: int, tls: ssl.SSLContext | None) -> None:
-    """Connect to the first address of a host that accepts, and start the protocol there. Raises OSError."""
+    """Connect to a server that waits for its client to speak first, and start the protocol there. Raises OSError.
+
+    The event loop resolves the name and tries each address. Its own transport is then discarded.
+    """
     loop = asyncio.get_running_loop()
     dialled, _ = await loop.create_connection(asyncio.Protocol, host, port)
     try:
@@ -70,6 +73,7 @@ async def start(protocol: asyncio.Protocol, connected: PlainSocket) -> None:
         connected.close()
         raise
     protocol.connection_made(transport)
+    transport.receive_now()  # A request may have arrived together with the end of the handshake.
 
 
 class BlockTransport(asyncio.Transport):
@@ -77,8 +81,8 @@ class BlockTransport(asyncio.Transport):
 
     def __init__(self, connected: PlainSocket, protocol: asyncio.Protocol) -> None:
         self._is_tls = isinstance(connected, TlsSocket)
-        raw = connected.raw
-        super().__init__({"peername": raw.getpeername(), "ssl_object": raw if self._is_tls else None})
+        raw, session = connected.raw, connected.session if isinstance(connected, TlsSocket) else None
+        super().__init__({"peername": raw.getpeername(), "ssl_object": session})
         self._socket = connected
         self._descriptor = raw.fileno()
         self._protocol = protocol
@@ -88,6 +92,7 @@ class BlockTransport(asyncio.Transport):
         self._sending: asyncio.Task[None] | None = None
         self._unsent: list[bytes | memoryview] = []
         self._unsent_bytes = 0
+        self._burst_bytes = 0  # The output since the last input or block. A long response may come in small pieces.
         self._buffer_bytes = WRITE_BUFFER_BYTES
         self._window_bytes = 0  # What the protocol may write beyond `_buffer_bytes`, because the kernel will take it.
         self._is_reading_paused = self._is_writing_paused = False
@@ -114,15 +119,16 @@ class BlockTransport(asyncio.Transport):
         self._watch_input()
 
     def _watch_input(self) -> None:
-        """Have the event loop call `_on_readable` if input is wanted and no task is receiving blocks."""
-        if self._receiving is not None or self._socket.is_closed:
+        """Have the event loop call `receive_now` if input is wanted and no task is receiving blocks."""
+        if self._receiving is not None or self._is_closing:
             return
         if self.is_reading():
-            self._context.copy().run(self._loop.add_reader, self._descriptor, self._on_readable)
+            self._context.copy().run(self._loop.add_reader, self._descriptor, self.receive_now)
         else:
             self._loop.remove_reader(self._descriptor)
 
-    def _on_readable(self) -> None:
+    def receive_now(self) -> None:
+        """Deliver the bytes that have arrived, or start the task that receives blocks."""
         try:
             if self._next_block_bytes():
                 self._loop.remove_reader(self._descriptor)
@@ -161,6 +167,7 @@ class BlockTransport(asyncio.Transport):
 
     def _deliver(self, content: bytes, is_last: bool) -> None:
         if content and not self._is_closing:
+            self._burst_bytes = 0
             self._protocol.data_received(content)
         if is_last and not self._is_closing:
             self._has_input_ended = True
@@ -174,8 +181,9 @@ class BlockTransport(asyncio.Transport):
         if self._is_closing or self._has_output_ended or not data:
             return
         if self._sending is None:
+            self._burst_bytes += len(data)
             try:
-                sent_bytes = self._socket.send((data,)) if len(data) <= SMALL_BYTES_MAX else 0
+                sent_bytes = self._socket.send((data,)) if self._burst_bytes <= SMALL_BYTES_MAX else 0
             except OSError as error:
                 self._end(error)
                 return
@@ -199,8 +207,9 @@ class BlockTransport(asyncio.Transport):
                 is_kernel_full = await self._send_block()
             if is_kernel_full:
                 await self._socket.writable()
-        self._sending = None
-        self._finish_output()
+        if self._has_output_ended:
+            await self._finish_output()
+        self._sending, self._burst_bytes = None, 0
 
     async def _send_block(self) -> bool:
         """Let the protocol fill the kernel's free space, and send it all. Return whether some bytes did not fit."""
@@ -239,28 +248,29 @@ class BlockTransport(asyncio.Transport):
 
     def write_eof(self) -> None:
         assert not self._is_tls, "TLS connections cannot be half closed"
-        self._has_output_ended = True
-        self._finish_output()
+        self._end_output()
 
     def is_closing(self) -> bool:
         return self._is_closing
 
     def close(self) -> None:
-        self._is_closing = self._has_output_ended = True
-        self._watch_input()
-        self._finish_output()
+        self.pause_reading()
+        self._is_closing = True
+        self._end_output()
 
     def abort(self) -> None:
         self._end(None)
 
-    def _finish_output(self) -> None:
-        """Complete a call of `write_eof` or `close`, if there was one and all bytes have been sent."""
-        if not self._has_output_ended or self._sending is not None or self._socket.is_closed:
-            return
-        try:
-            self._socket.end_output()
-        except OSError:  # The peer has gone first.
-            self._is_closing = True
+    def _end_output(self) -> None:
+        self._has_output_ended = True
+        if self._sending is None and not self._socket.is_closed:
+            self._sending = self._spawn(self._send_blocks)
+
+    async def _finish_output(self) -> None:
+        """Complete a call of `write_eof` or `close`, now that all bytes have been sent."""
+        if self._is_closing and self._receiving is not None:
+            await self._receiving
+        await self._socket.end_output()
         if self._is_closing:
             self._end(None)
 

@@ -10,6 +10,7 @@ import errno
 import socket
 import ssl
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from typing import Final
 
 import structlog
@@ -43,7 +44,7 @@ class Accepted(asyncio.Transport):
 
     def __init__(self, accepted: socket.socket, address: object) -> None:
         super().__init__({"peername": address})
-        self.connected = PlainSocket(accepted)
+        self._socket = accepted
         self._is_closing = False
 
     def get_write_buffer_size(self) -> int:
@@ -55,7 +56,8 @@ class Accepted(asyncio.Transport):
     def close(self) -> None:
         """End the connection. The handshake then fails as if the client had gone."""
         self._is_closing = True
-        self.connected.interrupt()
+        with suppress(OSError):  # the client has gone already
+            self._socket.shutdown(socket.SHUT_RDWR)
 
     abort = close
 
@@ -93,8 +95,8 @@ class Port:
     def serve(self, accepted: socket.socket, address: object, tls: ssl.SSLContext | None) -> None:
         """Apply the connection limits to an accepted socket, and start serving it in the background."""
         connection = self._new_connection()
-        connection.accepted(placeholder := Accepted(accepted, address))
-        task = self._loop.create_task(self._begin(placeholder, connection, tls))
+        connection.accepted(Accepted(accepted, address))
+        task = self._loop.create_task(self._begin(accepted, connection, tls))
         self._beginning.add(task)
         task.add_done_callback(self._beginning.discard)
 
@@ -114,24 +116,20 @@ class Port:
                 return
             self.serve(accepted, address, self._tls)
 
-    async def _begin(self, placeholder: Accepted, connection: Connection, tls: ssl.SSLContext | None) -> None:
+    async def _begin(self, accepted: socket.socket, connection: Connection, tls: ssl.SSLContext | None) -> None:
         """Give a connection its transport, unless another process takes it.
 
         A TLS handshake may last at most `limits.header_s` seconds.
         """
-        accepted = placeholder.connected.raw
         accepted.setblocking(False)
         try:
             if self._take is not None and await self._take(accepted, tls is not None):
                 accepted.close()
                 connection.connection_lost(None)
                 return
-            if tls is not None:
-                placeholder.connected = TlsSocket(accepted, tls)
             async with asyncio.timeout(connection.frontend.limits.header_s):
-                await transport.start(connection, placeholder.connected)
+                await transport.start(connection, PlainSocket(accepted) if tls is None else TlsSocket(accepted, tls))
         except Exception as error:
-            accepted.close()
             connection.connection_lost(error)
             if not isinstance(error, OSError):  # those are up to the client
                 log.exception("connection failed", source_ip=connection.source_ip)

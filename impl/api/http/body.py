@@ -21,7 +21,7 @@ JOINED_BYTES: Final = 64 * 1024
 class Unread:
     """A shared counter of the bytes of all request bodies that were received but not yet read, and its limit.
 
-    A large block counts until its reader has taken the next one, because the reader may keep it for that long.
+    The largest block that a request has read counts until the request ends, because it may keep one while it waits.
     """
 
     def __init__(self, bytes_max: int = HIGH_BYTES) -> None:
@@ -118,8 +118,12 @@ class BodyStream:
 
     @property
     def takes_blocks(self) -> bool:
-        """Whether the body should be fed in large blocks: its request has begun to read it, and memory is free."""
-        return self._has_reader and not (self.ended or self._failure or self._full or self._unread.is_too_much)
+        """Whether the body should be fed in large blocks: its request has begun to read it, and memory is free.
+
+        Half of the memory is left to the requests that already read blocks, so that a crowd does not stop them.
+        """
+        has_memory = self._unread.bytes <= self._unread.bytes_max // (1 if self._taken_bytes else 2)
+        return self._has_reader and has_memory and not (self.ended or self._failure or self._full)
 
     async def read(self) -> bytes:
         """Wait for the next bytes of the body and return them, or return b"" at its end.
@@ -166,7 +170,8 @@ class BodyStream:
             pieces.append(self._pieces.popleft())
             size_bytes += len(pieces[-1])
         self._count(-size_bytes - PIECE_BYTES * len(pieces))
-        self._count_taken(size_bytes if size_bytes > SMALL_BYTES_MAX else 0)
+        if size_bytes > max(self._taken_bytes, 2 * SMALL_BYTES_MAX):
+            self._count_taken(size_bytes)
         return pieces[0] if len(pieces) == 1 else b"".join(pieces)
 
     def _count_taken(self, size_bytes: int) -> None:

@@ -246,6 +246,8 @@ class Exchange(HTTPMessageDelegate):
     def finish(self) -> None:
         request = self.request
         if self.stream is not None:
+            if _missing_bytes(request, self.stream):  # The rest of its last block would stay in memory, uncounted.
+                request.keep_alive = False
             self.stream.feed_end()
         elif self._small_body is not None:
             request.body, self._small_body = bytes(self._small_body), None
@@ -276,17 +278,8 @@ class Exchange(HTTPMessageDelegate):
         return self._is_closed or self._socket.is_half_closed
 
     def expected_bytes(self) -> int:
-        """Return how many more bytes of the body the connection should receive at once, or 0 for the usual few.
-
-        A chunked body has no Content-Length, but S3 clients announce a lower bound of its size in another header.
-        """
-        if self.stream is None or not self.stream.takes_blocks:
-            return 0
-        size_bytes = self.stream.size_bytes
-        if size_bytes is None:
-            decoded = self.request.headers.get(b"x-amz-decoded-content-length", b"")
-            size_bytes = int(decoded[:LENGTH_DIGITS_MAX]) if decoded.isdigit() else 0
-        return max(size_bytes - self.stream.received_bytes, 0)
+        """Return how many more bytes of the body the connection should receive in blocks, or 0 for none."""
+        return _missing_bytes(self.request, self.stream) if self.stream and self.stream.takes_blocks else 0
 
     def give_way(self) -> None:
         """End this request, which waits for its client, because others need its resources."""
@@ -518,6 +511,18 @@ def _body_size_bytes(request: Request, limit_bytes: int) -> int | None:
     if (size_bytes := int(length)) > limit_bytes:
         raise TooLarge(f"the body has {size_bytes} bytes; at most {limit_bytes} are allowed (limits.object_bytes_max)")
     return size_bytes
+
+
+def _missing_bytes(request: Request, stream: BodyStream) -> int:
+    """Return how many of the announced bytes of a body have not arrived.
+
+    A chunked body has no Content-Length, but S3 clients announce a lower bound of its size in another header.
+    """
+    size_bytes = stream.size_bytes
+    if size_bytes is None:
+        decoded = request.headers.get(b"x-amz-decoded-content-length", b"")
+        size_bytes = int(decoded[:LENGTH_DIGITS_MAX]) if decoded.isdigit() else 0
+    return max(size_bytes - stream.received_bytes, 0)
 
 
 async def _in_pieces(document: bytes) -> BodyPieces:

@@ -104,34 +104,17 @@ class Content(NamedTuple):
         if key.envelope.size_bytes != self.head.size_bytes:
             raise BadSeal(f"the envelope of {self.path!r} does not match the size of the body")
         first, last = next(frames.covering(layout, start, end)), next(frames.covering(layout, end - 1, end))
-        decryptor = _Decryptor(key, start, end)
+        pending = memoryview(b"")
         async with aclosing(self._stored(first.stored_start, last.stored_end)) as stored:
-            while decryptor.next_frame is not None:
-                if (piece := await anext(stored, None)) is None:
-                    raise BadSeal(f"the encrypted body of {self.path!r} ends early")
-                if piece := decryptor.feed(piece):  # A thread for each piece makes a download a third slower.
-                    yield piece
-
-
-class _Decryptor:
-    """Decrypts the bytes [start, end) of a body from the frames that cover them. `next_frame` is None at the end."""
-
-    def __init__(self, key: DataKey, start: int, end: int) -> None:
-        self._cipher = key.cipher
-        self._start, self._end = start, end
-        self._frames = frames.covering(key.envelope.layout, start, end)
-        self._pending = b""
-        self.next_frame = next(self._frames, None)
-
-    def feed(self, piece: bytes | memoryview) -> bytes:
-        """Return the wanted plaintext of the frames that a stored piece completes. Raises BadSeal."""
-        stored, plaintexts = memoryview(self._pending + piece), []
-        while (frame := self.next_frame) and len(stored) >= (size_bytes := frame.stored_end - frame.stored_start):
-            plaintext = frames.decrypt(self._cipher, frame, stored[:size_bytes])
-            plaintexts.append(plaintext[max(self._start - frame.start, 0) : self._end - frame.start])
-            stored, self.next_frame = stored[size_bytes:], next(self._frames, None)
-        self._pending = bytes(stored)
-        return b"".join(plaintexts)
+            for frame in frames.covering(layout, start, end):
+                size_bytes = frame.stored_end - frame.stored_start
+                while len(pending) < size_bytes:
+                    if (piece := await anext(stored, None)) is None:
+                        raise BadSeal(f"the encrypted body of {self.path!r} ends early")
+                    pending = memoryview(b"".join((pending, piece)) if pending else piece)
+                plaintext = frames.decrypt(key.cipher, frame, pending[:size_bytes])
+                pending = pending[size_bytes:]
+                yield plaintext[max(start - frame.start, 0) : end - frame.start]
 
 
 async def begun(pieces: Pieces) -> Pieces:

@@ -146,7 +146,7 @@ def test_the_buffers_of_a_connection_are_freed_when_it_ends_without_a_collection
     """Python's cycle collector is triggered by object counts, and a TLS connection has few but large objects."""
 
     def sessions() -> int:
-        return sum(type(each) is ssl.SSLSocket and each.server_side for each in gc.get_objects())
+        return sum(type(each) is ssl.SSLObject and each.server_side for each in gc.get_objects())
 
     async def scenario(rig: Rig) -> None:
         gc.collect()

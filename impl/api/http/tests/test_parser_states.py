@@ -244,10 +244,26 @@ def test_blocks_are_expected_only_once_the_body_is_read_and_while_memory_is_free
             for each in connections:
                 each.data_received(block)
             await until(lambda: sum(sizes) == 2 * BLOCK_BYTES)
-            assert (sizes, first.expected_bytes()) == ([BLOCK_BYTES] * 2, 0), "both readers still hold their blocks"
+            second.data_received(b"1\r\nx\r\n" if is_chunked else b"x")
+            await until(lambda: sizes == [BLOCK_BYTES, BLOCK_BYTES, 1])
+            assert first.expected_bytes() == 0, "both readers may still hold their blocks"
             second.connection_lost(None)
             await until(lambda: first.expected_bytes() == 2 * BLOCK_BYTES)
             first.connection_lost(None)
             await until(lambda: rig.frontend.unread.bytes == 0)
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize("announced_bytes", [1, 2])
+def test_a_connection_ends_after_a_chunked_body_that_is_shorter_than_announced(announced_bytes: int) -> None:
+    async def scenario() -> None:
+        async with serving("httptools") as rig:
+            connection, socket = connected(rig, "httptools")
+            head = CHUNKED[:-2] + b"x-amz-decoded-content-length: %d\r\n\r\n" % announced_bytes
+            connection.data_received(head + b"1\r\nx\r\n0\r\n\r\n")
+            await until(lambda: bool(socket.written))
+            assert socket.is_closed == (announced_bytes > 1)
+            connection.connection_lost(None)
 
     asyncio.run(scenario())
