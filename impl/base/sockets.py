@@ -67,7 +67,7 @@ class PlainSocket:
         """Return about how many bytes `send` would take now, or 0 if the operating system does not say."""
         with suppress(OSError, struct.error):
             size_bytes, used_bytes = _MEMINFO.unpack(self.raw.getsockopt(socket.SOL_SOCKET, _SO_MEMINFO, _MEMINFO.size))
-            return max(int(size_bytes - used_bytes), 0)
+            return max(int(size_bytes - used_bytes), 0) // 2  # The kernel needs up to half for itself; see socket(7).
         return 0
 
     async def readable(self) -> None:
