@@ -6,6 +6,7 @@ machine's speed therefore affects them equally, and each round gives one ratio. 
 stores. A store that is not installed is left out, and the output says so.
 """
 
+import hashlib
 import math
 import os
 import shutil
@@ -13,6 +14,7 @@ import statistics
 import sys
 import tempfile
 import time
+import timeit
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, replace
@@ -79,6 +81,7 @@ class CaseResult:
 
     Attributes:
         cpu_us: The CPU time of all the store's processes, per request.
+        loop_us: The part of `cpu_us` that the busiest event loop took, or 0 if the store is not Amberio.
         commits: The database commits on all nodes per request, or None if the store is not Amberio.
         peak_mib: The sum of the peak memory of the store's processes since they started.
     """
@@ -86,6 +89,7 @@ class CaseResult:
     store: str
     measured: Measured
     cpu_us: float
+    loop_us: float
     commits: float | None
     peak_mib: float
 
@@ -150,6 +154,7 @@ def main(
         for place, target in enumerate(targets):
             if target.nodes and targets[0].name == "MinIO":
                 charted[target.name] = {case: ratios(its[place], its[0]) for case, its in table.items()}
+    print(f"\nA MiB takes {_hashing_us('md5'):,.0f} µs with MD5, and {_hashing_us('sha256'):,.0f} with SHA-256.")
     if chart is not None:
         chart.write_text(_chart(charted))
 
@@ -179,13 +184,14 @@ def measure(target: stores.S3Store, load: Load, seconds: int) -> CaseResult:
     DELETEs and bodies above 1 MiB are instead sent once for each target, because an object can be deleted only once and
     wrk is slow to build large bodies.
     """
-    commits, cpu_s = target.commits(), target.cpu_s()
+    commits, cpu_s, loops_ns = target.commits(), target.cpu_s(), target.loops_ns()
     is_once = load.method == "DELETE" or load.body_bytes > MIB
     measured = send_once(target.host, load) if is_once else wrk(target.host, load, seconds)
     requests = max(measured.requests, 1)
     cpu_us = (target.cpu_s() - cpu_s) / requests * 1e6
+    loop_us = max((target.loops_ns() - loops_ns).values(), default=0) / requests / 1000
     each = (target.commits() - commits) / requests if target.nodes else None
-    return CaseResult(target.name, measured, cpu_us, each, target.peak_mib())
+    return CaseResult(target.name, measured, cpu_us, loop_us, each, target.peak_mib())
 
 
 def ratios(ones: Rounds, others: Rounds) -> list[float]:
@@ -203,8 +209,8 @@ def print_table(table: Table) -> None:
 
     A store that was mostly idle is marked with †.
     """
-    print("| request | store | per second | ratio | p99 ms | CPU µs | peak MiB |")
-    print("|---|---|" + "--:|" * 5)
+    print("| request | store | per second | ratio | p99 ms | CPU µs | event loop | peak MiB |")
+    print("|---|---|" + "--:|" * 6)
     for case, by_store in table.items():
         for its in by_store:
             cpu_us = statistics.median(each.cpu_us for each in its)
@@ -216,7 +222,9 @@ def print_table(table: Table) -> None:
             rates = spread([each.measured.per_s for each in its], ",.0f" if _rate(its) >= 100 else ".1f")
             p99_ms = statistics.median(each.measured.p99_ms for each in its)
             cells = case if its is by_store[0] else "", its[0].store, rates, ratio, f"{p99_ms:,.0f}", f"{cpu_us:,.0f}"
-            print(f"| {' | '.join(cells)} | {its[-1].peak_mib:,.0f} |")
+            loop_us = statistics.median(each.loop_us for each in its)
+            loop = f"{loop_us / max(cpu_us, loop_us):.0%}" if loop_us else ""
+            print(f"| {' | '.join(cells)} | {loop} | {its[-1].peak_mib:,.0f} |")
 
 
 def _reading(name: str, written: Load, **fields: object) -> Case:
@@ -234,6 +242,11 @@ def _with_new_keys(load: Load, count: int, number: int) -> Load:
 
 def _rate(rounds: Rounds) -> float:
     return statistics.median(each.measured.per_s for each in rounds)
+
+
+def _hashing_us(algorithm: str) -> float:
+    """Return the median time that this machine takes to hash 1 MiB."""
+    return statistics.median(timeit.repeat(partial(hashlib.new, algorithm, bytes(MIB)), number=1, repeat=50)) * 1e6
 
 
 def _is_installed(name: str) -> bool:

@@ -8,6 +8,7 @@ import os
 import subprocess
 import time
 import uuid
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
@@ -79,6 +80,11 @@ class S3Store:
     def cpu_s(self) -> float:
         """Return the total CPU time that the store's processes have used so far."""
         return sum(map(cpu_s, self.pids()))
+
+    def loops_ns(self) -> Counter[int]:
+        """Return the CPU time of each event loop so far, by process id. Only Amberio has any."""
+        pids = [each for pid in self.pids() for each in (pid, *children_of(pid))] if self.nodes else []
+        return Counter({pid: int(Path(f"/proc/{pid}/task/{pid}/schedstat").read_text().split()[0]) for pid in pids})
 
     def peak_mib(self) -> float:
         """Return the sum of the peak resident memory of the store's processes."""

@@ -17,7 +17,7 @@ from pathlib import Path
 from ci.bench import stores
 from ci.bench.load import Load, send_once, wrk
 from ci.bench.server import cases, spread
-from integration.support.cluster import children_of, wait_until
+from integration.support.cluster import wait_until
 
 COUNTS = (1, 2, 4, 8)
 CASES = ("GET 4 KiB", "GET 1 MiB", "LIST 1,000", "PUT 4 KiB", "PUT 1 MiB")
@@ -74,16 +74,11 @@ def _measure(target: stores.S3Store, load: Load) -> _Round:
         return measured.requests, measured.per_s
 
     os.sync()
-    pids = [each for pid in target.pids() for each in (pid, *children_of(pid))]
-    cpu_s, loops_s = target.cpu_s(), list(map(_main_thread_s, pids))
+    cpu_s, loops_ns = target.cpu_s(), target.loops_ns()
     with ThreadPoolExecutor(len(hosts)) as threads:
         requests, per_s = map(sum, zip(*threads.map(run, range(len(hosts))), strict=True))
-    loop_s = max(_main_thread_s(pid) - before_s for pid, before_s in zip(pids, loops_s, strict=True))
+    loop_s = max((target.loops_ns() - loops_ns).values()) / 1e9
     return _Round(per_s, (target.cpu_s() - cpu_s) / requests * 1e6, loop_s / requests * 1e6)
-
-
-def _main_thread_s(pid: int) -> float:
-    return int(Path(f"/proc/{pid}/task/{pid}/schedstat").read_text().split()[0]) / 1e9
 
 
 def _print_row(case: str, name: str, its: Sequence[_Round], of_one: Sequence[_Round]) -> None:
