@@ -325,6 +325,8 @@ class Shipper:
             if probed.is_held:
                 return await self._confirm(path, probed.head, "probe", probed.event)
             tier = await self._resolver.holding(path, probed.head)
+            with contextlib.suppress(DiskFull, DiskFailed):  # Shipping must go on, because it frees space.
+                await tier.monitor.record_presence()
             if is_conflict(probed.head, probed.seen):
                 if await self._may_admit(tier, path, probed.head, probed.seen):
                     await self._assigner.admit(path, probed.seen.etag or "")

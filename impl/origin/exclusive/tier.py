@@ -512,6 +512,10 @@ class OriginMonitor:
                 self.link.note_probes_denied()
             return
         self._has_responded, self.has_failed = True, False
+        await self.record_presence()
+
+    async def record_presence(self) -> None:
+        """Record durably that the origin exists, for `was_there_before`. Raises DiskFull or InternalError."""
         if not self.was_there:
             await self._records.set_counter(self._record_key, 1)
             self.was_there = True
