@@ -18,6 +18,7 @@ import yaml
 from integration.support.cluster import running
 from integration.support.logged import Logged
 from integration.support.packages import ROOT, need
+from integration.support.tls import certificate
 from integration.support.watched import watched
 from tracegen.backends.spawning import free_ports
 from tracegen.search.soak import SoakMetrics, SoakResult
@@ -77,7 +78,8 @@ def test_every_query_of_a_dashboard_and_every_metric_of_an_alert_has_data(tmp_pa
     empty |= {name for rule in RULES for name in re.findall(r"\b(?:amberio|process|tracegen)_\w+", rule["expr"])}
     assert len(empty) > 90
     nodes, soak, (port,) = watched(tmp_path), SoakMetrics(), free_ports(1)
-    logged = Logged(tmp_path / "logged", 1, more={"monitoring": {"anonymous": ["healthz", "metrics"]}})
+    more = {"monitoring": {"anonymous": ["healthz", "metrics"]}, "tls": certificate(tmp_path, "own")}
+    logged = Logged(tmp_path / "logged", 1, more=more, listeners=("tls",))
     logged.root.mkdir()
     jobs = {"amberio": [*nodes.ports.values(), *logged.ports.values()], "soak": [port]}
     nodes.allow_rules()

@@ -105,9 +105,9 @@ def test_an_encrypted_upload_is_sent_once_and_its_object_is_enough_to_read_it(
 @pytest.mark.deep
 def test_after_a_crash_shipments_resume_however_slow_and_outdated_ones_are_aborted(tmp_path: Path, moto: Moto) -> None:
     def is_interrupted(key: str) -> bool:
-        """Return whether a second shipment of a key has begun, as shown by a HEAD after the first PUT."""
+        """Return whether a second shipment of a key has begun, as shown by a probe after the first PUT."""
         own = [line.split()[0] for line in moto.seen if f"/{key}?" in line]
-        return "PUT" in own and "HEAD" in own[own.index("PUT") :]
+        return "PUT" in own and not {"HEAD", "GET"}.isdisjoint(own[own.index("PUT") :])
 
     with running(cluster(tmp_path, 1, lifetime_s=6)) as own:
         bucket = attached(own, moto, mode="write_back")

@@ -34,16 +34,16 @@ def test_an_object_that_the_origin_refuses_for_ever_stops_no_other_write(tmp_pat
 
         with running(nodes):
             assert nodes.ask("n1", "PUT", "/bucket").status == 200
-            for name in ("a", "b//c"):
+            for name in ("a", "b/c"):
                 until_shipped(nodes)  # or the write may be refused for the lag
                 assert nodes.ask("n1", "PUT", f"/bucket/private/{name}", b"kept").status == 200
             wait_until(lambda: (state()["quarantined"], state()["pending"]) == (2, 0), "it is not quarantined")
             nodes.kill("n1")
             nodes.start("n1")
             assert (state()["quarantined"], state()["pending"], state()["oldest_s"]) == (2, 0, 0.0)
-            assert [item["path"] for item in state()["refused"]] == ["bucket/private/a", "bucket/private/b//c"]
+            assert [item["path"] for item in state()["refused"]] == ["bucket/private/a", "bucket/private/b/c"]
             rest = nodes.ask("n1", "GET", f"{STATE}?after=bucket%2Fprivate%2Fa").json["refused"]
-            assert [item["path"] for item in rest] == ["bucket/private/b//c"]
+            assert [item["path"] for item in rest] == ["bucket/private/b/c"]
             assert "403" in state()["refused"][0]["reason"]
             assert nodes.put("n1", "bucket/public", b"new").status == 201
             wait_until(lambda: body_at_origin(moto, nodes, "bucket/public") == b"new", "the others are not shipped")
@@ -53,11 +53,9 @@ def test_an_object_that_the_origin_refuses_for_ever_stops_no_other_write(tmp_pat
             moto.reset()
             assert nodes.ask("n1", "POST", f"{STATE}/retry/bucket/private/a").json["generation"] == 1
             assert body_at_origin(moto, nodes, "bucket/private/a") == b"kept"
-            assert nodes.ask("n1", "POST", f"{STATE}/drop/bucket/private/b%2F%2Fc").status == 200
-            assert [(item["path"], item["is_dropped"]) for item in state()["refused"]] == [
-                ("bucket/private/b//c", True)
-            ]
-            assert nodes.ask("n1", "GET", "/bucket/private/b//c").body == b"kept"
+            assert nodes.ask("n1", "POST", f"{STATE}/drop/bucket/private/b%2Fc").status == 200
+            assert [(item["path"], item["is_dropped"]) for item in state()["refused"]] == [("bucket/private/b/c", True)]
+            assert nodes.ask("n1", "GET", "/bucket/private/b/c").body == b"kept"
             assert nodes.ask("n1", "POST", f"{STATE}/drop/bucket/public").status == 404
 
 

@@ -196,9 +196,8 @@ def test_a_bucket_that_was_there_before_the_cluster_is_taken_over_on_demand(moto
         nodes.start("n1")
         moto.hold_s = 0.0
         wait_until(lambda: is_import_done(nodes, "n1"), "the import does not end")
-        assert not any(
-            request.startswith("GET") and "044" not in request and "list" not in request for request in moto.seen
-        )
+        fetched = {each.rpartition("/")[2] for each in moto.seen if each.startswith("GET") and "list" not in each}
+        assert fetched <= {"044?", "042?"}, "one was read, and the other is probed for its shipment"
         assert nodes.ask("n1", "POST", "/_/api/v1/archive/blobs/old-bucket/001", b"").status == 200, "it is there"
         listed = nodes.ask("n3", "GET", "/old-bucket?list-type=2")
         assert listed.status == 200 and listed.body.count(b"<Key>") == 46

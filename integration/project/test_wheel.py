@@ -117,10 +117,10 @@ def test_the_demo_is_accepted(shell: Shell) -> None:
 
 @pytest.mark.deep
 @pytest.mark.parametrize("backend", ["process", "sim", pytest.param("docker", marks=pytest.mark.containers)])
-def test_a_scenario_runs_with_an_archive(backend: str, shell: Shell, tmp_path: Path) -> None:
+def test_a_scenario_runs_with_an_origin(backend: str, shell: Shell, tmp_path: Path) -> None:
     if backend == "docker":
         need_engine()
-    (tmp_path / "tiny.toml").write_text(SCENARIO + 'archive = { kind = "s3", mode = "write_through" }')
+    (tmp_path / "tiny.toml").write_text(SCENARIO + 'origin = { kind = "s3", mode = "write_through" }')
     shell(f"tracegen run tiny.toml --no-check --backend {backend}")
 
 
