@@ -2,7 +2,6 @@
 
 import hashlib
 import re
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -13,11 +12,10 @@ from integration.support import presets
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.disks import accepted
 from integration.support.load import under_load
+from tracegen.systems.amberio.upgrades import unpacked
 
 pytestmark = pytest.mark.gate
 
-BEFORE_MEMBERSHIP = "edebbee"
-"""A commit whose clusters could not change."""
 BODIES = {f"kept/{number}": b"%d" % number * (70_000 if number < 3 else 10) for number in range(12)}
 
 
@@ -119,13 +117,9 @@ def test_a_cluster_that_has_replaced_a_node_is_verified_with_the_traces_of_that_
 
 
 @pytest.fixture
-def earlier_version(tmp_path: Path) -> dict[str, str]:
-    """Return the environment in which a node runs the commit BEFORE_MEMBERSHIP. Skip the test if git lacks it."""
-    code = subprocess.run(["git", "archive", BEFORE_MEMBERSHIP, "impl"], capture_output=True, check=False)
-    if code.returncode:
-        pytest.skip(f"this copy of the repository lacks the commit {BEFORE_MEMBERSHIP}")
-    subprocess.run(["tar", "-x", "-C", tmp_path], input=code.stdout, check=True)
-    return {"PYTHONPATH": str(tmp_path), "PYTHONSAFEPATH": "1"}
+def earlier_version() -> dict[str, str]:
+    """Return the environment in which a node runs the previous release."""
+    return {"PYTHONPATH": str(unpacked()), "PYTHONSAFEPATH": "1"}
 
 
 @pytest.mark.deep
@@ -152,7 +146,6 @@ def test_a_single_node_of_an_earlier_version_grows_into_three_replicas(
 ) -> None:
     with running(Nodes(tmp_path, 1, preset=presets.ADMINISTERED, environment=earlier_version)) as nodes:
         fill(nodes)
-        assert nodes.request("GET /_admin/v1/membership").status != 200
         nodes.stop("n1")
         nodes.environment, nodes.healing = {}, {"tombstone_grace_s": 0.1, "tombstones_every_s": 0.2}
         nodes.start()

@@ -429,7 +429,7 @@ def test_clock_skew_is_reported(nodes: Nodes, moto: Moto, tmp_path: Path) -> Non
     report = in_a_process(nodes, *fake, "+5m")
     assert report.has("clocks", "warning", "ahead of that of n2", "NTP")
     report = in_a_process(with_exclusive_origin(tmp_path, moto.url), *fake, "-1h")
-    assert report.has("clocks", "error", "behind that of the origin")
+    assert report.has("clocks", "error", "behind that of the default origin")
 
 
 @pytest.mark.gate
