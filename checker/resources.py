@@ -1,6 +1,7 @@
 """Finds the files that are installed with Amberio, from a wheel or as an editable checkout."""
 
 from importlib import resources
+from importlib.util import find_spec
 from pathlib import Path
 
 
@@ -27,5 +28,6 @@ def spec_file(name: str | Path) -> Path:
 
 def are_ours(*paths: Path) -> bool:
     """Return whether all of these files and folders are among the specs and examples that come with Amberio."""
-    folders = specs(), package_directory("amberio_examples")
+    packages = filter(find_spec, ("amberio_spec", "amberio_examples"))  # The server's image has no examples.
+    folders = [package_directory(each) for each in packages]
     return all(any(map(path.resolve().is_relative_to, folders)) for path in paths)
