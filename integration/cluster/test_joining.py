@@ -137,7 +137,9 @@ def test_a_node_that_does_not_know_the_secret_cannot_provide_a_configuration() -
 def test_if_no_node_answers_the_error_lists_what_was_tried() -> None:
     (port,) = free_ports(1)
     ended = join(f"127.0.0.1:{port}", "n3", "--wait", "0")
-    assert_refused(ended, f"no node of the cluster answers: 127.0.0.1:{port} does not answer", "Connection refused")
+    assert_refused(
+        ended, f"no node of the cluster answers: http://127.0.0.1:{port} does not answer", "Connection refused"
+    )
     assert_refused(join("127.0.0.1", "n3"), "is not the address of a node; use cluster://host:port")
 
 

@@ -124,7 +124,7 @@ class WriteBackScheduler:
 
         In case that clock was wrong, the age is limited to the time since this node last saw the queue empty.
         """
-        if self._oldest_ms is None:
+        if self._oldest_ms is None or not self._store.registers.backlog.registers:
             return 0.0
         age_s = max(0.0, (self._clock.now_ms() - self._oldest_ms) / 1000)
         return age_s if self._is_left_over else min(age_s, self._clock.monotonic_s() - self._waiting_since_s)
