@@ -27,7 +27,9 @@ from impl.base.threads import CORES, Threads
 BLOCK_BYTES: Final = 2 * 1024 * 1024
 BLOCKS_MAX: Final = 16
 SMALL_BYTES_MAX: Final = 128 * 1024
-"""The most that is read or written on the event loop at a time. A thread would cost more than this copy."""
+"""The most that is read on the event loop at a time. A thread would cost more than this copy."""
+BURST_BYTES_MAX: Final = 1024 * 1024 + SMALL_BYTES_MAX
+"""The most that is written on the event loop after each input. Threads made responses of 1 MiB a sixth slower."""
 GATHER_S: Final = 0.02
 """The longest time for which received bytes wait in the kernel for the rest of their block."""
 WRITE_BUFFER_BYTES: Final = 64 * 1024
@@ -92,7 +94,7 @@ class BlockTransport(asyncio.Transport):
         self._sending: asyncio.Task[None] | None = None
         self._unsent: list[bytes | memoryview] = []
         self._unsent_bytes = 0
-        self._burst_bytes = 0  # The output since the last input or block. A long response may come in small pieces.
+        self._burst_bytes = 0
         self._buffer_bytes = WRITE_BUFFER_BYTES
         self._window_bytes = 0  # What the protocol may write beyond `_buffer_bytes`, because the kernel will take it.
         self._is_reading_paused = self._is_writing_paused = False
@@ -183,7 +185,7 @@ class BlockTransport(asyncio.Transport):
         if self._sending is None:
             self._burst_bytes += len(data)
             try:
-                sent_bytes = self._socket.send((data,)) if self._burst_bytes <= SMALL_BYTES_MAX else 0
+                sent_bytes = self._socket.send((data,)) if self._burst_bytes <= BURST_BYTES_MAX else 0
             except OSError as error:
                 self._end(error)
                 return
@@ -209,7 +211,7 @@ class BlockTransport(asyncio.Transport):
                 await self._socket.writable()
         if self._has_output_ended:
             await self._finish_output()
-        self._sending, self._burst_bytes = None, 0
+        self._sending = None
 
     async def _send_block(self) -> bool:
         """Let the protocol fill the kernel's free space, and send it all. Return whether some bytes did not fit."""

@@ -14,7 +14,7 @@ import pytest
 
 from impl.base import transport
 from impl.base.sockets import PlainSocket, Received, TlsSocket
-from impl.base.transport import BLOCK_BYTES, BLOCKS_MAX, SMALL_BYTES_MAX, BlockProtocol, BlockTransport
+from impl.base.transport import BLOCK_BYTES, BLOCKS_MAX, BURST_BYTES_MAX, SMALL_BYTES_MAX, BlockProtocol, BlockTransport
 from impl.tests.connections import LOOPS, OURS, THEIRS
 from impl.tests.waiting import until
 
@@ -150,7 +150,7 @@ def test_the_event_loop_moves_small_messages_but_no_blocks(run: Run, bytes_on_lo
         other.total_bytes = len(BODY)
         await one.send(BODY)
         await until(lambda: len(other.received) == len(BODY))
-        assert max(bytes_on_loop.values(), default=0) < 2 * SMALL_BYTES_MAX
+        assert bytes_on_loop["send"] <= BURST_BYTES_MAX and bytes_on_loop["receive"] < 2 * SMALL_BYTES_MAX
 
     run(scenario)
 
