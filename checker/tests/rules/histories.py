@@ -9,6 +9,7 @@ from checker.tests.amberio import test_versions as versions
 from checker.tests.amberio.register_histories import PATH, sha256_of
 from checker.tests.amberio.test_history import W1, delete, get, put, refused
 from checker.tests.amberio.test_versions import copy, erase, get_version, listed, listed_versions, tag
+from checker.tests.rules import joins
 from checker.tests.rules.joins import EVICTED
 from checker.tests.rules.records import Records, RegisterRecords
 
@@ -108,6 +109,10 @@ RECORDS: dict[str, Records | RegisterRecords] = {
     **{name: Records(operations) for name, operations in WRONG.items()},
     "a register with a value that nobody wrote": RegisterRecords(
         [consistency.Operation(id=1, client="c", function="read", result=1, outcome="ok", invoke_us=0, return_us=1)]
+    ),
+    "an object from before the run that a list omits before it is imported": Records(
+        [put("import-e", 0, 100, 1), joins.listed(listed=[]), get("r", 60, 70, 1, "import-e", node="n1")],
+        [joins.page(), *joins.write(1, "import-e", 1), joins.read(1)],
     ),
     "an evicted register that is read as missing": Records([W1, get("r", 20, 30, 0, status=404)], EVICTED),
     "a put that asked for the generation before a forgotten one": Records(

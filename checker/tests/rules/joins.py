@@ -146,10 +146,6 @@ WRONG = {
     "an object from before the run that a condition misses": Records(
         [EXISTING, replace(W1, condition="absent")], write(1, "w1", 1, condition="absent")
     ),
-    "an object from before the run that a list omits before it is imported": Records(
-        [put("import-e", 0, 100, 1), listed(listed=[]), get("r", 60, 70, 1, "import-e", node="n1")],
-        [page(), *write(1, "import-e", 1), read(1)],
-    ),
     "an object from before the run that is not found": Records(
         [EXISTING, operation("r", 20, 30, kind="get", generation=0, status=404, node="n1")], [read(0)]
     ),

@@ -263,7 +263,7 @@ class DirectoryTree:
                 (directory / f"{stem}=m").unlink()
             except FileNotFoundError:
                 return
-            _sync_directory(directory)
+            _sync_entries(directory)
             self._unlink(key, parts)
 
     def _note(self, key: str, part: PartFile) -> None:
@@ -437,10 +437,10 @@ def _make_durably(directory: Path) -> None:
         directory = directory.parent
     for each in reversed(missing):
         each.mkdir(exist_ok=True)
-        _sync_directory(each.parent)
+        _sync_entries(each.parent)
 
 
-def _sync_directory(directory: Path) -> None:
+def _sync_entries(directory: Path) -> None:
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(descriptor)
