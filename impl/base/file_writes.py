@@ -1,6 +1,6 @@
 """Writes the content of a new file that will be synced at once, past the kernel's page cache if it is large.
 
-Such a file must go to the disk in any case. Filling the page cache on the way costs almost as much CPU time as MD5, and
+Such a file must go to the disk in any case. Filling the page cache on the way costs half as much CPU time as MD5, and
 displaces data that is being read. Direct I/O (O_DIRECT) avoids both, but needs aligned buffers, offsets and lengths.
 """
 

@@ -1,7 +1,7 @@
-"""Non-blocking reads and writes on a TCP connection, with or without TLS, which any thread may make.
+"""Non-blocking reads and writes on a TCP connection, with or without TLS.
 
-No call here waits for the peer. A call moves what the kernel has, or has space for, and returns. `transport.py` decides
-which thread makes it.
+`receive` and `send` never wait for the peer, and any thread may call them. The coroutines do wait, and run only on the
+event loop. `transport.py` decides which thread makes each call.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ from impl.base.file_writes import BUFFERS_MAX
 TLS_RECORD_BYTES: Final = 16 * 1024
 """The maximum size of the plaintext in one TLS record (RFC 8446 section 5.1)."""
 TLS_STEP_BYTES: Final = 4 * TLS_RECORD_BYTES
-"""The most that OpenSSL gets at a time. Its buffers keep their largest size for as long as the connection lasts."""
+"""The maximum number of bytes that are passed to OpenSSL in one call, because its buffers never shrink."""
 TLS_CLOSE_S: Final = 30.0
 """The longest time for which a closing TLS connection waits for the peer to close too."""
 _SO_MEMINFO: Final = 55
@@ -64,7 +64,7 @@ class PlainSocket:
             return 0
 
     def free_bytes(self) -> int:
-        """Return about how many bytes `send` would take now, or 0 if the operating system does not say."""
+        """Estimate the free space in the kernel's send buffer. Return 0 if the operating system does not report it."""
         with suppress(OSError, struct.error):
             size_bytes, used_bytes = _MEMINFO.unpack(self.raw.getsockopt(socket.SOL_SOCKET, _SO_MEMINFO, _MEMINFO.size))
             return max(int(size_bytes - used_bytes), 0) // 2  # The kernel needs up to half for itself; see socket(7).

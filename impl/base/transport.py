@@ -1,4 +1,4 @@
-"""The transport of all connections with clients and between nodes, which moves large blocks off the event loop.
+"""The transport of HTTP connections and of links between nodes, which moves large blocks off the event loop.
 
 The transports of asyncio and uvloop copy and encrypt every byte on the event loop, so one core limits the whole node.
 This one has the same interface, and also handles small messages on the loop. Large blocks are read and written by a few
@@ -25,11 +25,16 @@ from impl.base.sockets import PlainSocket, TlsSocket
 from impl.base.threads import CORES, Threads
 
 BLOCK_BYTES: Final = 2 * 1024 * 1024
+"""The size of a block, which is the amount that a thread receives or sends in one call."""
 BLOCKS_MAX: Final = 16
 SMALL_BYTES_MAX: Final = 128 * 1024
-"""The most that is read on the event loop at a time. A thread would cost more than this copy."""
+"""The maximum size of a read on the event loop. Handing so small a read to a thread would cost more than it saves."""
 BURST_BYTES_MAX: Final = 1024 * 1024 + SMALL_BYTES_MAX
-"""The most that is written on the event loop after each input. Threads made responses of 1 MiB a sixth slower."""
+"""The number of bytes that the event loop may send by itself after the peer has last sent something.
+
+For example, the loop sends all of a response of 1 MiB, which is faster than using a thread. Threads send the rest of a
+longer response.
+"""
 GATHER_S: Final = 0.02
 """The longest time for which received bytes wait in the kernel for the rest of their block."""
 WRITE_BUFFER_BYTES: Final = 64 * 1024
@@ -50,9 +55,10 @@ class BlockProtocol(asyncio.Protocol):
 
 
 async def connect(protocol: asyncio.Protocol, host: str, port: int, tls: ssl.SSLContext | None) -> None:
-    """Connect to a server that waits for its client to speak first, and start the protocol there. Raises OSError.
+    """Connect to a server, and give `protocol` a `BlockTransport` for the connection. Raises OSError.
 
-    The event loop resolves the name and tries each address. Its own transport is then discarded.
+    The event loop resolves the name and tries each address. Its own transport is then discarded, together with any
+    bytes that it has read. The server must therefore send nothing until it has received a request.
     """
     loop = asyncio.get_running_loop()
     dialled, _ = await loop.create_connection(asyncio.Protocol, host, port)
@@ -308,5 +314,5 @@ class BlockTransport(asyncio.Transport):
 
 @lru_cache(maxsize=8)
 def _turns(loop: asyncio.AbstractEventLoop) -> asyncio.Semaphore:
-    """Return the semaphore that the connections of an event loop hold while a block is in transit."""
+    """Return the semaphore that limits an event loop's connections to BLOCKS_MAX blocks in transit."""
     return asyncio.Semaphore(BLOCKS_MAX)

@@ -1,4 +1,4 @@
-"""The ETag of a small body that was not written through the S3 API. Pure.
+"""Pure functions that compute the ETag of a body that is in memory.
 
 S3 clients such as rclone take any ETag of 32 hexadecimal digits for an MD5, and verify their downloads with it. So does
 the code that compares a head with an origin's object. Cluster version 1 broke that rule, and its objects remain.
@@ -8,7 +8,7 @@ import hashlib
 
 
 def md5_etag(body: bytes) -> str:
-    """Return the ETag of a small body, which is its hexadecimal MD5, as in S3."""
+    """Return the hexadecimal MD5 of a body, which is the ETag that S3 gives to a plain PUT."""
     return hashlib.md5(body, usedforsecurity=False).hexdigest()
 
 

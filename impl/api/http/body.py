@@ -120,7 +120,8 @@ class BodyStream:
     def takes_blocks(self) -> bool:
         """Whether the body should be fed in large blocks: its request has begun to read it, and memory is free.
 
-        Half of the memory is left to the requests that already read blocks, so that a crowd does not stop them.
+        A request gets its first block only while at most half of the memory is in use. The other half is kept for
+        requests that already receive blocks.
         """
         has_memory = self._unread.bytes <= self._unread.bytes_max // (1 if self._taken_bytes else 2)
         return self._has_reader and has_memory and not (self.ended or self._failure or self._full)

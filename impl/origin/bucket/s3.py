@@ -6,7 +6,6 @@ Each body is sent with its SHA-256, which S3 checks. `remote.py` checks what is 
 import asyncio
 import base64
 import dataclasses
-import hashlib
 import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
@@ -61,6 +60,7 @@ from impl.origin.client.requests import PAYLOAD_HASH, OriginRequest, content_md5
 from impl.origin.client.responses import OBJECT_BYTES_MAX, OriginResponse, not_from_s3
 from impl.origin.definition import REGION, Location, Origin
 from impl.origin.validation import STORAGE_CLASS_FORM
+from impl.protocol.etags import md5_etag
 from impl.protocol.lineage import is_md5
 from impl.protocol.retention import ObjectLock
 
@@ -98,7 +98,7 @@ class S3Bucket:
     async def put_object(
         self, key: str, body: bytes, sha256: str, label: ObjectLabel, condition: OriginCondition
     ) -> str:
-        md5 = _md5(body) if len(body) <= INLINE_HASH_BYTES_MAX else await asyncio.to_thread(_md5, body)
+        md5 = md5_etag(body) if len(body) <= INLINE_HASH_BYTES_MAX else await asyncio.to_thread(md5_etag, body)
         given = {"Key": key, "Body": body, "ChecksumSHA256": _base64(sha256), "ContentMD5": _base64(md5)}
         if self._has_md5_etags:
             label = replace(label, metadata={**label.metadata, MD5_NAME: md5[:MD5_CHARS]})
@@ -296,7 +296,7 @@ class S3Bucket:
     def _learn_etags(self, etag: str, body: bytes) -> None:
         """Note if an untested origin has MD5s as ETags."""
         if not self._origin.is_tested and not self._has_md5_etags and 0 < len(body) <= INLINE_HASH_BYTES_MAX:
-            self._has_md5_etags = etag == _md5(body)
+            self._has_md5_etags = etag == md5_etag(body)
             self._knows_etags |= self._has_md5_etags
 
     async def _call(
@@ -392,10 +392,6 @@ def _unless_directory(about: OriginObject) -> OriginObject:
     if about.key.endswith("/") and about.etag.endswith("-0"):
         raise NotAtOrigin(f"{about.key} is only a directory")
     return about
-
-
-def _md5(body: bytes) -> str:
-    return hashlib.md5(body, usedforsecurity=False).hexdigest()
 
 
 def _described(label: ObjectLabel) -> dict[str, Any]:
