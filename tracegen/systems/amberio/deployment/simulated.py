@@ -37,7 +37,6 @@ from tracegen.systems.amberio.scripting import expect
 from tracegen.systems.amberio.sim.audits.copies import short_of_copies
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.deliveries import SimDeliveryClient
-from tracegen.systems.amberio.sim.grpc import SimCall
 from tracegen.systems.amberio.sim.inside import Inside
 from tracegen.systems.amberio.sim.settings import ORIGIN_PLACES, SECRET, with_sections
 from tracegen.systems.amberio.sim.simulation import Simulation
@@ -179,6 +178,8 @@ class SimDeployment(Deployment):
         metadata = {**metadata, **await self.follower_headers()}
         if (one := self.cluster.sim_node(node)).is_dark or not one.is_serving:
             raise NotSent(f"{node} refuses connections")
+        from tracegen.systems.amberio.sim.grpc import SimCall  # It needs the optional extra `grpc`.
+
         one.accept(call := SimCall(one.server, method, metadata, sent))
         if not isinstance(await call.result, Response):
             raise Lost(f"the connection to {node} broke")
