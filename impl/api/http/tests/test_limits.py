@@ -12,6 +12,7 @@ from impl.api.native.inputs import BLOBS
 from impl.api.tests.rig import Client, Rig, both_servers, chunked, refusal, request_bytes, run, serving
 from impl.base.errors import DiskFull
 from impl.base.model import INLINE_BODY_BYTES_MAX
+from impl.base.transport import WRITE_BUFFER_BYTES, BlockTransport
 from impl.config.limits import HttpLimits
 from impl.tests.waiting import run_in_idle_time, until
 
@@ -256,26 +257,28 @@ def test_a_request_that_only_waits_for_the_node_is_never_cut_for_another(http_se
 
 def test_a_request_is_not_begun_before_its_client_has_read_the_last_response(http_server: str) -> None:
     count, response = 400, bytes(60_000)
-    served = 0
-
-    async def serve(request: Request) -> Response:
-        nonlocal served
-        served += 1
-        return Response(200, (), response, len(response))
+    was_writable: list[bool] = []
 
     async def scenario() -> None:
+        async def serve(request: Request) -> Response:
+            was_writable.extend(connection.writable.done() for connection in rig.connections)
+            return Response(200, (), response, len(response))
+
         async with serving(http_server, operation=Operation("large", serve)) as rig, rig.client() as client:
             client.reader._transport.pause_reading()  # type: ignore[attr-defined]
             client.send(request_bytes("GET", "/") * count)
-            await until(lambda: any(not connection.writable.done() for connection in rig.connections))
-            begun = served
-            await asyncio.sleep(0.05)
+            await until(lambda: was_writable)
             (connection,) = rig.connections
-            assert served == begun < count
-            assert connection._transport.get_write_buffer_size() < 2 * len(response)
+            transport = connection._transport
+            assert isinstance(transport, BlockTransport)
+            # Writing also pauses while a thread sends a block, so only the kernel shows that the client is stalled.
+            await until(lambda: not transport._socket.free_bytes() and not connection.writable.done())
+            await until(lambda: transport.get_write_buffer_size() < WRITE_BUFFER_BYTES + 2 * len(response))
+            assert len(was_writable) < count
             client.reader._transport.resume_reading()  # type: ignore[attr-defined]
             for _ in range(count):
                 assert (await client.reply()).body == response
+            assert was_writable == [True] * count
 
     run_in_idle_time(scenario())
 
