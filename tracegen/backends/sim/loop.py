@@ -275,15 +275,14 @@ class SimLoop(asyncio.BaseEventLoop):
     ) -> Any:
         """Simulate a call on a thread, and return a future for its result.
 
-        `func` runs at a single instant, after its simulated duration. Each executor runs one call at a time, and its
-        results arrive in order, perhaps late. The exception is a call that a transient fault (`Glitch`) affects: other
-        calls can overtake it if the executor has more than one thread.
+        `func` runs at a single instant, after its simulated duration. An executor with one thread runs one call at a
+        time, and its results arrive in order, perhaps late. The calls of any other executor can overtake each other.
         """
         owner = OWNER.get()
         future = self.create_future()
+        executor = executor if getattr(executor, "_max_workers", 1) == 1 else None
         end_s, held_until_s = self._now_s + self.latency(owner), 0.0
         if glitch := glitch_of_call(self._now_s):
-            executor = executor if getattr(executor, "_max_workers", 1) == 1 else None
             if glitch.kind == "late_call":
                 end_s = max(end_s, glitch.until_s)
             elif glitch.kind == "failed_call":

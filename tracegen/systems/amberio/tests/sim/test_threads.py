@@ -1,5 +1,6 @@
 """Simulated threads: a result arrives some time after its work was done, and meanwhile others may see the effect."""
 
+import asyncio
 from concurrent.futures import ThreadPoolExecutor
 
 from hypothesis import given
@@ -37,3 +38,18 @@ def test_a_thread_works_in_order_and_its_results_arrive_in_order_but_perhaps_lat
     assert [number for number, _ in worked] == [number for number, _ in delivered] == list(range(len(takes)))
     for (_, worked_s), (_, delivered_s), (_, least_s) in zip(worked, delivered, takes, strict=True):
         assert delivered_s >= worked_s + least_s
+
+
+def test_a_short_call_overtakes_a_long_one_in_a_pool_of_threads() -> None:
+    loop, work_s, worked = SimLoop(), iter((2.0, 1.0)), list[str]()
+    loop.latency = lambda _: next(work_s)
+
+    async def ask_both() -> None:
+        with ThreadPoolExecutor(2) as pool:
+            await asyncio.gather(*(loop.run_in_executor(pool, worked.append, name) for name in ("long", "short")))
+
+    try:
+        loop.run_until_complete(ask_both())
+    finally:
+        loop.let_go()
+    assert worked == ["short", "long"]
