@@ -4,6 +4,8 @@ These tests measure the harness, so most of them run every night. The gate has o
 of a simulated cluster, and one for the incidents: they show that the gate's own simulations can fail.
 """
 
+import tempfile
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -41,6 +43,13 @@ def cases_for(name: str, target: str, scenario: str) -> list[Case]:
     return simulated_cases(target, scenario)[: RUNS_MAX.get(target)]
 
 
+@cache
+def findings_without_mutant(case: Case) -> tuple[str, ...]:
+    """Return what a case finds in the unchanged server. The result is kept, because one case catches many mutants."""
+    with tempfile.TemporaryDirectory() as runs:
+        return run_case(case, Path(runs)).found
+
+
 def caught(name: str, cases: list[Case], runs: Path) -> RunResult:
     """Return the result of the first case that catches a mutant, or fail the test.
 
@@ -53,7 +62,7 @@ def caught(name: str, cases: list[Case], runs: Path) -> RunResult:
         must_end = name in OF_STRIPES and case.target == "cluster"
         if catches(catalogue.find(name), case, result) and (result.counts or not must_end):
             if find_target(case.target).generator and f"cluster/{case.scenario}" not in catalogue.find(name).caught_in:
-                assert run_case(case, runs / "baseline").found == ()
+                assert findings_without_mutant(case) == (), case.name
             print(f"{case.name} catches {name}")
             return result
     pytest.fail(f"{len(cases)} runs do not catch {name}")
