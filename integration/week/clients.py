@@ -5,6 +5,7 @@ anomaly for any response that contradicts an acknowledged write.
 """
 
 import hashlib
+import os
 import random
 import shutil
 import subprocess
@@ -144,6 +145,7 @@ class Client:
             self._is_over.wait(self.pause_s)
 
     def _run(self, *command: str | Path, **environment: str) -> None:
+        environment["PATH"] = os.environ["PATH"]
         with subprocess.Popen(
             command, env=environment, cwd=self.home, stdout=PIPE, stderr=STDOUT, text=True
         ) as process:
@@ -263,12 +265,12 @@ class Restic(Client):
     def work(self) -> None:
         if not self._snapshots:
             self._restic("init")
+        if self.errors:  # An interrupted prune leaves an exclusive lock, which would block every later backup.
+            self._restic("unlock")
         files = plant(self.home / "files", 60, seed=self.operations)
         self._snapshots += (files,)
         self._restic("backup", "files")
         self._snapshots = (files,)
-        if self.errors:
-            self._restic("unlock")
         self._restic("forget", "--keep-last=2", "--prune")
 
     def verify(self) -> None:
