@@ -200,7 +200,8 @@ def test_vault_wraps_data_keys_and_its_revocations_count_at_once(vault: str, tmp
     ask("sys/policies/acl/amberio", policy="\n".join(policy))
     token = tmp_path / "token"
     token.write_text(ask("auth/token/create", policies=["amberio"]).json()["auth"]["client_token"])
-    nodes = OperatedNodes(tmp_path, 1, more={"encryption": {"vault": {"address": vault, "token_file": str(token)}}})
+    encryption = {"keys": [], "vault": {"address": vault, "token_file": str(token)}}  # The preset has a `payroll` too.
+    nodes = OperatedNodes(tmp_path, 1, more={"encryption": encryption})
     with running(nodes):
         s3, kms = nodes.as_root(), WRITING["sse-kms"]
         s3.create_bucket(Bucket="secrets")

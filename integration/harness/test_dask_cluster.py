@@ -153,7 +153,7 @@ def test_a_waiting_caller_gets_an_error_when_all_calls_are_cancelled(two_workers
     with connect(two_workers.address) as cluster:
         stopping = threading.Timer(0.5, cluster.stop)
         stopping.start()
-        with pytest.raises(CannotCheck, match="under way"):
+        with pytest.raises(CannotCheck, match="all running tasks are lost"):
             cluster.call(RemoteCall("a nap", time.sleep, (60,)))
         stopping.join()
         wait_until(lambda: not two_workers.busy())

@@ -1,5 +1,6 @@
 """Simulated shared buckets: TLC accepts the unmutated server's traces, and refuses forged ones and those of mutants."""
 
+import re
 import shutil
 from pathlib import Path
 
@@ -45,13 +46,13 @@ def test_a_run_is_the_same_each_time_and_takes_every_action_as_the_spec_allows(r
     ("true", "forged", "action"),
     [
         ('"installs":false', '"installs":true', "Publish"),
-        ('"event":"Store"', '"event":"Restart"', "Show"),
-        ('"event":"Read"', '"event":"Restart"', "Answer"),
+        ('(?m)^.*"event":"Store".*\n', "", "Show"),
+        ('(?m)^.*"event":"Read".*\n', "", "Answer"),
     ],
 )
 def test_tlc_refuses_a_forged_trace(run: RunPaths, true: str, forged: str, action: str, tmp_path: Path) -> None:
     copy = RunPaths(shutil.copytree(run.root, tmp_path / "run"))
-    copy.cache_trace.write_text(run.cache_trace.read_text().replace(true, forged))
+    copy.cache_trace.write_text(re.sub(true, forged, run.cache_trace.read_text()))
     assert action in refused_actions(copy.root)
 
 
