@@ -75,7 +75,7 @@ class Liveness:
         """Return the nodes sorted by their fitness for background work, keeping the given order among equals.
 
         Nodes that are up and not draining come first. Among those, nodes without a failed disk come first, because a
-        node cannot coordinate the paths on such a disk.
+        node finds its work in its own registers, and cannot read those on such a disk.
         """
         return tuple(sorted(nodes, key=self.rank))  # stable: the order is otherwise kept
 

@@ -17,7 +17,7 @@ from tracegen.systems.amberio.targets.case import Case, RunResult
 from tracegen.systems.amberio.targets.table import cases_of, find_target
 from tracegen.systems.amberio.tests.sim.test_crash import need_fuse
 
-RUNS_MAX = {"model": 30, "model-cluster": 30, "store": 100, "volumes": 100, "bit-rot": 1}
+RUNS_MAX = {"model": 30, "model-cluster": 30, "store": 100, "volumes": 100, "bit-rot": 1, "incidents": 8}
 SEEDS = range(1, 11)
 OF_STRIPES = {name for name in catalogue.names() if name.startswith("stripe-")}
 
@@ -36,11 +36,18 @@ def cases_for(name: str, target: str, scenario: str) -> list[Case]:
 
     There are fewer than `tracegen mutants` would try, so that a test fails when a mutant gets harder to catch.
     """
-    if target in ("incidents", "behaviours"):
+    if target == "behaviours":
         return cases_of(target, [scenario])
     if target == "cluster" and scenario:
         return simulated_cases(target, scenario)[: 9 if name in OF_STRIPES else 17]
     return simulated_cases(target, scenario)[: RUNS_MAX.get(target)]
+
+
+def needs_baseline(name: str, case: Case) -> bool:
+    """Return whether a case that has caught a mutant must also run without it, because no other test does that."""
+    if case.target == "incidents":
+        return case not in cases_of("incidents")
+    return bool(find_target(case.target).generator) and f"cluster/{case.scenario}" not in catalogue.find(name).caught_in
 
 
 @cache
@@ -61,7 +68,7 @@ def caught(name: str, cases: list[Case], runs: Path) -> RunResult:
         assert not result.is_crash, result.found
         must_end = name in OF_STRIPES and case.target == "cluster"
         if catches(catalogue.find(name), case, result) and (result.counts or not must_end):
-            if find_target(case.target).generator and f"cluster/{case.scenario}" not in catalogue.find(name).caught_in:
+            if needs_baseline(name, case):
                 assert findings_without_mutant(case) == (), case.name
             print(f"{case.name} catches {name}")
             return result

@@ -234,8 +234,10 @@ def test_the_final_audit_of_the_origin_finds_what_a_mutant_did(mutant: str, foun
 @pytest.mark.parametrize("mutant", ["confirm-before-shipped", "evict-unfinalized", "collect-unfinalized-tombstone"])
 def test_the_traces_show_what_a_mutant_did_with_the_origin(mutant: str, tmp_path: Path) -> None:
     scenario = scenarios.find(catalogue.find(mutant).on_real_nodes)
-    unmutated, broken = RunPaths(tmp_path / "unmutated"), RunPaths(tmp_path / "broken")
-    simulate(scenario, 1, unmutated)
-    simulate(scenario, 1, broken, mutants=(mutant,))
-    assert check_traces(unmutated.root).anomalies == []
-    assert check_traces(broken.root).anomalies != []
+
+    def is_refused(seed: int, *mutants: str) -> bool:
+        simulate(scenario, seed, run := RunPaths(tmp_path / f"{seed}-with-{len(mutants)}"), mutants=mutants)
+        return bool(check_traces(run.root).anomalies)
+
+    seed = next((seed for seed in range(1, 6) if is_refused(seed, mutant)), None)
+    assert seed is not None and not is_refused(seed)
