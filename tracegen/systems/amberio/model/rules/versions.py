@@ -55,7 +55,7 @@ def new_version(request: Request, bucket: Bucket) -> Version:
     The version has no body yet, and is not stored.
 
     Raises:
-        Refusal: The caller lacks a right that the write needs.
+        Refusal: The caller may not write the key.
     """
     rights = {
         "s3:PutObject": True,
@@ -65,7 +65,8 @@ def new_version(request: Request, bucket: Bucket) -> Version:
         "s3:PutObjectLegalHold": request["ObjectLockLegalHoldStatus"],
     }
     for action in filter(rights.get, rights):
-        request.require(is_allowed(request, action, bucket, request["Key"], access.NEW_OBJECT), DENIED)
+        demand = request.require if action == "s3:PutObject" else request.check  # A writer may get other errors first.
+        demand(is_allowed(request, action, bucket, request["Key"], access.NEW_OBJECT), DENIED)
     owner = _owner(request, bucket)
     grants = access.requested_grants(request, bucket, owner or bucket.owner)
     request.check(not grants or access.ownership(bucket) != "BucketOwnerEnforced", "400 AccessControlListNotSupported")
