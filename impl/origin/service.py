@@ -60,6 +60,8 @@ class CacheService:
                 return await self._report(call)
             case calls.Barrier() | calls.ListBacklog():
                 return await self._backlogs.respond(call)
+            case calls.ListShipments():
+                return await self._tiering.running.respond(call)
             case _:
                 return await self.cache.respond(call)
 

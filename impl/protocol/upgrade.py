@@ -27,6 +27,7 @@ class Feature(Enum):
     CACHE_INDEX = "the index of the cache, which serves shared buckets and the lists of exclusive origins"
     PAGE_MACS = "cached pages that are authenticated with GMAC instead of SHA-256"
     MD5_ETAGS = "MD5 as the ETag of small objects from the native API"
+    SHIPMENT_LISTS = "flushes that wait for the running shipments of other nodes"
 
 
 class Formats(NamedTuple):
@@ -58,6 +59,7 @@ VERSIONS: Final[Mapping[int, Formats]] = {
                 Feature.CACHE_INDEX,
                 Feature.PAGE_MACS,
                 Feature.MD5_ETAGS,
+                Feature.SHIPMENT_LISTS,
             }
         ),
     ),

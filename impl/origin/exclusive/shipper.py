@@ -37,6 +37,7 @@ from impl.origin.bucket.interface import PUTS_MAX, OriginCondition
 from impl.origin.client.exchange import in_exchange
 from impl.origin.exclusive.assigner import Assigner
 from impl.origin.exclusive.resolver import Resolver
+from impl.origin.exclusive.running import RunningShipments
 from impl.origin.exclusive.staging.records import StagedUpload
 from impl.origin.exclusive.staging.stager import Stager, UploadLost, needs_staging
 from impl.origin.exclusive.tier import OriginTier
@@ -135,6 +136,7 @@ class Shipper:
         self._peers = context.peers
         self._reader = reader
         self.stager = stager
+        self.running = RunningShipments(context)
         self.order = ShipmentOrder(self, resolver, assigner, reader, flush_all)
         self.records = RecordStore(self._site, reader, stager, context.clock)
         self._awaited_by_clients: set[str] = set()
@@ -280,19 +282,20 @@ class Shipper:
         The origin's conditions compare only bytes, so a request can undo a newer one that has overtaken it, as with a
         change of tags. If this node cannot repair that, a flush or the finalization does.
         """
-        for _ in range(PROBES_MAX):
-            shipped = await self._ship_once(path, known, may_send, may_delete)
-            if shipped is None or shipped.sent is None or is_version(path):  # no two records have the same bytes
-                break
-            await self.order.after_object(path, shipped.sent)
-            try:
-                known = await self._reader.known(path)
-            except AmberioError:
-                break
-            if known.head is None or known.head.is_imported or known.head.origin != shipped.sent.origin:
-                break
-            if not may_have_undone(shipped.sent, known.head):
-                break
+        with self.running.tracking(path, known.head.generation if known.head else 0):
+            for _ in range(PROBES_MAX):
+                shipped = await self._ship_once(path, known, may_send, may_delete)
+                if shipped is None or shipped.sent is None or is_version(path):  # records all differ in bytes
+                    break
+                await self.order.after_object(path, shipped.sent)
+                try:
+                    known = await self._reader.known(path)
+                except AmberioError:
+                    break
+                if known.head is None or known.head.is_imported or known.head.origin != shipped.sent.origin:
+                    break
+                if not may_have_undone(shipped.sent, known.head):
+                    break
         return shipped
 
     async def _ship_once(

@@ -155,6 +155,7 @@ class Tiering(Job):
             context, resolver, assigner, reader, stager, flush_all, totals, before_removal
         )
         self.refusals = refusals = OriginQuarantine(context, resolver, shipper)
+        self.running = self._shipper.running
         self.conflicts = Conflicts(
             context, resolver, shipper, refusals, reader=reader, coordinator=coordinator, uploads=uploads
         )

@@ -350,10 +350,14 @@ class ListBacklog(_Call, frozen=True):
     """A call for a node's unshipped and quarantined paths. The response is `NodeBacklog`."""
 
 
+class ListShipments(_Call, frozen=True):
+    """A call for a node's running shipments. The response maps each path to the generation that is being shipped."""
+
+
 ProvisionalCall = PutProvisional | TakeProvisional | DropProvisional
 PagesCall = ReadPages | PeekPages | PutPages | ProvisionalCall
 CacheCall = Lookup | ReadEntry | ReadPage | TakeNote | Publish | Suspect | HasPages | PagesCall
-OriginCall = CacheCall | LookUpPath | Drop | Report | Barrier | ListBacklog
+OriginCall = CacheCall | LookUpPath | Drop | Report | Barrier | ListBacklog | ListShipments
 Call = TypeVar("Call", bound=OriginCall)
 _decode_call: Final = msgspec.msgpack.Decoder(OriginCall).decode
 

@@ -132,6 +132,7 @@ class Transferrer:
         items = [(path, head) for path, head in page.items if await self._is_due(bucket, path, head, is_flush)]
         paths = [path for path, _ in items]
         if is_flush:
+            await self._tiering.running.await_older({path: head.generation for path, head in items})
             failed = await self._for_each(paths, self._flush, raised=(*_OF_ALL, Overloaded))
         else:
             failed = await self._for_each(paths, self._transfer)

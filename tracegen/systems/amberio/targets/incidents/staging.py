@@ -16,6 +16,7 @@ from tracegen.systems.amberio.workload.exchange import header
 
 RENAMES: Final = 6
 REPLACEMENTS: Final = 8
+SLOW_S: Final = 0.3
 
 
 async def objects_are_renamed(site: IncidentSite) -> None:
@@ -79,6 +80,23 @@ async def deletion_is_late(site: IncidentSite) -> None:
         await copy_to(path)
         await until("it has arrived", lambda: not site.origin.late)
         await site.read(path)
+    await _detach(site)
+
+
+async def flush_meets_a_shipment(site: IncidentSite) -> None:
+    """A deleted object does not appear at the origin after a flush, even if another node was still sending it."""
+    await _attach(site, {}, "write_back")
+    for path in (f"{BUCKET}/brief-{number}" for number in range(REPLACEMENTS)):
+        _, replicas = site.deployment.runtime("n1").node.locate(path)
+        (route := site.origin.route(replicas.nodes[0])).faults = RouteFaults(slow_s=SLOW_S)
+        await site.client.must(201, "PUT", path, b"brief")
+        await asyncio.sleep(site.rng.uniform(0, 2 * SLOW_S))
+        route.faults = RouteFaults()
+        await site.delete(path)
+        expect("the failures", (await site.operator.call("admin:FlushOrigin", bucket=BUCKET))["failed"], {})
+        for _ in range(200):
+            expect("deleted objects at the origin", held(site, "first/").keys() - live(site).keys(), set())
+            await asyncio.sleep(FAST_POLL_S)
     await _detach(site)
 
 
@@ -174,5 +192,6 @@ async def _disturbed(site: IncidentSite, *, kills: bool = True) -> AsyncIterator
 INCIDENTS: Final = {
     "objects-are-renamed": Incident(objects_are_renamed, FORGETTING, seeds=range(1, 4)),
     "objects-are-replaced": Incident(objects_are_replaced, FORGETTING, seeds=range(1, 4)),
+    "flush-meets-a-shipment": Incident(flush_meets_a_shipment, FORGETTING),
     "deletion-is-late": Incident(deletion_is_late, FORGETTING),
 }
