@@ -7,7 +7,8 @@ from dataclasses import replace
 from itertools import chain
 from typing import Final
 
-from tracegen.systems.amberio.model.oracle import predict
+from tracegen.systems.amberio.model.oracle import Oracle, predict
+from tracegen.systems.amberio.model.request import RULES
 from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.sequences.draws.draw import DRAWS, Draw, Prerequisite
 from tracegen.systems.amberio.sequences.features import FEATURES, Setup
@@ -64,6 +65,8 @@ def _rehearse(setup: Setup, missing: Set[Goal]) -> Set[Goal]:
             prediction = predict(states[-1], step)
             states.append(prediction.state or states[-1])
             error = "" if prediction.state else min(prediction.errors)
+            if prediction.state and not RULES[step.operation].is_read:
+                Oracle(prediction.state).run_jobs(step)  # For example, only a job moves a version to a cold class.
         outcomes.append((step, error))
     return missing & set(goals_of(setup, outcomes, generator.used))
 
