@@ -27,7 +27,10 @@ class RunningShipments:
 
     @contextmanager
     def tracking(self, path: str, generation: int) -> Iterator[None]:
-        """Record a shipment that begins with this generation of a path. A path has at most one on each node."""
+        """List a path as being shipped for the duration of the `with` block.
+
+        `generation` is the generation of the head when the shipment begins. Blocks for the same path must not overlap.
+        """
         self._generations[path] = generation
         try:
             yield
@@ -35,7 +38,7 @@ class RunningShipments:
             del self._generations[path]
 
     async def respond(self, call: ListShipments) -> dict[str, int]:
-        """Return, by path, the generation with which each of this node's running shipments began."""
+        """Return a mapping from each path that this node is shipping to the generation that was given to `tracking`."""
         return dict(self._generations)
 
     async def await_older(self, generations: Mapping[str, int]) -> None:
