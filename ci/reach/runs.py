@@ -32,7 +32,7 @@ SEEDS: Final = {
     "model": 10,
     "cluster": 3,
     "brief-membership": 2,
-    "cache": 1,
+    "cache": 2,
     "erasure": 4,
     "store": 5,
     "log-tier": 1,

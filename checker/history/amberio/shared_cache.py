@@ -30,6 +30,8 @@ RENEW: Final = "renew"
 
 Its outcome is unknown if that list may have outlasted the client's request, as after an error or a stale response.
 """
+EVENT: Final = "event"
+"""The function name of an operation in which a site acknowledges an event notification about the key."""
 WRITES: Final = ("put", "copy", "delete")
 SOME_OBJECT: Final = "*"
 """The ETag of a response that shows only that an object exists, as its tags or a common prefix do."""
@@ -38,7 +40,7 @@ SOME_OBJECT: Final = "*"
 class Access(msgspec.Struct, frozen=True):
     """The argument and the result of an operation on a shared bucket, decoded into one record.
 
-    The operation's function is "read", "list", one of `WRITES`, `FOLDER`, `RENEW` or `VERSION`.
+    The operation's function is "read", "list", one of `WRITES`, `FOLDER`, `RENEW`, `EVENT` or `VERSION`.
     """
 
     site: str = ""
@@ -53,6 +55,8 @@ class Access(msgspec.Struct, frozen=True):
     ttl_us: int = 0
     may_be_stale: bool = False
     is_stale: bool = False
+    is_origin_reachable: bool = False
+    """Whether the nodes could certainly reach the origin. Otherwise they may respond as if there had been no events."""
 
 
 class _Shown(NamedTuple):
@@ -63,8 +67,8 @@ class _Shown(NamedTuple):
 class SharedCache(Model):
     """The model for caches of a shared bucket: responses never go back, and lag by less than the TTL.
 
-    Conditional writes must be exact. The order of responses is checked for each site, meaning one attachment of the
-    origin.
+    Conditional writes must be exact. While the origin is reachable, a response must also reflect each change that
+    preceded an acknowledged event. Responses are checked for each site, meaning one attachment of the origin.
     """
 
     name = "shared-cache"
@@ -97,13 +101,14 @@ class _Key:
 
     def __init__(self, operations: Sequence[Operation]) -> None:
         log = [each for each in operations if each.function == VERSION]
-        self._requests = [each for each in operations if each.function not in (VERSION, RENEW)]
+        self._requests = [each for each in operations if each.function not in (VERSION, RENEW, EVENT)]
         self._versions = [Access(), *map(_access, log)]
         self._times_us = [each.invoke_us for each in log]
         self._stamps = Counter(each.stamp for each in self._versions)
         self._replaced = {new.stamp: old.etag for old, new in pairwise(self._versions)}
         self._shown = defaultdict[str, list[_Shown]](list)
         self._renewals = [(_access(each).site, each) for each in operations if each.function == RENEW]
+        self._events = [(_access(each).site, each) for each in operations if each.function == EVENT]
 
     def check(self) -> Iterator[Anomaly]:
         """Yield the anomalies among the requests, and remember the version that each response has shown."""
@@ -126,6 +131,9 @@ class _Key:
         recent = existed if access.is_stale else self._during(operation, access.ttl_us)
         if not (fitting := [each for each in fitting if each in recent or self._is_renewed(operation, access)]):
             return _anomaly("expired", operation, "shows what was replaced more than its TTL before")
+        for event in self._events_before(operation, access):
+            if not (fitting := [number for number in fitting if number >= self._during(event).start]):
+                return _anomaly("event-missed", operation, f"shows what was replaced before {event}", event)
         for version, earlier in self._shown[access.site]:
             is_write = earlier.function in WRITES and earlier.outcome == "ok"
             if earlier.latest_us >= operation.invoke_us or (operation.function == FOLDER and not is_write):
@@ -146,6 +154,11 @@ class _Key:
         """Return the versions that the origin held during an operation, or up to `before_us` earlier."""
         first = bisect_left(self._times_us, operation.invoke_us - before_us)
         return range(first, bisect_right(self._times_us, operation.latest_us) + 1)
+
+    def _events_before(self, operation: Operation, access: Access) -> list[Operation]:
+        """Return the events that a response must reflect: those that its site had acknowledged before the request."""
+        events = self._events if access.is_origin_reachable else ()
+        return [each for site, each in events if site == access.site and each.latest_us < operation.invoke_us]
 
     def _is_renewed(self, read: Operation, access: Access) -> bool:
         """Return whether a list may have taken a version within the read's TTL for the one that the read shows."""

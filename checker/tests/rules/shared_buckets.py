@@ -2,12 +2,13 @@
 
 from pathlib import Path
 
-from checker.history.amberio.shared_cache import FOLDER, RENEW, SOME_OBJECT, VERSION, SharedCache
+from checker.history.amberio.shared_cache import EVENT, FOLDER, RENEW, SOME_OBJECT, VERSION, SharedCache
 from checker.operations import Operation, Outcome
 from checker.tests.rules.records import RunChecker
 
 OLD, NEW = {"stamp": 1, "etag": "old"}, {"stamp": 2, "etag": "new"}
 CACHED = {"ttl_us": 1000}
+ONLINE = CACHED | {"is_origin_reachable": True}
 STALE = {"is_stale": True, "may_be_stale": True}
 SOME = {"etag": SOME_OBJECT}
 BRIEFLY = {"ttl_us": 15}
@@ -41,6 +42,10 @@ RESTAMPED, DELETED = at(30, VERSION, NEW | {"stamp": 3}), at(30, VERSION, {})
 LATE_READ = at(60, "read", NEW | BRIEFLY)
 
 RIGHT = {
+    "an event before the change": SharedHistory(at(15, EVENT, {}), at(30, "read", OLD | ONLINE)),
+    "an event during a read": SharedHistory(at(29, EVENT, {}), at(30, "read", OLD | ONLINE)),
+    "an event at another site": SharedHistory(at(25, EVENT, {"site": "west"}), at(30, "read", OLD | ONLINE)),
+    "a read that misses an event in an outage": SharedHistory(at(25, EVENT, {}), at(30, "read", OLD | CACHED)),
     "a list within its TTL": SharedHistory(at(30, "list", OLD | CACHED)),
     "a stale list": SharedHistory(at(30, "list", STALE)),
     "metadata that a list has renewed": SharedHistory(RESTAMPED, at(50, RENEW, {}), at(50, "list", NEW), LATE_READ),
@@ -50,6 +55,8 @@ RIGHT = {
     ),
 }
 WRONG = {
+    "a read that misses an event": SharedHistory(at(25, EVENT, {}), at(30, "read", OLD | ONLINE)),
+    "a folder that misses an event": SharedHistory(DELETED, at(35, EVENT, {}), at(40, FOLDER, SOME | ONLINE)),
     "a failed write that the origin has": SharedHistory(at(20, "put", NEW, "failed", "503")),
     "a write over another ETag than its own": SharedHistory(at(20, "put", NEW | {"expected": "other"})),
     "a condition that fails though it holds": SharedHistory(at(30, "put", {"stamp": 3, "expected": "new"}, "failed")),

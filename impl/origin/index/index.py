@@ -155,7 +155,7 @@ class Index:
         return dict.fromkeys(key for node, each in results.items() if node in notes for key in each.lacking)
 
     async def suspect(self, origin_id: str, keys: Sequence[str]) -> None:
-        """Make readers that accept no suspicion ask the origin about up to 1,000 keys. A power cut may undo this."""
+        """Make readers that accept no suspicion ask the origin about up to 1,000 keys. This is durable."""
         term = await self._terms.current()
         calls = dict.fromkeys(term.replicas, Suspect(origin_id, list(keys)))
         if len(await self._calls.ask_most(calls, type(None), term.majority)) < term.majority:

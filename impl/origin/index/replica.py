@@ -10,6 +10,7 @@ from functools import cached_property, partial
 from typing import Final
 
 from impl.base.environment import Clock, Random
+from impl.base.errors import NotReady
 from impl.config.limits import AdvancedSettings
 from impl.origin.disk.file import CacheFile, Name
 from impl.origin.disk.store import CacheStore
@@ -91,7 +92,10 @@ class IndexReplica:
         return await published
 
     async def suspect(self, call: Suspect) -> None:
-        """Mark the entries of some keys for revalidation, as well as responses that are still on their way."""
+        """Mark the entries of some keys for revalidation, as well as responses that are still on their way.
+
+        Raises NotReady if the disk has failed, and may show the unmarked entries again after a restart.
+        """
         ranges = [only(key) for key in call.keys]
 
         def mark(file: CacheFile) -> None:
@@ -104,6 +108,8 @@ class IndexReplica:
         marked = self._store.on_thread(partial(self._store.with_file, mark, None))
         self._store.put({})
         await marked
+        if self._store.has_outdated_file:
+            raise NotReady("the cache's file can be neither changed nor deleted; check its disk")
 
     async def drop(self, call: Drop) -> int:
         """Delete this node's cached items below a prefix as `CacheStore.drop` does, and return the bytes freed.

@@ -114,10 +114,10 @@ class IndexTable:
     def suspect(self, key: str) -> None:
         """Mark a key, and the folders that contain it, for revalidation."""
         for entry in self._isolated(only(key)):
-            self._put(replace(entry, suspicion=Suspicion.OBJECT))
+            self._mark(entry, ENTRY)
         for folder in folders_of(key):
             for entry in self._starting_in(only(folder), FOLDER):
-                self._put(replace(entry, suspicion=Suspicion.OBJECT), FOLDER)
+                self._mark(entry, FOLDER)
 
     def split(self, keys: KeyRange) -> None:
         """Split the entries that cross the borders of a range."""
@@ -125,6 +125,11 @@ class IndexTable:
             if (entry := self.get(border)) and entry.start != border:
                 self._put(entry.within(entry.start, border))
                 self._put(entry.within(border, entry.stop))
+
+    def _mark(self, entry: Entry, kind: str) -> None:
+        if entry.suspicion is not Suspicion.OBJECT:
+            self._delete(entry, kind)  # A power cut must not bring back the unmarked entry.
+            self._put(replace(entry, suspicion=Suspicion.OBJECT), kind)
 
     def _isolated(self, keys: KeyRange) -> Iterable[Entry]:
         """Return the entries of a range, after splitting off their parts outside it. The caller may change them."""

@@ -8,12 +8,14 @@ import random
 from collections.abc import Iterator, Mapping
 from itertools import product
 from pathlib import Path
+from unittest.mock import patch
 
 import apsw
 import pytest
 from msgspec.structs import replace
 
 from impl.base.environment import RealClock, RealDisk, RealRandom
+from impl.base.errors import NotReady
 from impl.config.limits import ADVANCED_DEFAULTS
 from impl.config.schema import GIB, KIB, MIB
 from impl.origin.disk.file import CacheFile, Name
@@ -208,6 +210,19 @@ def test_a_suspicion_outlasts_an_older_response_and_for_the_headers_also_a_list(
         assert (await replica.state("k", Freshness(60)), await replica.state("k")) == (None, described)
 
     asyncio.run(run(Description("etag", headers=(("content-type", "text/csv"),))))
+
+
+def test_a_suspicion_is_refused_if_a_failed_disk_keeps_the_unmarked_entry(replica: Replica) -> None:
+    async def run() -> None:
+        await replica.learn({"k": Description("etag")})
+        with (
+            patch.object(CacheFile, "put_entry", side_effect=apsw.IOError),
+            patch.object(RealDisk, "remove", side_effect=OSError),
+            pytest.raises(NotReady),
+        ):
+            await replica.suspect(Suspect("origin", ["k"]))
+
+    asyncio.run(run())
 
 
 @pytest.mark.parametrize("is_pinned_first", [False, True])

@@ -203,12 +203,14 @@ class SharedOriginShape:
         serves_stale: Whether nodes may serve expired entries while the origin is unavailable.
         cache_bytes: The nodes' `cache.size_bytes`.
         flaw: The store's deviation from S3, as a name in `FLAWS`.
+        sends_events: Whether the origin notifies the cluster of the other writer's changes.
     """
 
     ttl_s: float
     serves_stale: bool
     cache_bytes: int
     flaw: str = "none"
+    sends_events: bool = False
 
 
 OF_SHARED: Final = (
@@ -230,6 +232,7 @@ def _shared_origin(reader: TableReader) -> SharedOriginShape:
         reader.flag("serves_stale", False),
         reader.integer("cache_bytes", 2**26, 2**16, BYTES_MAX),
         reader.choice("flaw", "none", tuple(FLAWS)),
+        reader.flag("sends_events", False),
     )
     reader.finish()
     return shape

@@ -3,7 +3,7 @@
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import UTC, datetime
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from tracegen.core.cluster import Cluster, Connection, OriginEntry, Response
 from tracegen.core.nemesis import Capability
@@ -21,6 +21,15 @@ class GrpcResult(NamedTuple):
     status: str
     trailers: Mapping[str, str]
     messages: Sequence[bytes]
+
+
+class EventQueue(Protocol):
+    """An SQS queue that the nodes can reach at `url`."""
+
+    url: str
+
+    async def deliver(self, body: str) -> None:
+        """Add a message to the queue, and return once a node has deleted it."""
 
 
 class _Backup(NamedTuple):
@@ -112,6 +121,10 @@ class Deployment(ABC):
     @abstractmethod
     def flush_traces(self) -> None:
         """Write the nodes' buffered trace events to their files."""
+
+    def create_event_queue(self, name: str) -> EventQueue | None:
+        """Create a queue for the events of the run's origin. Return None if this deployment has no SQS."""
+        return None
 
     def running(self) -> list[str]:
         """Return the nodes that run, whether or not they are members."""

@@ -37,6 +37,7 @@ from tracegen.systems.amberio.scripting import expect
 from tracegen.systems.amberio.sim.audits.copies import short_of_copies
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.deliveries import SimDeliveryClient
+from tracegen.systems.amberio.sim.event_queue import SimQueue
 from tracegen.systems.amberio.sim.inside import Inside
 from tracegen.systems.amberio.sim.settings import ORIGIN_PLACES, SECRET, with_sections
 from tracegen.systems.amberio.sim.simulation import Simulation
@@ -104,6 +105,11 @@ class SimDeployment(Deployment):
 
     def origin_connection(self) -> DirectConnection:
         return DirectConnection(self.cluster.sim_bucket.fake_bucket)
+
+    def create_event_queue(self, name: str) -> SimQueue:
+        queue = SimQueue(name)
+        self.cluster.sim_bucket.queues[queue.url] = queue
+        return queue
 
     def flush_traces(self) -> None:
         self.cluster.flush_traces()

@@ -275,6 +275,8 @@ BLACKOUT_SHARE: Final = 0.4
 """The share of seeds in which all nodes lose power at the end. A majority hides what one node's disk brings back."""
 FLAW_SHARE: Final = 0.5
 """The share of the seeds whose store deviates from S3."""
+EVENTS_SHARE: Final = 0.5
+"""The share of the seeds with the longest TTL whose origin sends events. A short TTL would hide a missed event."""
 
 
 def shared_buckets(seed: int) -> AmberioScenario:
@@ -310,6 +312,7 @@ def shared_buckets(seed: int) -> AmberioScenario:
             FaultSpec("power_cut", duration_s + 0.5, 0.2, target="+".join(replace(scenario, cluster=shape).nodes))
         )
         duration_s += 3.0
+    shared = replace(shared, sends_events=shared.ttl_s == max(TTL_S) and rng.random() < EVENTS_SHARE)
     scenario = replace(scenario, duration_s=duration_s, origin=NO_ORIGIN, shared_origin=shared)
     return replace(scenario, cluster=shape, workload=load, faults=tuple(faults))
 

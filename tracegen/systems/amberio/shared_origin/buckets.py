@@ -7,8 +7,8 @@ origin's log, for `checker/history/amberio/shared_cache.py`.
 import asyncio
 import itertools
 import random
-from collections.abc import Mapping, Sequence
-from typing import Final, NamedTuple
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Any, Final, NamedTuple
 
 from checker.history.amberio.shared_cache import VERSION
 from tracegen.core.calling import together
@@ -21,6 +21,7 @@ from tracegen.systems.amberio.origin.s3 import location
 from tracegen.systems.amberio.probes import until_connected
 from tracegen.systems.amberio.scenario import KEY_PREFIX, AmberioScenario
 from tracegen.systems.amberio.scripting import TIMEOUT_S
+from tracegen.systems.amberio.shared_origin.events import OriginEvents
 from tracegen.systems.amberio.shared_origin.requests import (
     ASKING_MIX,
     DIRECT,
@@ -41,6 +42,9 @@ ROOMY_BYTES: Final = 2**26
 """The size of a cache that holds everything that a run reads and writes."""
 OUTAGE_TTL_S: Final = 30.0
 """The shortest TTL that outlasts the final outage."""
+RESPONSE_DELAY_S: Final = 0.2
+"""The delay of the origin's responses while events are meant to overtake them."""
+UNUSED_KEY: Final = "unused"
 PAUSE_S_MAX: Final = 6.0
 PERIOD_S_MAX: Final = 1.5
 RARE: Final = 0.02
@@ -78,6 +82,9 @@ class SharedBucketClients(Workload):
         self._period = _Period({}, 0, 0)
         self._requests = Requests(scenario, context, deployment, rng)
         self._keys = self._requests.keys
+        self._events = (
+            OriginEvents(SITES, context, deployment, self._requests, rng) if self._origin.sends_events else None
+        )
 
     async def set_up(self) -> None:
         if isinstance(self._cluster, PluginCluster):
@@ -86,9 +93,9 @@ class SharedBucketClients(Workload):
         for node in self._cluster.nodes:
             self._cluster.origin.route(node).flaw = self._origin.flaw
         for site in SITES:
-            await self._operator.attach(
-                site, **location(KEY_PREFIX), ttl_s=self._origin.ttl_s, serves_stale=self._origin.serves_stale
-            )
+            settings: dict[str, Any] = {"ttl_s": self._origin.ttl_s, "serves_stale": self._origin.serves_stale}
+            settings |= self._events.settings(site) if self._events else {}
+            await self._operator.attach(site, **location(KEY_PREFIX), **settings)
 
     async def run(self, phase: LoadPhase) -> None:
         rng, clock, load = self._rng, self._recorder.clock, self._load
@@ -103,6 +110,8 @@ class SharedBucketClients(Workload):
                 reads_back = site != DIRECT and kind != "get" and rng.random() < 0.5
                 for each in (kind, rng.choice(("get", "get", "list", "browse"))) if reads_back else (kind,):
                     await self._requests.perform(Client(f"{site}-{number}", site, load.deadline_s), each, key)
+                if self._events and site == DIRECT:
+                    self._events.announce(key)
                 await asyncio.sleep(rng.expovariate(1) * load.think_ms / 1000 * (3 if site == DIRECT else 1))
 
         busy = [SITES[0]] * load.clients_per_node * len(self._cluster.nodes)
@@ -114,12 +123,14 @@ class SharedBucketClients(Workload):
     async def final(self) -> list[str]:
         """Check that both buckets can read and write every key after the faults are healed.
 
-        If the settings allow it, first check that the cache serves everything while the origin is down.
+        If the settings allow it, first check the effect of events, and that the cache outlasts an outage of the origin.
         If the TTL is at most a second, also make the origin deny access, and check that expired entries are not served.
         The result is always empty, because `post_mortem` reports the problems.
         """
         origin = self._cluster.origin
         assert origin is not None
+        if self._events:
+            await self._check_events(origin, self._events)
         outlasts_outage = self._origin.serves_stale or self._origin.ttl_s >= OUTAGE_TTL_S
         if outlasts_outage and self._origin.cache_bytes >= ROOMY_BYTES:
             await self._check_outage(origin)
@@ -141,6 +152,8 @@ class SharedBucketClients(Workload):
         return []
 
     async def tear_down(self) -> None:
+        if self._events:
+            self._events.cancel()
         for change in self._cluster.origin.changes() if self._cluster.origin else ():
             if not change.is_refused and (key := change.key.removeprefix(KEY_PREFIX)) in self._keys:
                 at_us = self._recorder.clock.us_at(change.at_s)
@@ -176,6 +189,48 @@ class SharedBucketClients(Workload):
             self._period = _Period(mix, now_us + rng.uniform(0, PERIOD_S_MAX) * 1e6, len(self._healed))
         return self._period.mix
 
+    async def _check_events(self, origin: ControlledOrigin, events: OriginEvents) -> None:
+        """Read every key after the load's events, after events that race with reads, and after events and a power cut.
+
+        The history shows whether the responses are right. The reads of the load prove nothing about events, because a
+        node that cannot reach the origin responds as if there had been none.
+        """
+        await events.until_acknowledged()
+        await self._read_through_healthy_links()
+        for kind in ("revalidate", "rebrowse"):
+            self._delay_responses(origin, RESPONSE_DELAY_S)
+            reads = [self._insist(kind, site, key) for site, key in itertools.product(SITES, self._keys)]
+            await together([*reads, self._change_every_key(events)])
+            self._delay_responses(origin, 0)
+            await self._read_through_healthy_links()
+        if self._scenario.cluster.engine != "memory":
+            await self._change_every_key(events)
+            await self._disturb("power cut", self._cluster.nodes)
+            await self._read_through_healthy_links()
+        self._requests.is_origin_reachable = False
+        for site in SITES:  # The audit of leaks would wait for the long polls.
+            await self._operator.call("admin:ChangeOrigin", bucket=site, event_queue_url="")
+
+    async def _change_every_key(self, events: OriginEvents) -> None:
+        for key in self._keys:
+            await asyncio.sleep(RESPONSE_DELAY_S / len(self._keys))
+            await self._insist(self._rng.choice(("put", "put", "delete")), DIRECT, key, (200, 204))
+            events.announce(key)
+        await events.until_acknowledged()
+
+    def _delay_responses(self, origin: ControlledOrigin, delay_s: float) -> None:
+        for faults in (origin.route(node).faults for node in self._cluster.nodes):
+            faults.slow_s, faults.slow_jitter_s, faults.slows_responses = delay_s, 0, True
+
+    async def _read_through_healthy_links(self) -> None:
+        """Wait until every member reaches the origin, and then read each key from the cache in a random way."""
+        members = [each["member"]["node"] for each in (await self._operator.membership())["members"]]
+        for site, node in itertools.product(SITES, members):
+            await self._insist("tagging", site, UNUSED_KEY, node=node)
+        self._requests.is_origin_reachable = True
+        for site, key in itertools.product(SITES, self._keys):
+            await self._insist(self._rng.choice(("get", "head", "browse")), site, key)
+
     async def _check_outage(self, origin: ControlledOrigin) -> None:
         """Read and list everything, cut off the origin, disturb some nodes, and require the same reads and any list.
 
@@ -207,15 +262,20 @@ class SharedBucketClients(Workload):
             for node in nodes:
                 self._cluster.resume(node)
         else:
-            await asyncio.gather(*map(self._operator.stop if how == "restart" else self._cluster.kill, nodes))
+            ends: Mapping[str, Callable[[str], Awaitable[object]]] = {
+                "restart": self._operator.stop,
+                "kill": self._cluster.kill,
+                "power cut": self._operator.cut_power,
+            }
+            await asyncio.gather(*map(ends[how], nodes))
             await self._operator.launch(*nodes)
         await until_connected(self._cluster)
 
     async def _insist(
-        self, kind: str, site: str, key: str, statuses: Sequence[int] = (200, 404), when: str = ""
+        self, kind: str, site: str, key: str, statuses: Sequence[int] = (200, 404), when: str = "", node: str = ""
     ) -> None:
         """Repeat a request until it gets one of the statuses, and report a problem if it never does."""
-        client, clock = Client("final", site, FINAL_DEADLINE_S), asyncio.get_running_loop().time
+        client, clock = Client("final", site, FINAL_DEADLINE_S, node), asyncio.get_running_loop().time
         end_s = clock() + TIMEOUT_S
         if self._requests.problems:  # The run has failed, and more waiting would hide the reason behind a timeout.
             return

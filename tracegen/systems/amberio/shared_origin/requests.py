@@ -37,6 +37,8 @@ ASKING_MIX: Final = {"revalidate": 2, "relist": 1, "rebrowse": 2, "list_all": 0.
 """The kinds of read that go to the origin. The first four have `Cache-Control: no-cache`."""
 WRITE_MIX: Final = {"put": 3, "swap": 2, "copy": 1, "upload": 0.5, "delete": 3, "delete_many": 2}
 OPERATOR_MIX: Final = {"InvalidateCache": 0.2, "EvictCache": 0.2, "WarmCache": 0.3, "PinCache": 0.2}
+SLOW_ORIGIN_US: Final = 2_000_000
+"""The time after which a node may treat an origin that has not responded as unreachable (docs/operate/cache.md)."""
 _QUERIES: Final = {"bypass": "?partNumber=1", "tagging": "?tagging", "acl": "?acl"}
 _CACHE: Final = b"x-amberio-cache"
 _EXPLAINED_BY: Final = {403: ("origin_refuse",), 500: ("disk_error",), 507: ("disk_full", "glitches")}
@@ -47,11 +49,15 @@ They excuse reads too because, as in any bucket, a read may have to write a regi
 
 
 class Client(NamedTuple):
-    """A client of the bucket `site`, or of the origin if that is `DIRECT`. `deadline_s` limits each request."""
+    """A client of the bucket `site`, or of the origin if that is `DIRECT`. `deadline_s` limits each request.
+
+    The client sends its requests to `node`, or each to a random node if that is "".
+    """
 
     name: str
     site: str
     deadline_s: float
+    node: str = ""
 
 
 @dataclass
@@ -75,12 +81,13 @@ class _Request:
 
 
 class Requests:
-    """The sender of all requests in a run with shared buckets. Each request goes to a random node.
+    """The sender of all requests in a run with shared buckets.
 
     Attributes:
         keys: The keys that clients use, hot keys first.
         nemeses: The kinds of fault in the run, which excuse some statuses.
         problems: A message for each response that is wrong in itself.
+        is_origin_reachable: Whether there are no faults, and every node has reached the origin since the last one.
     """
 
     def __init__(
@@ -90,6 +97,7 @@ class Requests:
         self.keys = draw_keys(rng, scenario.workload.keys)
         self.nemeses = {fault.nemesis for fault in scenario.faults}
         self.problems: list[str] = []
+        self.is_origin_reachable = False
         self._origin, self._load, self._rng = scenario.shared_origin, scenario.workload, rng
         self._cluster, self._recorder, self._to_origin = context.cluster, context.recorder, deployment.origin_connection
         self._numbers = itertools.count(1)
@@ -202,7 +210,7 @@ class Requests:
 
     async def _exchange(self, client: Client, request: _Request) -> Response | None:
         """Send a request once, record an operation for each key that it concerns, and return the response, if any."""
-        node = DIRECT if client.site == DIRECT else self._rng.choice(self._cluster.nodes)
+        node = DIRECT if client.site == DIRECT else client.node or self._rng.choice(self._cluster.nodes)
         invoke_us, response = self._recorder.clock.now_us(), None
         shown: list[Shown] = [(request.function, key, {}) for key in request.batch or [request.key] if key]
         try:
@@ -217,6 +225,8 @@ class Requests:
         common = {"client": client.name, "node": node, "outcome": outcome, "error": error}
         times = {"invoke_us": invoke_us, "return_us": self._recorder.clock.now_us()}
         argument, staleness = request.argument | {"site": client.site}, {"is_stale": True} if source == b"stale" else {}
+        if self.is_origin_reachable and times["return_us"] - invoke_us < SLOW_ORIGIN_US:
+            argument["is_origin_reachable"] = True
         for function, key, result in shown if request.function else ():
             self.record(function, key, argument=argument, result=result | staleness, **common, **times)
         if request.listing and source != b"hit":

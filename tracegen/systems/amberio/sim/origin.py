@@ -30,6 +30,7 @@ from tracegen.systems.amberio import foreign
 from tracegen.systems.amberio.origin.records import is_reserved
 from tracegen.systems.amberio.origin.response_log import ResponseLog
 from tracegen.systems.amberio.sim.environment import SimClock, SimRandom
+from tracegen.systems.amberio.sim.event_queue import SimQueue
 from tracegen.systems.amberio.sim.fake_bucket import BucketFailure, FakeBucket, generation_of, sha256_of
 
 LATENCY_S: Final = (0.005, 0.05)
@@ -89,6 +90,7 @@ class SimBucket:
 
     Attributes:
         on_change: A function that is called after each write.
+        queues: The SQS queues for this origin's events, by URL.
         late: The number of requests that are currently held back.
         cut_off: The nodes whose requests get no response.
         refused_keys: The keys for which the nodes' requests get 403 AccessDenied.
@@ -110,6 +112,7 @@ class SimBucket:
         self.faults = BucketFaults()
         self.on_change: Callable[[], None] = lambda: None
         self.responses = ResponseLog()
+        self.queues: dict[str, SimQueue] = {}
         self.late = 0
         self.cut_off: set[str] = set()
         self.refused_keys: set[str] = set()

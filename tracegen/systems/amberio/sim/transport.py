@@ -8,6 +8,7 @@ import asyncio
 import base64
 import contextvars
 import hashlib
+import json
 import random
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import replace
@@ -83,6 +84,9 @@ class SimTransport:
             is_put = request.method == "PUT" and "?" not in request.url and "x-amz-copy-source" not in request.headers
             if (drawn := draw_response(route, self._rng, request.method, key, body if is_put else None)) is not None:
                 return drawn
+            if action := request.headers.get("x-amz-target"):
+                queue = self._bucket.queues[json.loads(body)["QueueUrl"]]
+                return contextvars.Context().run(asyncio.ensure_future, queue.respond(action, body))
             if self.serve is None:
                 response = respond(self._bucket.fake_bucket, request, body, route.flaw)
                 self._bucket.responses.record(self._node, key, request.headers, response)
