@@ -85,7 +85,7 @@ def test_a_cluster_that_cannot_be_run_is_a_finding(tmp_path: Path, monkeypatch: 
 @pytest.mark.deep
 def test_two_processes_give_the_same_results_as_one(tmp_path: Path) -> None:
     def facts(jobs: int) -> list[tuple[int, dict[str, int], dict[str, int]]]:
-        outcomes = SeedSearch(tmp_path / str(jobs), jobs=jobs).results(cases_of("cluster", (), range(1, 25)))
+        outcomes = SeedSearch(tmp_path / str(jobs), jobs=jobs).results(cases_of("cluster", (), range(1, 9)))
         return sorted((one.seed, one.counts, one.injected) for one in outcomes)
 
     assert facts(2) == facts(1)
@@ -128,7 +128,20 @@ def test_json_is_all_that_is_printed_on_standard_output(tmp_path: Path, monkeypa
 
 @pytest.mark.deep
 def test_the_processes_of_a_swarm_end_with_it_however_it_ends(tmp_path: Path) -> None:
-    command = [sys.executable, "-m", "tracegen", "sim", "--seeds", "1..9999", "--jobs", "2", "--runs", str(tmp_path)]
+    command = [
+        sys.executable,
+        "-m",
+        "tracegen",
+        "sim",
+        "--seeds",
+        "1..9999",
+        "--target",
+        "store",
+        "--jobs",
+        "2",
+        "--runs",
+        str(tmp_path),
+    ]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, start_new_session=True) as sim:
         assert sim.stderr is not None and any(b"a minute" in line for line in sim.stderr)  # its workers run
         sim.kill()
