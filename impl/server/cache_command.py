@@ -258,13 +258,13 @@ def _changes(bucket: str, before: Origin, fields: dict[str, object]) -> dict[str
     Raises:
         ConfigError: The options would switch to or from the shared mode, or move an exclusive origin.
     """
-    if (after := _edited(before, fields)).is_shared != before.is_shared:
+    if fields.get("mode") and (fields["mode"] == "shared") != before.is_shared:
         leave = "" if before.is_shared else " --objects leave"
         raise ConfigError(
-            f"{bucket} is attached in the mode {before.mode}; to change that, start it without --mode, run "
+            f"{bucket} is attached in the mode {before.mode}; give another --data, or start it without --mode, run "
             f"`amberio origin detach {bucket}{leave}` with the key in admin.env, and start it again"
         )
-    old, new = before.location, after.location
+    old, new = before.location, _edited(before, fields).location
     if (old.url, old.endpoint_url) == (new.url, new.endpoint_url):
         credentials = None if fields["credentials"] == before.credentials else fields["credentials"]
         return fields | {"credentials": credentials, "region": None}  # the recorded region has passed the test

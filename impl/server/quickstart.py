@@ -102,8 +102,8 @@ def prepare(directory: Path, options: QuickstartOptions) -> TrialDirectory:
     """Create the configuration and access keys of a trial cluster unless they exist, and load the configuration.
 
     Raises:
-        ConfigError: The directory or an option is unusable, or an existing configuration is invalid or contradicts the
-            options.
+        ConfigError: The directory or an option is unusable, the directory has moved, or an existing configuration is
+            invalid or contradicts the options.
     """
     directory = directory.absolute()
     file = directory / "config.yaml"
@@ -115,10 +115,25 @@ def prepare(directory: Path, options: QuickstartOptions) -> TrialDirectory:
         except OSError as error:
             raise ConfigError(f"{directory}: cannot be used: {error.strerror}; give another directory") from None
     settings = load(file, os.environ)
+    refuse_if_moved(file, settings)
     _compare(file, settings, options)
     if options.cache_bytes is not None:
         settings = _resize_cache(file, settings, options.cache_bytes)
     return TrialDirectory(directory, file, settings)
+
+
+def refuse_if_moved(file: Path, settings: Settings) -> None:
+    """Raise ConfigError if a node's data is beside a generated configuration, but the configuration names other disks.
+
+    The paths in that file are absolute. In a moved or copied directory, they may lead to the disks of another cluster.
+    """
+    for node in settings.nodes:
+        own = file.with_name(node.node_id)
+        if own.is_dir() and own.resolve() not in [disk.path.resolve() for disk in node.disks]:
+            raise ConfigError(
+                f"{file} names the disk {node.disks[0].path}, and not {own}; if you have moved or copied the "
+                f"directory, correct all paths in that file; if {own} is no longer in use, move it away"
+            )
 
 
 def run_nodes(trial: TrialDirectory, greeting: Greeting, workers: int | None = None) -> int:

@@ -126,6 +126,8 @@ def recover(
     draft = _draft(file, wanted if is_new else None, key or ())
     if dry_run:
         raise typer.Exit(_dry_run(place, draft.settings, as_json))
+    if not config:
+        quickstart.refuse_if_moved(file, draft.settings)
     local = [draft.settings.node(node)] if config else draft.settings.nodes
     used = [disk.path for each in local for disk in each.disks if (disk.path / AGREED_SETTINGS).exists()]
     found = _resume(place, draft, used[0]) if used else _begin(place, draft, accept_problems)

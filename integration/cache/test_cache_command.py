@@ -84,6 +84,7 @@ def test_a_restart_in_an_outage_keeps_the_cache_and_applies_new_options(
         assert "up to 1.0 GiB" in printed and re.search("TTL 1s, stale reads in outages, .*8.0 MiB/s down", printed)
         assert (client.get("2026/cat.jpg"), former_client.get("dog.jpg")) == (b"cat", b"dog")
         assert refusal(client.put, "new")[0] == 403
+    assert "give another --data" in mistake(tmp_path, f"s3://{cloud.bucket} --mode write_back")
     monkeypatch.setenv("AWS_ENDPOINT_URL", client.s3.meta.endpoint_url)
     assert "the cache's own" in mistake(tmp_path, f"s3://{cloud.bucket}")
 

@@ -39,6 +39,17 @@ def test_a_refused_option_leaves_nothing_behind_that_the_next_start_would_trip_o
     assert len(prepare(tmp_path, QuickstartOptions(nodes=2)).settings.nodes) == 2
 
 
+def test_a_moved_directory_is_refused_until_its_paths_are_corrected(tmp_path: Path) -> None:
+    old, new = tmp_path / "old", tmp_path / "new"
+    prepare(old, QuickstartOptions()).settings.nodes[0].disks[0].path.mkdir()
+    file = old.rename(new) / "config.yaml"
+    with pytest.raises(ConfigError, match="moved or copied"):
+        prepare(new, QuickstartOptions())
+    file.write_text(file.read_text().replace(str(old), str(new)))
+    old.symlink_to(new)
+    assert prepare(old, QuickstartOptions()).settings == prepare(new, QuickstartOptions()).settings
+
+
 def test_the_greeting_reflects_edits_to_the_keys_file(tmp_path: Path) -> None:
     place = prepare(tmp_path, QuickstartOptions(host="0.0.0.0"))
     assert "--endpoint-url http://127.0.0.1:" in greeting(place)
