@@ -15,7 +15,7 @@ from impl.node.interface import ObjectWriter
 from impl.origin.client.link import Traffic
 from impl.origin.connections import Origins
 from impl.origin.definition import Origin
-from impl.origin.disk.store import SHRINK_BYTES, CacheStore, delete_cache
+from impl.origin.disk.store import SHRINK_BYTES, CacheStore
 from impl.origin.index.index import Index
 from impl.origin.index.replica import IndexReplica
 from impl.origin.index.terms import Terms
@@ -29,7 +29,7 @@ from impl.origin.shared.bucket import SharedBucket
 from impl.origin.shared.lookups import Lookups
 from impl.origin.shared.misses import Misses, body_of
 from impl.protocol.upgrade import Feature
-from impl.storage.layout import CACHE_START
+from impl.storage.layout import cache_file, delete_cache
 from impl.storage.reserve import PLENTY_BYTES, RESERVE_SHARE
 from impl.tracing.tracer import open_shared_trace
 
@@ -148,12 +148,12 @@ class Cache(Job):
 def open_store(context: NodeContext) -> CacheStore:
     """Return the store for the cache's files, and delete the outdated files that other disks may have."""
     table = context.found_table
-    own, name = context.settings.cache.directory, f"{CACHE_START}{context.topology.node_id}.db"
+    own, node_id = context.settings.cache.directory, context.topology.node_id
     for each in context.directories.serving.values() if own is None and table else ():
         # the cache on any other disk, and on one that was out of service, has missed changes
         if each is not context.first_directory or (table and table.disk(each.number).excluded_at):
             with suppress(OSError):
-                delete_cache(each.path / name, each.disk)
+                delete_cache(cache_file(each.path, node_id), each.disk)
 
     def free_bytes() -> int:
         first = context.first_directory
@@ -163,5 +163,5 @@ def open_store(context: NodeContext) -> CacheStore:
         return space.free_bytes() - min(PLENTY_BYTES, int(RESERVE_SHARE * space.total_bytes()))
 
     directory = own or context.first_directory.path
-    disk = context.environment.disk_at(directory)
-    return CacheStore(directory / name, disk, context.settings.cache.size_bytes, free_bytes, context.settings.advanced)
+    file, disk = cache_file(directory, node_id), context.environment.disk_at(directory)
+    return CacheStore(file, disk, context.settings.cache.size_bytes, free_bytes, context.settings.advanced)

@@ -32,7 +32,7 @@ from functools import cache, partial
 from pathlib import Path
 from typing import Final, Protocol
 
-from impl.base.environment import LOCKED_DIRECTORIES, forget_directories, make_directory_durably
+from impl.base.environment import LOCKED_DIRECTORIES, Disk, forget_directories, make_directory_durably
 from impl.base.errors import ConfigError
 from impl.host.private_files import close_to_everybody
 
@@ -61,6 +61,24 @@ def replacement(*directories: Path) -> str:
         f"move {named} aside and start the node again: it then recovers its data from the copies on other nodes or "
         "other disks (if it starts without the disk, run `amberio disk replace`, and if there is no copy, use a backup)"
     )
+
+
+def files_of(database: Path) -> Sequence[Path]:
+    """Return the paths of a SQLite database, its write-ahead log and its rollback journal."""
+    return [Path(f"{database}{end}") for end in ("", "-wal", "-journal")]
+
+
+def cache_file(directory: Path, node_id: str) -> Path:
+    """Return the path of the database of a node's cache, if the cache is in this directory."""
+    return directory / f"{CACHE_START}{node_id}.db"
+
+
+def delete_cache(file: Path, disk: Disk) -> None:
+    """Delete a cache that is not open, if there is one. Blocks; raises OSError."""
+    if disk.size_bytes(file) is not None:
+        for each in (file.with_suffix(""), *files_of(file)):
+            disk.remove_all(each)
+        disk.keep_names(file.parent)
 
 
 class PartLayout(Protocol):

@@ -137,9 +137,11 @@ def test_a_rolled_back_disk_beside_an_empty_disk_is_recognised(tmp_path: Path) -
 
 
 def restored(nodes: Nodes, node: str) -> None:
-    """Declare that all nodes were restored from copies."""
+    """Declare that all nodes were restored from copies, and check that this deletes the node's cache."""
+    (cache := nodes.disk(node) / f"cache-{node}.db").touch()
     done = subprocess.run([*nodes.command(node), "--restored"], capture_output=True, text=True, timeout=WAIT_S)
     assert done.returncode == 0, done.stderr
+    assert not cache.exists()
 
 
 def test_a_whole_cluster_goes_on_from_copies_that_were_made_node_by_node(tmp_path: Path) -> None:

@@ -27,7 +27,7 @@ from impl.node.topology import MembershipRecord
 from impl.protocol.upgrade import OLDEST
 from impl.storage import engines
 from impl.storage.disks import DataDisk, StoreOptions
-from impl.storage.layout import DirectoryInUse
+from impl.storage.layout import DirectoryInUse, cache_file, delete_cache
 from impl.storage.memory import MemoryDisk, MemoryQuota
 from impl.storage.multidisk.databases import Databases
 from impl.storage.multidisk.directories import DataDirectory, Directories
@@ -277,12 +277,26 @@ def _quarantine_disks(start: _Startup, store: Store, old: Collection[int]) -> No
     still valid, and need not be copied from other nodes again. Raises ConfigError.
     """
     store.abandon()
+    _delete_caches(start)  # First, because the next start could not tell a quarantined disk from an empty one.
     for disk in store.disks.all:
         if disk.number in old:
             log.warning("disk was rolled back", disk=str(disk.directory))
             for number in set(start.directories.table.disk(disk.number).copies) & start.directories.serving.keys():
                 why = f"rolled-back-{store.watermarks.own[disk.number]}"
                 _quarantine_database(start, start.directories.by_number[number], disk.number, why)
+
+
+def _delete_caches(start: _Startup) -> None:
+    """Delete the cache of a node that was restored from a copy. Raises ConfigError if that fails.
+
+    A replica of the cache's index may lose entries, but must never get back those that it has replaced (Cache.tla).
+    """
+    own = start.settings.cache.directory
+    for directory in [own] if own else [each.path for each in start.directories.serving.values()]:
+        try:
+            delete_cache(file := cache_file(directory, start.node_id), start.environment.disk_at(directory))
+        except OSError as error:
+            raise ConfigError(f"{file} is outdated, but cannot be deleted: {error.strerror}; check its disk") from None
 
 
 def _quarantine_database(start: _Startup, directory: DataDirectory, number: int, why: str) -> None:
@@ -364,7 +378,8 @@ def accept_copies(
 ) -> None:
     """Record on a stopped node that all nodes were restored from copies of their disks (`--restored`).
 
-    The node then keeps its restored data, instead of treating its disks as rolled back.
+    The node then keeps its restored data, instead of treating its disks as rolled back. Its cache is deleted, because
+    the origins have not gone back in time.
 
     Raises:
         ConfigError: A disk is empty or missing, or the node is running.
@@ -376,6 +391,7 @@ def accept_copies(
         store = _open_disks(start, undo)
         if not store.records.is_initialised or not start.directories.is_whole:
             raise ConfigError(f"a disk of {node_id} is empty: nothing was restored there; start it without --restored")
+        _delete_caches(start)
         store.records.record_restore(store.records.disk_generation + 1)
 
 

@@ -16,11 +16,10 @@ They are evicted only beyond their share of the limit, or in favour of pinned it
 share does not shrink when unshipped writes take the space, because an outage is when the index is needed most.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from enum import IntEnum
 from itertools import islice
-from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 import apsw
@@ -420,11 +419,6 @@ class CacheFile:
     def _value(self, query: str, *bindings: int | str | bytes) -> Any:
         """Return the only row of a query, or its value if it has one column. Return None if there is no row."""
         return self._execute(query, bindings).get
-
-
-def files_of(database: Path) -> Sequence[Path]:
-    """Return the paths of a SQLite database, its write-ahead log and its rollback journal."""
-    return [Path(f"{database}{end}") for end in ("", "-wal", "-journal")]
 
 
 def _checksum(name: Name, value: bytes = b"") -> int:

@@ -21,7 +21,8 @@ from impl.base.environment import Disk
 from impl.base.errors import NotReady
 from impl.config.limits import AdvancedSettings
 from impl.origin.disk.extents import ExtentFiles
-from impl.origin.disk.file import STEP_FILES_MAX, CacheFile, Name, Usage, files_of
+from impl.origin.disk.file import STEP_FILES_MAX, CacheFile, Name, Usage
+from impl.storage.layout import delete_cache, files_of
 
 UNRECORDED_HITS_MAX: Final = 4096
 """The number of items with unrecorded hits at which the hits are written without waiting for the next change."""
@@ -288,14 +289,6 @@ class CacheStore:
         self.has_outdated_file = False
         for item in islice(self._extents.items(), STEP_FILES_MAX):  # makes space for a new index, which sweeps the rest
             self._extents.remove(item)
-
-
-def delete_cache(file: Path, disk: Disk) -> None:
-    """Delete a cache that is not open, if there is one. Blocks; raises OSError."""
-    if disk.size_bytes(file) is not None:
-        for each in (file.with_suffix(""), *files_of(file)):
-            disk.remove_all(each)
-        disk.keep_names(file.parent)
 
 
 def _memory_bytes(name: Name, value: bytes) -> int:

@@ -72,6 +72,7 @@ def restore(request: Request) -> None:
     backup = request.require(request.state.disk_backup, "there is no backup").state
     vars(request.state).update({name: each for name, each in vars(backup.copy()).items() if name not in NOT_ON_DISKS})
     request.state.disk_backup = None
+    request.state.outdated, request.state.expired = dict.fromkeys(backup.outdated, ()), {}
 
 
 @rule("operator:AddNode", "operator:RemoveNode", "operator:ReplaceNode", "operator:ChangeFactor")

@@ -106,10 +106,13 @@ async def drain(operator: ModelOperator, node: str) -> None:
 
 
 async def restore(operator: ModelOperator) -> None:
-    """Restore the nodes' disks from the earlier backup, and wait until the cluster is healthy."""
+    """Restore the nodes' disks from the earlier backup, wait for the cluster, and invalidate its shared buckets."""
     assert operator.state.disk_backup
     await operator.restore(*(members := operator.state.disk_backup.state.nodes))
     await operator.await_health(*members)
+    for bucket in operator.state.disk_backup.state.buckets.values():
+        if bucket.origin:
+            await operator.call("admin:InvalidateCache", bucket=bucket.name)
 
 
 async def replace_disk(operator: ModelOperator, node: str) -> None:
