@@ -95,8 +95,16 @@ def warm(request: Request) -> Document:
 
 @rule("admin:InvalidateCache", "admin:EvictCache")
 def drop(request: Request) -> Document:
-    bucket, origin = _attached(request)
-    _forget(request.state, bucket.name, request["prefix"] or "", *origin.pins if "Evict" in request.step.name else ())
+    """Model invalidating or evicting the keys below a prefix.
+
+    Eviction only frees the space of unpinned objects. The cache may go on treating a key as absent until the TTL ends,
+    because it records absences as ranges, which can begin before the prefix.
+    """
+    (bucket, origin), state = _attached(request), request.state
+    is_eviction, before = request.step.name == "EvictCache", dict(state.outdated)
+    _forget(state, bucket.name, request["prefix"] or "", *origin.pins if is_eviction else ())
+    for path in before if is_eviction else ():
+        state.outdated[path] = state.outdated[path] or tuple(each for each in before[path] if not each)
     return {"size_bytes": ANY, "silent": ANY if request.state.nodes[1:] else None}
 
 

@@ -141,3 +141,13 @@ def test_a_transfer_does_not_overflow_the_queue_of_a_null_version() -> None:
         Step(21, "root", "operator:AttachExclusive", bucket="photos", url="s3://sites/p/", mode="write_back"),
         Step(22, "root", "operator:DetachExclusive", bucket="photos"),
     )
+
+
+def test_the_model_allows_a_key_to_stay_absent_after_its_prefix_is_evicted() -> None:
+    replay(
+        Setup(1, 1, ("origins",)),
+        Step(1, "root", "admin:AttachOrigin", bucket="edge-1", url="s3://cloud/"),
+        Step(2, "root", "admin:WarmCache", bucket="edge-1"),
+        Step(3, "root", "cloud:PutObject", Bucket="s3://cloud/", Key="a/b", Body=Content(1, 10)),
+        Step(4, "root", "admin:EvictCache", bucket="edge-1", prefix="a"),
+    )
