@@ -155,7 +155,10 @@ class Index:
         return dict.fromkeys(key for node, each in results.items() if node in notes for key in each.lacking)
 
     async def suspect(self, origin_id: str, keys: Sequence[str]) -> None:
-        """Make readers that accept no suspicion ask the origin about up to 1,000 keys. This is durable."""
+        """Mark up to 1,000 keys as probably changed, so that the next read of each asks the origin.
+
+        The marks are on the disks of a majority of the replicas when this method returns.
+        """
         term = await self._terms.current()
         calls = dict.fromkeys(term.replicas, Suspect(origin_id, list(keys)))
         if len(await self._calls.ask_most(calls, type(None), term.majority)) < term.majority:

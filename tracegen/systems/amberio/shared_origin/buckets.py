@@ -190,7 +190,10 @@ class SharedBucketClients(Workload):
         return self._period.mix
 
     async def _check_events(self, origin: ControlledOrigin, events: OriginEvents) -> None:
-        """Read every key after the load's events, after events that race with reads, and after events and a power cut.
+        """Check that the cache reflects every acknowledged event.
+
+        All keys are read after each of these situations: the load with its faults, events that overtake responses of
+        the origin, and events that are followed by a power cut.
 
         The history shows whether the responses are right. The reads of the load prove nothing about events, because a
         node that cannot reach the origin responds as if there had been none.

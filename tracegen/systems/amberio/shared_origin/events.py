@@ -23,7 +23,7 @@ from tracegen.systems.amberio.shared_origin.requests import DIRECT, Requests
 
 TOKEN: Final = "token-of-the-origin"
 COPIES: Final = (0, 1, 1, 1, 1, 2)
-"""The choices for the number of times that a bucket is sent an event."""
+"""How often a bucket is sent each event, drawn from these values. 0 loses the event, and 2 repeats it."""
 DELAYS_S: Final = (0.001, 0.001, 0.02, 0.3)
 RETRY_S: Final = 1.0
 NOISE_SHARE: Final = 0.1

@@ -95,7 +95,7 @@ def warm(request: Request) -> Document:
 
 @rule("admin:InvalidateCache", "admin:EvictCache")
 def drop(request: Request) -> Document:
-    """Model invalidating or evicting the keys below a prefix.
+    """Predict the effect of `amberio origin invalidate` or `amberio origin evict` on the keys below a prefix.
 
     Eviction only frees the space of unpinned objects. The cache may go on treating a key as absent until the TTL ends,
     because it records absences as ranges, which can begin before the prefix.
