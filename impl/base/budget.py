@@ -14,7 +14,7 @@ from typing import Final
 
 from impl.base.errors import Overloaded
 from impl.base.requester import CLIENT, Client
-from impl.base.shares import Shares, share_of
+from impl.base.shares import Holder, Shares, share_of
 
 TIMEOUT_S: Final = 0.05
 """The time for which a request waits before the budget asks holders to release memory."""
@@ -71,6 +71,7 @@ class Loan:
 class _Waiter:
     def __init__(self, loan: Loan, size_bytes: int) -> None:
         self.loan = loan
+        self.holder = loan.client.holder
         self.size_bytes = size_bytes
         self.granted: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
@@ -144,11 +145,20 @@ class Budget:
 
     def _is_eligible(self, loan: Loan, size_bytes: int) -> bool:
         """Return whether a loan may grow within its client's fair share. An ineligible request delays no others."""
-        holder = loan.client.holder
-        return self._shares.held_by(holder) == loan.size_bytes or self._shares.may_take(holder, self._bytes_max)
+        return loan.size_bytes >= self._smallest_growing_loan(loan.client.holder)
 
     def _eligible(self) -> Iterator[_Waiter]:
-        return (waiter for waiter in self._waiting if self._is_eligible(waiter.loan, waiter.size_bytes))
+        # This runs for every chunk of every body while hundreds of requests wait, so it computes each share only once.
+        smallest = {holder: self._smallest_growing_loan(holder) for holder in {each.holder for each in self._waiting}}
+        return (waiter for waiter in self._waiting if waiter.loan.size_bytes >= smallest[waiter.holder])
+
+    def _smallest_growing_loan(self, holder: Holder) -> int:
+        """Return the size in bytes that a loan of this holder must have to be allowed to grow.
+
+        Within the holder's fair share, any loan may grow. Beyond it, a loan may grow only if it is the only one.
+        """
+        held_bytes = self._shares.held_by(holder)
+        return held_bytes if held_bytes and not self._shares.may_take(holder, self._bytes_max) else 0
 
     def _lend(self, loan: Loan, size_bytes: int) -> None:
         self._loans[loan] = None
@@ -262,6 +272,9 @@ class CappedBudget(Budget):
             self.held_bytes and self.held_bytes + size_bytes > self._bytes_max - self._bytes_max // HEADROOM
         )
         return not is_over_half and bool(is_modest or not needs_headroom) and self._is_within_share(loan, size_bytes)
+
+    def _eligible(self) -> Iterator[_Waiter]:
+        return (waiter for waiter in self._waiting if self._is_eligible(waiter.loan, waiter.size_bytes))
 
     def _is_within_share(self, loan: Loan, size_bytes: int) -> bool:
         principal = loan.client.principal

@@ -1,7 +1,7 @@
 """Fair shares of requests and memory, and the end of reads whose clients have left."""
 
 import asyncio
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
 
@@ -46,6 +46,21 @@ def test_requests_for_one_slow_origin_cannot_use_up_the_memory_budget(other: Cli
     while Loan(budget, Client("", "bob", "slow"), lambda: False).take_now(16):
         pass
     assert Loan(budget, other, lambda: False).take_now(16)
+
+
+def test_a_share_is_not_computed_again_for_each_waiting_request() -> None:
+    async def computations_for_one_grant(waiting: int) -> int:
+        budget = Budget(CAPACITY, "bytes")
+        holding, *others = (Loan(budget, Client(str(number), "bob"), lambda: False) for number in range(1 + waiting))
+        assert holding.take_now(CAPACITY)
+        takes = [asyncio.create_task(loan.take(CAPACITY, wait_s=60)) for loan in others]
+        await asyncio.sleep(0)
+        with patch.object(Shares, "may_take", autospec=True, side_effect=Shares.may_take) as may_take:
+            holding.give_back()
+            await takes[0]
+        return may_take.call_count
+
+    assert asyncio.run(computations_for_one_grant(200)) == asyncio.run(computations_for_one_grant(2))
 
 
 def test_within_a_full_share_a_slow_request_gives_way_to_an_address_with_fewer() -> None:
