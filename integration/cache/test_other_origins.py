@@ -8,11 +8,13 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
+import msgspec
 import pytest
 from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 
 from impl.config.schema import MIB
+from impl.origin.definition import Origin
 from integration.support.attached import ORIGIN_SECRET, Attached, BucketClient, refusal
 from integration.support.cluster import Nodes, boto_client, running
 from integration.support.other_stores import minio, seaweedfs
@@ -95,14 +97,20 @@ def test_a_part_that_is_copied_from_elsewhere_has_the_checksum_of_its_upload(buc
 def test_no_failed_condition_changes_an_object(bucket: Attached) -> None:
     client, etag = bucket.clients[0], bucket.origin.put("p/guarded", b"theirs")
     client.put("source", b"ours")
-    assert refusal(client.put, "guarded", IfNoneMatch="*")[0] == refusal(client.put, "guarded", IfMatch='"0"')[0] == 412
+    origin = msgspec.convert(bucket.admin("GET cache")["origin"], Origin)
+    # MinIO ignores If-Match if the key is missing, so a shared bucket refuses this condition.
+    offers_if_match = not origin.is_shared or "PutObject If-Match" not in origin.ignored_conditions
+    assert refusal(client.put, "guarded", IfNoneMatch="*")[0] == 412
+    assert refusal(client.put, "guarded", IfMatch='"0"')[0] == (412 if offers_if_match else 501)
     assert refusal(client.delete_object, Key="guarded", IfMatch='"0"')[0] in (412, 501)
     assert refusal(client.copy_object, Key="guarded", CopySource=f"{bucket.name}/source", IfNoneMatch="*")[0] in (
         412,
         501,
     )
     assert client.delete_objects(Delete={"Objects": [{"Key": "guarded", "ETag": '"0"'}]})["Errors"]
-    client.put("guarded", b"next", IfMatch=etag)
+    assert bucket.origin.get("p/guarded") == b"theirs"
+    if offers_if_match:
+        client.put("guarded", b"next", IfMatch=etag)
 
 
 def test_no_request_reaches_an_object_that_it_does_not_name(bucket: Attached) -> None:
