@@ -83,7 +83,9 @@ def main(jobs: int = 2, max_runs: int = 120) -> None:
         nonlocal tally, runs
         for result in pool.map(_timed, work):
             tally, runs = tally.plus(result), runs + 1
-            progress.notify(f"{runs} runs, {len(wanted - tally.reached)} goals left, {len(tally.failures)} failures")
+            left = wanted - tally.reached
+            example = f", such as {' '.join(min(left))}" if left else ""
+            progress.notify(f"{runs} runs, {len(tally.failures)} failures, {len(left)} goals left{example}")
 
     def next_round() -> list[Callable[[], Tally]]:
         """Direct one sequence on a cluster, and one on a single node if that has goals left."""

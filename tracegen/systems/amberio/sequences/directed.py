@@ -10,6 +10,7 @@ from typing import Final
 from tracegen.systems.amberio.model.oracle import Oracle, predict
 from tracegen.systems.amberio.model.request import RULES
 from tracegen.systems.amberio.model.state import State
+from tracegen.systems.amberio.model.steps import Step
 from tracegen.systems.amberio.sequences.draws.draw import DRAWS, Draw, Prerequisite
 from tracegen.systems.amberio.sequences.features import FEATURES, Setup
 from tracegen.systems.amberio.sequences.generator import Generator, Steps
@@ -23,6 +24,7 @@ REHEARSALS_MAX: Final = 64
 DRAWS_FOR_AN_OPERATION: Final = 40
 DRAWS_FOR_ERRORS: Final = 150
 DRAWS_FOR_FEATURES: Final = 600
+DRAWS_FOR_A_PREPARATION: Final = 1500
 
 
 def directed_setup(missing: Set[Goal], seed: int, nodes_min: int = 1) -> Setup:
@@ -60,15 +62,21 @@ def _rehearse(setup: Setup, missing: Set[Goal]) -> Set[Goal]:
     """Return the missing goals that a directed sequence reaches if each step has the outcome that the model expects."""
     generator, states, outcomes = DirectedGenerator(setup, missing), [setup.initial_state()], []
     for step in chain.from_iterable(generator.seeded_sequence(lambda: states[-1])):
-        error = ""
-        if step.api != "fault":
-            prediction = predict(states[-1], step)
-            states.append(prediction.state or states[-1])
-            error = "" if prediction.state else min(prediction.errors)
-            if prediction.state and not RULES[step.operation].is_read:
-                Oracle(prediction.state).run_jobs(step)  # For example, only a job moves a version to a cold class.
+        state, error = _expected_outcome(states[-1], step)
+        states.append(state)
         outcomes.append((step, error))
     return missing & set(goals_of(setup, outcomes, generator.used))
+
+
+def _expected_outcome(state: State, step: Step) -> tuple[State, str]:
+    """Return the model's state after a step and the jobs that it causes, and the step's error if it fails."""
+    if step.api == "fault":
+        return state, ""
+    if not (prediction := predict(state, step)).state:
+        return state, min(prediction.errors)
+    if not RULES[step.operation].is_read:
+        Oracle(prediction.state).run_jobs(step)
+    return prediction.state, ""
 
 
 class DirectedGenerator(Generator):
@@ -97,6 +105,8 @@ class DirectedGenerator(Generator):
             of_operations = sorted(goal for goal in self._missing if goal.second not in FEATURES)
             for goal in rng.sample(of_operations, len(of_operations)):
                 yield from self._reach(goal, state, rng)
+            if blocked := [goal for goal in of_operations if goal in self._missing and goal.second == SUCCEEDS]:
+                yield from self._prepare_and_reach(rng.choice(blocked), state, rng)
             for _ in range(DRAWS_FOR_FEATURES):
                 with suppress(Prerequisite):
                     yield from self._try(self.any_operation(rng), state, rng) if self._unused else ()
@@ -118,6 +128,23 @@ class DirectedGenerator(Generator):
                 except Prerequisite as first:
                     self._missing.add(needed := Goal(str(first), SUCCEEDS))
                     yield from self._reach(needed, state, rng)
+
+    def _prepare_and_reach(self, goal: Goal, state: Callable[[], State], rng: random.Random) -> Iterator[Steps]:
+        """Search the model for one request after which the goal's operation can succeed, and yield both.
+
+        For example, RestoreObject succeeds only after a lifecycle rule has moved a version to a cold class.
+        """
+        for _ in range(DRAWS_FOR_A_PREPARATION):
+            operation = self.any_operation(rng)
+            if operation.startswith(("fault:", "operator:")) or RULES[operation].is_read:
+                continue
+            with suppress(Prerequisite):
+                step = self.draw_step(draw := Draw(rng, state()), operation)
+                prepared, error = _expected_outcome(draw.state, step)
+                if not error and not _expected_outcome(prepared, self.draw_step(Draw(rng, prepared), goal.first))[1]:
+                    yield [self._record(step, draw)]
+                    yield from self._reach(goal, state, rng)
+                    return
 
     def _use(self, feature: str, state: Callable[[], State], rng: random.Random) -> Iterator[Steps]:
         """Try the operations of a feature, and of the features that it needs, until a step uses the feature."""
