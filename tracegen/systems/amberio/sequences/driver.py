@@ -12,6 +12,7 @@ from tracegen.core.calling import together
 from tracegen.core.nemesis import Capability, FaultSpec
 from tracegen.core.workload import RunContext
 from tracegen.faults.inject import inject
+from tracegen.faults.origin import OriginAlter
 from tracegen.faults.registry import NEMESES
 from tracegen.faults.schedule import PlannedFault
 from tracegen.systems.amberio.deployment.interface import Deployment
@@ -270,6 +271,7 @@ class Driver:
         nodes = self.state.nodes if spec.target == "all" else tuple(spec.target.split("+"))
         if nemesis.needs in self.deployment.capabilities and set(nodes) <= set(self.state.nodes):
             name = f"{step.name}-{step.number}"
+            self.requests.is_origin_altering |= nemesis is OriginAlter
             self._background[kind] = asyncio.create_task(
                 self._hold(step, PlannedFault(name, spec, nodes, (), spec.at_s, spec.ends_s, name))
             )
@@ -277,6 +279,8 @@ class Driver:
     async def _hold(self, step: Step, fault: PlannedFault) -> None:
         injected, problem = await inject(fault, self._context.cluster, self._context.recorder, _no_coordinator)
         self._context.faults.append(injected)
+        if fault.spec.nemesis == OriginAlter.name:
+            self.requests.is_origin_altering = False
         if injected.took_effect:
             self.requests.observed.append(Observation(step, Reply()))
         if problem:

@@ -31,6 +31,8 @@ class Requests:
     Attributes:
         counts: Statistics by name, such as "operations" and "unknown outcomes".
         observed: The completed steps with their responses.
+        is_origin_altering: Whether a fault makes the origin alter shipments. The cluster may then quarantine any
+            object, so `424 NotShipped` is retried like other responses that leave a write unfinished.
     """
 
     def __init__(self, setup: Setup, deployment: Deployment, recorder: Recorder) -> None:
@@ -40,6 +42,7 @@ class Requests:
         self._invocations = count(1)
         self.counts: Counter[str] = Counter()
         self.observed: list[Observation] = []
+        self.is_origin_altering = False
 
     async def execute(self, step: Step, state: State, node: str = "", invocation: int = 0) -> Observation:
         """Send a step, retry it until the response is definite, and return that response, which may be an error.
@@ -67,9 +70,11 @@ class Requests:
             sender = StepSender(*common, deployment=deployment, setup=self.setup, invocation_id=f"step-{invocation}")
             if not is_read(step.name):
                 self._recorder.write_begins(at)
-            invoke_us = self._recorder.clock.now_us()
+            invoke_us, may_quarantine = self._recorder.clock.now_us(), self.is_origin_altering
             try:
                 reply = await CLIENTS[step.api](sender, step.name, dict(parameters))
+                if may_quarantine and reply.error.endswith(" NotShipped"):
+                    raise Unavailable(reply.error, is_unknown=True)
             except Unavailable as error:
                 self._record(step, at, invoke_us, "unknown" if error.is_unknown else "failed", str(error))
                 unknown += error.is_unknown

@@ -1,5 +1,7 @@
 """Bugs around the origin, the log and backups that generated sequences have found."""
 
+import pytest
+
 from tracegen.systems.amberio.model.steps import Chosen, Content, Document, Step
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.run import replay
@@ -150,4 +152,18 @@ def test_the_model_allows_a_key_to_stay_absent_after_its_prefix_is_evicted() -> 
         Step(2, "root", "admin:WarmCache", bucket="edge-1"),
         Step(3, "root", "cloud:PutObject", Bucket="s3://cloud/", Key="a/b", Body=Content(1, 10)),
         Step(4, "root", "admin:EvictCache", bucket="edge-1", prefix="a"),
+    )
+
+
+@pytest.mark.parametrize("mode", ["write_through", "write_back"])
+def test_a_sequence_continues_after_altered_shipments_have_quarantined_an_object(mode: str) -> None:
+    replay(
+        Setup(1, 1, ("exclusive_origins", "origin_faults")),
+        Step(1, "bob", "s3:CreateBucket", Bucket="photos"),
+        Step(2, "root", "operator:AttachExclusive", bucket="photos", url="s3://sites/p/", mode=mode),
+        Step(3, "root", "fault:origin_alter", target="all", at_s=0, for_s=3, share=1),
+        Step(4, "bob", "s3:PutObject", Bucket="photos", Key="a", Body=Content(1, 10)),
+        Step(5, "bob", "s3:DeleteObject", Bucket="photos", Key="b"),
+        Step(6, "root", "operator:FlushExclusive", bucket="photos"),
+        Step(7, "root", "operator:DetachExclusive", bucket="photos"),
     )
