@@ -46,7 +46,7 @@ def test_a_directed_sequence_reaches_goals_that_are_rarely_drawn() -> None:
     assert goals <= set(reached_by(run_sequence(setup, generator), generator.used))
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.parametrize("seed", [7, 8, 9])
 def test_a_directed_sequence_finds_the_request_that_an_operation_needs_first(seed: int) -> None:
     goal = Goal("s3:RestoreObject", SUCCEEDS)
     generator = DirectedGenerator(setup := Setup.named(seed, 1, "lifecycle,eviction"), {goal})
