@@ -175,6 +175,7 @@ class Healer(Job):
     async def _adopt(self, node: str, path: str) -> bool:
         """Adopt the head that `node` has for a path. Return False if it is a tombstone that is not needed here."""
         read, epoch = next(self._reads), self._topology.epoch
+        disk_generation = self._store.records.disk_generation
         found = await self._ask(node, path, read)
         if needs_no_tombstone(await self._store.registers.read(path), found):
             return False
@@ -183,6 +184,8 @@ class Healer(Job):
         slot, _ = self._locate(path)
         decide = partial(on_adopt, path=path, read=read, found=found)
         async with self._pinning.held(path, found.head):
+            if slot in self._store.disks.behind or disk_generation != self._store.records.disk_generation:
+                raise NotReady("a disk of this node was replaced meanwhile")
             committed = await self._store.registers.apply(path, slot, decide)
         records.take_over(self._store.registers, path, slot, (found,))
         if not committed.taken and found.accepted > committed.found.accepted:

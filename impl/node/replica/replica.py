@@ -98,6 +98,8 @@ class Replica(Job):
             if self._is_foreign(request.path):
                 raise NotReady("the slot has just moved away")
             async with self._pinning.held(request.path, request.head, RECHECKS):
+                if self._is_behind(request.path):
+                    raise NotReady("the slot's disk was replaced while the head waited for its parts or leases")
                 committed = await self._store.registers.apply(request.path, self._slot_of(request.path), decide)
         except Exception as error:  # the coordinator must get a response, whatever failed
             if not isinstance(error, AmberioError):

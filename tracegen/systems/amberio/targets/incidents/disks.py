@@ -1,6 +1,6 @@
 """Incidents in which an operator adds, drains and replaces disks, while disks fail and the node crashes.
 
-All of these incidents run the same random walk, each on a different cluster. A client writes, deletes, reads and lists
+Most of these incidents run the same random walk, each on a different cluster. A client writes, deletes, reads and lists
 throughout.
 """
 
@@ -29,6 +29,9 @@ CRASH_AFTER_S: Final = (0.01, 0.05, 0.1, 0.3, 1.0)
 WAIT_S: Final = 120.0
 HEALED_S: Final = 3.0
 """The time that a restarted node is given to find the writes that it missed while it was down."""
+SWAPS: Final = 10
+SWAP_WITHIN_S: Final = 0.6
+"""The period over which the writes around the swap of a disk, and the swap itself, are spread."""
 BUSY_S: Final = 0.02
 IDLE_STEPS: Final = 12
 """The number of extra pauses of `BUSY_S` that the client makes between requests while no slots are moving."""
@@ -247,6 +250,39 @@ async def disks_change_in_a_cluster(site: IncidentSite) -> None:
     await _Walk(site, least=2, tolerance=1).run()
 
 
+async def disks_are_swapped_under_load(site: IncidentSite) -> None:
+    """Work that began before a disk failed does not vote with the empty disk that replaces it a moment later.
+
+    The node has slow links, so that writes and the healing of missed writes are under way during each swap.
+    """
+
+    async def write(path: str) -> None:
+        await asyncio.sleep(site.rng.uniform(0, SWAP_WITHIN_S))
+        await site.put(path, size_bytes=site.rng.choice((1, LARGE, LARGE)), at="n2")
+
+    def has_failed_disk() -> bool:
+        return "failed" in site.deployment.runtime(NODE).node.disks().values()
+
+    ways = [way for ends, way in site.cluster.network.ways.items() if NODE in ends]
+    for _ in range(SWAPS):
+        disk = site.rng.choice(await site.operator.await_rebalancing(NODE))
+        if site.rng.random() < 0.5:
+            await site.operator.stop(NODE)
+            await site.put(*PATHS[::2], at="n2")
+            await site.operator.start(NODE)
+        for way in ways:
+            way.delay_s = site.rng.uniform(0, SWAP_WITHIN_S / 4)
+        writes = asyncio.gather(*map(write, PATHS[1::2]))
+        await asyncio.sleep(site.rng.uniform(0, SWAP_WITHIN_S))
+        site.deployment.unplug_disk(NODE, disk["path"])
+        await until("the loss is noticed", has_failed_disk, FAST_POLL_S)
+        await site.operator.replace_disk(NODE, disk["disk"], disk["path"])
+        await writes
+        await site.operator.await_rebalancing(NODE)
+        for way in ways:
+            way.delay_s = 0.0
+
+
 ALONE: Final = ClusterShape(nodes=1, factor=1, min_write_replicas=1, slots=8, disks_per_node=3)
 THREE: Final = ClusterShape(slots=8, disks_per_node=3)
 INCIDENTS: Final = {
@@ -254,5 +290,6 @@ INCIDENTS: Final = {
     "slots-move-between-disks-of-files": Incident(slots_move, replace(ALONE, engine="files"), seeds=range(1, 2)),
     "two-of-six-disks-are-lost": Incident(two_disks_are_lost, replace(ALONE, disks_per_node=7, code="rs 4+2")),
     "disks-change-in-a-cluster": Incident(disks_change_in_a_cluster, replace(THREE, code="rs 4+2"), seeds=range(1, 2)),
+    "disks-are-swapped-under-load": Incident(disks_are_swapped_under_load, replace(THREE, disks_per_node=2)),
     "disks-change-with-write-through": Incident(disks_change_in_a_cluster, THREE, THROUGH, seeds=range(1, 2)),
 }
