@@ -141,10 +141,14 @@ class DirectedGenerator(Generator):
             with suppress(Prerequisite):
                 step = self.draw_step(draw := Draw(rng, state()), operation)
                 prepared, error = _expected_outcome(draw.state, step)
-                if not error and not _expected_outcome(prepared, self.draw_step(Draw(rng, prepared), goal.first))[1]:
+                if not error and not draw.must_fail and self._draws_success(goal.first, prepared, rng):
                     yield [self._record(step, draw)]
                     yield from self._reach(goal, state, rng)
                     return
+
+    def _draws_success(self, operation: str, state: State, rng: random.Random) -> bool:
+        step = self.draw_step(draw := Draw(rng, state), operation)
+        return not draw.must_fail and not _expected_outcome(state, step)[1]
 
     def _use(self, feature: str, state: Callable[[], State], rng: random.Random) -> Iterator[Steps]:
         """Try the operations of a feature, and of the features that it needs, until a step uses the feature."""
