@@ -253,7 +253,10 @@ def test_the_disk_holds_the_limit_after_several_times_as_much(
 @pytest.mark.deep
 @pytest.mark.parametrize("kind", ["plain", "much metadata", "large", "uploaded", "copied", *encrypting.ENCRYPTED])
 def test_metadata_is_evicted_and_comes_back_the_same(tmp_path: Path, moto: Moto, kind: str) -> None:
-    """Only Last-Modified becomes the origin's. A list looks up no plain object, unless others are encrypted."""
+    """Only Last-Modified becomes the origin's. A list looks up no plain object, unless others are listed differently.
+
+    The origin lists another ETag for an encrypted object, and for a small multipart upload (shipped in one PUT).
+    """
 
     def described() -> object:
         listed = [(item["Key"], item["ETag"], item["Size"]) for item in client.list_objects_v2(Prefix="0")["Contents"]]
@@ -286,7 +289,7 @@ def test_metadata_is_evicted_and_comes_back_the_same(tmp_path: Path, moto: Moto,
         moto.reset()
         assert len(client.listed(Prefix="more")) == next(numbers)
         lookups = sum(line.startswith("HEAD") and "/more" in line for line in moto.seen)
-        assert lookups < 3 or kind in encrypting.ENCRYPTED, "eviction may still confirm its last two"
+        assert lookups < 3 or kind in ("uploaded", *encrypting.ENCRYPTED), "eviction may still confirm its last two"
         client.put("0", b"overwritten")
         assert "Contents" not in bucket.origin.list_objects_v2(Prefix=".amberio/labels/") or kind == "much metadata"
 
