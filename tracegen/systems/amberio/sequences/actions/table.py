@@ -100,7 +100,7 @@ CLAIMS: Final[tuple[Callable[[ModelOperator], Awaitable[None]], ...]] = (
 def awaits_action(step: Step) -> bool:
     """Return whether a step must wait for a background operator action, whose progress would affect its result."""
     is_about_nodes = "node" in step.parameters or step.name.endswith(
-        ("Membership", "MasterKeys", "Traces", "Configuration")
+        ("Membership", "MasterKeys", "Traces", "Configuration", "Statistics")
     )
     has_sealed_result = step.api == "sts" or step.operation == "sharing:Query"
     return has_sealed_result or (step.api == "admin" and is_about_nodes)
