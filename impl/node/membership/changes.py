@@ -11,7 +11,7 @@ import msgspec
 from msgspec import Meta
 from msgspec.structs import asdict, replace
 
-from impl.base.errors import InvalidArgument, MembershipConflict, Overloaded
+from impl.base.errors import InvalidArgument, MembershipConflict, NotReady, Overloaded
 from impl.config.cluster import NODE_ID, NODES_MAX
 from impl.config.settings import Settings
 from impl.node.membership.calls import GetProgress, GetUsage, MoveCalls, MoveProgress
@@ -101,6 +101,7 @@ class Changes:
         Raises:
             InvalidArgument: A node is unknown, or a name or an address is not valid.
             MembershipConflict: The cluster cannot change to the requested membership.
+            NotReady: This is the cluster's first change, and a node that seems to be up does not respond.
         """
         now = await self._register.read()
         wanted = _changed(now, asked, self._settings)
@@ -131,8 +132,9 @@ class Changes:
             if (wanted := change(now)) == now:
                 return now
             if not now.epoch and (silent := sorted(set(self.nodes_up()).difference(await self.progress()))):
-                raise MembershipConflict(
-                    f"{', '.join(silent)} may run a version without membership changes; upgrade it first"
+                raise NotReady(
+                    f"{', '.join(silent)} did not confirm that it supports membership changes; try again, or upgrade "
+                    "it if it runs an older release"
                 )
             if await self._register.advance(wanted):
                 return replace(wanted, epoch=wanted.epoch + 1)
