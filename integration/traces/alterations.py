@@ -94,8 +94,11 @@ class Alteration:
 
 
 def is_group_known(site: Site) -> bool:
-    """Return whether an earlier event named the path's replicas, so that this event could contradict it."""
-    return any("replicas" in entry.fields for entry in site.before)
+    """Return whether the node has named the path's replicas before, so that this event could contradict that.
+
+    An event of another node is not enough, because the checker may replay it after this one.
+    """
+    return any("replicas" in entry.fields and entry.node == site.entry.node for entry in site.before)
 
 
 def is_applied(site: Site) -> bool:
