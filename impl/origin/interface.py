@@ -116,6 +116,12 @@ class ColdTier(Protocol):
     async def ship_now(self, path: str) -> tuple[int, str]:
         """Ship a path's head to its origin now, and return its generation and its key there."""
 
+    async def restore_own_import(self, path: str) -> bool:
+        """Write an imported object again unless it may be foreign, and return whether that was done.
+
+        An import is never shipped, so only then does a change of its attributes reach the origin.
+        """
+
     def evict_transitioned(self) -> None:
         """Make the next eviction pass remove this node's parts of transitioned objects that are safely shipped."""
 

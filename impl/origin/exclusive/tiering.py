@@ -15,6 +15,7 @@ from impl.base.errors import (
     AmberioError,
     ChecksumMismatch,
     Fenced,
+    ForeignObject,
     NoQuorum,
     NoSuchRoute,
     NotAtOrigin,
@@ -430,6 +431,17 @@ class Tiering(Job):
     def evicts(self) -> bool:
         """Whether `archive.evict` is set, which allows evicting the bodies that the default origin has."""
         return self._settings.evict
+
+    async def restore_own_import(self, path: str) -> bool:
+        """Write an imported object again unless it may be foreign, and return whether that was done.
+
+        Raises the errors of `Restorer.restore`, except ForeignObject.
+        """
+        if (tier := (await self.writer.writable_route(path)).target) and tier.ships_imports(path):
+            with suppress(ForeignObject):
+                await self.restorer.restore(path)
+                return True
+        return False
 
     def evict_transitioned(self) -> None:
         """Make the next eviction pass remove this node's parts of objects that lifecycle rules have transitioned.

@@ -208,12 +208,19 @@ class Lifecycle(Job):
             is_current = step.version == checked.version
             if not has_only_grown(head, generation) or (is_current and head.version != checked.version):
                 return False
+            if step.action == "transition" and is_current and await self._has_restored(path, head):
+                return True  # The next batch finds the same step due, with the new head.
             if (written := await self._take(step, bucket, path, head)).outcome != "applied":
                 return False
             generation = written.generation
             self.taken[step.action,] += 1
             log.info("lifecycle", action=step.action, path=path, version=step.version, rule=step.rule)
         return bool(steps)
+
+    async def _has_restored(self, path: str, head: Head) -> bool:
+        """Restore an imported object, so that its new storage class survives a recovery. Return whether it was done."""
+        assert self._node.cold_tier is not None
+        return head.is_only_at_origin and await self._node.cold_tier.restore_own_import(path)
 
     async def _has_step(self, bucket: Bucket, path: str, head: Head) -> bool:
         async with aclosing(self.due(bucket, path, head, self.now_ms)) as steps:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tracegen.systems.amberio.model.steps import Chosen, Content, Document, Step
+from tracegen.systems.amberio.model.steps import Chosen, Content, Document, Moment, Step
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.run import replay
 
@@ -166,4 +166,18 @@ def test_a_sequence_continues_after_altered_shipments_have_quarantined_an_object
         Step(5, "bob", "s3:DeleteObject", Bucket="photos", Key="b"),
         Step(6, "root", "operator:FlushExclusive", bucket="photos"),
         Step(7, "root", "operator:DetachExclusive", bucket="photos"),
+    )
+
+
+def test_the_transition_of_a_recovered_object_survives_another_loss_of_the_site() -> None:
+    transition = {"Date": Moment(0), "StorageClass": "STANDARD_IA"}
+    rule = {"ID": "cold", "Status": "Enabled", "Filter": {"ObjectSizeGreaterThan": 1}, "Transitions": [transition]}
+    replay(
+        Setup(1, 1, ("lifecycle", "archive", "write_through", "eviction", "site_loss")),
+        Step(1, "bob", "s3:CreateBucket", Bucket="photos"),
+        Step(2, "bob", "s3:PutObject", Bucket="photos", Key="a", Body=Content(5, 1000)),
+        Step(3, "root", "operator:LoseSite"),
+        Step(4, "bob", "s3:PutBucketLifecycleConfiguration", Bucket="photos", LifecycleConfiguration={"Rules": [rule]}),
+        Step(5, "bob", "s3:DeleteBucketLifecycle", Bucket="photos"),
+        Step(6, "root", "operator:LoseSite"),
     )
