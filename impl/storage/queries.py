@@ -15,7 +15,7 @@ from typing import Any, Concatenate, Final, ParamSpec, TypeVar
 
 import msgspec
 
-from impl.base.errors import AmberioError
+from impl.base.errors import AmberioError, NotReady
 from impl.base.model import AcceptedPage, Ballot, Head, Quarantine, Register, Rows, Unshipped, present
 from impl.storage.digests import Slotlet, path_hash, slotlets_of
 from impl.storage.disks import DataDisk, DiskSet, StoreOptions
@@ -64,11 +64,13 @@ def _of_one_table(
 ) -> Callable[Concatenate["Queries", P], Coroutine[Any, Any, T]]:
     """Decorate a query so that it is repeated if slots moved between disks while it ran.
 
-    Otherwise the rows of a moved slot could be returned by both disks, or by neither.
+    Otherwise the rows of a moved slot could be returned by both disks, or by neither. If a disk was replaced by an
+    empty one meanwhile, the query raises NotReady, because its caller could not know that rows are missing.
     """
 
     async def repeated(queries: "Queries", /, *arguments: P.args, **named: P.kwargs) -> T:
-        while True:
+        behind = queries.behind
+        while queries.behind <= behind:
             changes = queries._disks.changes
             try:
                 result = await query(queries, *arguments, **named)
@@ -78,6 +80,7 @@ def _of_one_table(
             else:
                 if changes == queries._disks.changes:
                     return result
+        raise NotReady("a disk of this node was replaced during the query, and has not caught up")
 
     return wraps(query)(repeated)
 

@@ -185,25 +185,19 @@ class Coordinator:
             VersionNotLoaded: The change needs a version that has left the head. Load that version, and try again.
         """
         slot, group = self._locate(path)
-        reason = self._context.not_ready(slot)
-        if reason is not None:
-            raise NotReady(reason)
+        self._check_ready(slot)
         if (etag := admitted_etag(change)) and not (isinstance(change, Write) and change.terms.is_blind):
             self._tracer.emit(events.Admit(path=path, etag=etag))
         if self._id_base and isinstance(change, Write | Release) and not path.startswith(SYSTEM_START):
             change = msgspec.structs.replace(change, id_base=self._id_base)
         operation = _Operation(path, slot, group, change, self._clock.monotonic_s() + self._timing.request_s)
         operation.absent_until_s, operation.confirm = absent_until_s, confirm
-        await self._queues.take(path)
         try:
-            async with self._registers.used(path):
-                return await self._until(operation, self._attempt)
+            return await self._in_turn(operation, self._attempt)
         except AmberioError as error:
             if error.outcome == "failed" and operation.sent_at_generation is not None:
                 raise _failed(operation) from error
             raise
-        finally:
-            self._queues.give_back(path)
 
     async def rejoin(self, path: str) -> bool:
         """Recover from other replicas a register that this node lost with a disk or by corruption (spec: Rejoin).
@@ -216,7 +210,7 @@ class Coordinator:
             NotReady: A part that may still exist cannot be fetched, or the slot has moved away.
             ChecksumMismatch: This node is the only replica, so the register cannot be recovered.
         """
-        return await self._in_turn(path, self._rejoin)
+        return await self._in_turn(self._reading(path), self._rejoin)
 
     async def receive(self, path: str) -> Head | None:
         """Copy the head of a path whose slot is moving to this node, by having that head chosen again.
@@ -224,16 +218,27 @@ class Coordinator:
         Return the head, or None if there is none, once this node's replica has accepted it. Raises AmberioError if
         there is no quorum, or if the head cannot be stored here in time.
         """
-        return await self._in_turn(path, self._receive)
+        return await self._in_turn(self._reading(path), self._receive)
 
-    async def _in_turn(self, path: str, attempt: Callable[[_Operation], Awaitable[Came]]) -> Came:
-        slot, group = self._locate(path)
-        operation = _Operation(path, slot, group, READ, self._clock.monotonic_s() + self._timing.request_s)
-        await self._queues.take(path)
+    def _reading(self, path: str) -> _Operation:
+        return _Operation(path, *self._locate(path), READ, self._clock.monotonic_s() + self._timing.request_s)
+
+    def _check_ready(self, slot: int) -> None:
+        if (reason := self._context.not_ready(slot)) is not None:
+            raise NotReady(reason)
+
+    async def _in_turn(self, operation: _Operation, attempt: Callable[[_Operation], Awaitable[Came]]) -> Came:
+        """Wait for the earlier operations on a path, and then repeat `attempt` until it succeeds.
+
+        The path's disk may be replaced during the wait, but not during the attempts.
+        """
+        await self._queues.take(operation.path)
         try:
-            return await self._until(operation, attempt)
+            self._check_ready(operation.slot)
+            async with self._registers.used(operation.path):
+                return await self._until(operation, attempt)
         finally:
-            self._queues.give_back(path)
+            self._queues.give_back(operation.path)
 
     async def _receive(self, operation: _Operation) -> Head | None:
         path, operation.reply_epoch = operation.path, self._fence.epoch

@@ -94,6 +94,8 @@ class Copier:
         def decide(register: Register) -> Step:
             if reply_epoch != self._fence.epoch:  # a later epoch, or a node has lost its disk
                 return Step(register, False, None)
+            if slot in self._store.disks.behind:  # this node's disk was replaced after the move had listed the paths
+                return Step(register, False, None)
             return on_copy(register, dict(self._store.registers.floors((slot,))).get(slot, UNPROMISED), path, agreed)
 
         async with self._pinning.held(path, agreed.head):

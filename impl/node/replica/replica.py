@@ -93,13 +93,13 @@ class Replica(Job):
 
     async def _accept(self, request: Accept, respond: Respond) -> None:
         """Accept a head once its parts are here, and its read leases have ended."""
-        decide = partial(on_accept, request=request)
+        decide, disk_generation = partial(on_accept, request=request), self._store.records.disk_generation
         try:
             if self._is_foreign(request.path):
                 raise NotReady("the slot has just moved away")
             async with self._pinning.held(request.path, request.head, RECHECKS):
-                if self._is_behind(request.path):
-                    raise NotReady("the slot's disk was replaced while the head waited for its parts or leases")
+                if self._is_behind(request.path) or disk_generation != self._store.records.disk_generation:
+                    raise NotReady("a disk was replaced while the head waited for its parts or leases")
                 committed = await self._store.registers.apply(request.path, self._slot_of(request.path), decide)
         except Exception as error:  # the coordinator must get a response, whatever failed
             if not isinstance(error, AmberioError):
@@ -189,11 +189,12 @@ class Replica(Job):
 
         Raises NotReady if this node has itself lost one of those slots, and has not recovered it.
         """
+        if request.after is None:
+            await self._context.quiesce()
         if not self._store.disks.behind.isdisjoint(request.slots):
             raise NotReady("this node lost its disk, too, and has not caught up")
         event = ""
         if request.after is None:
-            await self._context.quiesce()
             cause = (request.cause,) if request.cause else ()
             event = self._tracer.emit(
                 events.Notify(cause=cause, read=request.read, slots=request.lost, total_slots=self._total_slots)

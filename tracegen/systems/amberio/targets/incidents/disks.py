@@ -250,6 +250,14 @@ async def disks_change_in_a_cluster(site: IncidentSite) -> None:
     await _Walk(site, least=2, tolerance=1).run()
 
 
+async def swap_disk(site: IncidentSite, node: str, disk: dict[str, Any]) -> None:
+    """Unplug a disk, given by its entry in the node's report, and replace it as soon as the node has noticed."""
+    site.deployment.unplug_disk(node, disk["path"])
+    statuses = site.deployment.runtime(node).node.disks
+    await until("the loss is noticed", lambda: "failed" in statuses().values(), FAST_POLL_S)
+    await site.operator.replace_disk(node, disk["disk"], disk["path"])
+
+
 async def disks_are_swapped_under_load(site: IncidentSite) -> None:
     """Work that began before a disk failed does not vote with the empty disk that replaces it a moment later.
 
@@ -259,9 +267,6 @@ async def disks_are_swapped_under_load(site: IncidentSite) -> None:
     async def write(path: str) -> None:
         await asyncio.sleep(site.rng.uniform(0, SWAP_WITHIN_S))
         await site.put(path, size_bytes=site.rng.choice((1, LARGE, LARGE)), at="n2")
-
-    def has_failed_disk() -> bool:
-        return "failed" in site.deployment.runtime(NODE).node.disks().values()
 
     ways = [way for ends, way in site.cluster.network.ways.items() if NODE in ends]
     for _ in range(SWAPS):
@@ -274,9 +279,7 @@ async def disks_are_swapped_under_load(site: IncidentSite) -> None:
             way.delay_s = site.rng.uniform(0, SWAP_WITHIN_S / 4)
         writes = asyncio.gather(*map(write, PATHS[1::2]))
         await asyncio.sleep(site.rng.uniform(0, SWAP_WITHIN_S))
-        site.deployment.unplug_disk(NODE, disk["path"])
-        await until("the loss is noticed", has_failed_disk, FAST_POLL_S)
-        await site.operator.replace_disk(NODE, disk["disk"], disk["path"])
+        await swap_disk(site, NODE, disk)
         await writes
         await site.operator.await_rebalancing(NODE)
         for way in ways:

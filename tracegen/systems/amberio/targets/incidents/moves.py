@@ -8,6 +8,7 @@ from impl.cluster import wire
 from impl.node.membership import register
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.scripting import POLL_S, TIMEOUT_S, expect, until
+from tracegen.systems.amberio.targets.incidents.disks import swap_disk
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, FAST_POLL_S, Incident, IncidentSite
 
 PATHS: Final = tuple(f"object-{number}" for number in range(8))
@@ -242,6 +243,20 @@ async def _fail_disk(site: IncidentSite, node: str, path: str) -> None:
     await until(f"{node} has given the disk up", lambda: "failed" in running.node.disks().values())
 
 
+async def disk_is_swapped_during_a_move(site: IncidentSite) -> None:
+    """A node whose disk is replaced while it receives slots copies nothing to that disk before it has caught up."""
+    await site.put(*(f"small-{number}" for number in range(60)), size_bytes=100)
+    await site.membership.follow("limit 40000; replace n3 n4")
+    await until("a row is copied", lambda: site.deployment.rows("n4").keys() & site.bodies, FAST_POLL_S)
+    for ends, way in site.cluster.network.ways.items():
+        way.delay_s = site.rng.uniform(0, 0.15) if "n4" in ends else 0.0
+    await swap_disk(site, "n4", site.rng.choice(await site.operator.await_rebalancing("n4")))
+    await site.operator.await_rebalancing("n4")
+    for way in site.cluster.network.ways.values():
+        way.delay_s = 0.0
+    await site.membership.follow("limit 100000000; finalize; find copies")
+
+
 WITH_A_SPARE: Final = ClusterShape(nodes=4, spares=1, slots=4, parts_grace_s=2.0)
 UNHEALED: Final = replace(WITH_A_SPARE, heal_every_s=0)
 TWO_DISKS: Final = replace(UNHEALED, disks_per_node=2, slots=8)
@@ -253,6 +268,7 @@ INCIDENTS: Final = {
     "move-is-paused": Incident(move_is_paused, UNHEALED),
     "leaving-holder-is-down": Incident(leaving_holder_is_down, replace(UNHEALED, spares=0, code="rs 2+1")),
     "disk-fails-before-a-move": Incident(disk_fails_before_a_move, TWO_DISKS),
+    "disk-is-swapped-during-a-move": Incident(disk_is_swapped_during_a_move, replace(TWO_DISKS, slots=2)),
     "node-with-a-failed-disk-is-replaced": Incident(node_with_a_failed_disk_is_replaced, TWO_DISKS),
     "only-disk-is-lost-as-a-move-ends": Incident(
         only_disk_is_lost_as_a_move_ends, ClusterShape(2, 1, 1, slots=1, spares=1)
