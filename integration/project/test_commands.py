@@ -49,6 +49,8 @@ ELSEWHERE = {
     "amberio quickstart": "integration/admin/test_quickstart.py",
     "amberio start": "integration/support/cluster.py",
     "amberio join": "integration/cluster/test_joining.py",
+    "amberio cluster status": "integration/admin/test_admin_faults.py",
+    "amberio doctor": "integration/deploy/test_doctor.py",
     "amberio drain": "integration/cluster/test_liveness.py",
     "tracegen run minority-partition --seed 7": "integration/project/test_tutorial.py",
     "tracegen run minority-partition --backend docker": "tracegen/systems/amberio/tests/test_docker_run.py",
