@@ -461,6 +461,7 @@ def test_tlc_accepts_a_cluster_whose_disks_are_added_lost_replaced_and_drained_u
             slots = nodes.request("GET /_admin/v1/cluster").json["slots"]
             assert slots["degraded"] == disks_of(nodes, "n2")[2]["slots"] > 0
             disk(nodes, "replace", "n2", 2)
+        nodes.json("cluster", "heal")  # n2 has missed the writes that came while it was catching up.
         with objects.load("n2"):
             disk(nodes, "drain", "n2", 1)
         assert nodes.request("GET /_admin/v1/nodes/n2").json["incarnation"] == 1
