@@ -46,7 +46,9 @@ def test_a_cluster_is_tested_under_its_faults(system: str, differs: str, tmp_pat
 
 
 def test_seaweedfs_with_a_store_in_each_filer_serves_stale_reads(tmp_path: Path) -> None:
-    verdict = broken("seaweedfs", tmp_path, "--set", "store=embedded", "--faults", "partition")
+    """A stale read is a race, which the two brief partitions of a default run can miss."""
+    load = ("--clients", "8", "--seconds", "90")
+    verdict = broken("seaweedfs", tmp_path, "--set", "store=embedded", "--faults", "partition", *load)
     assert "read-after-write" in verdict.refused_by
 
 
