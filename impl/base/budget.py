@@ -153,7 +153,7 @@ class Budget:
         return (waiter for waiter in self._waiting if waiter.loan.size_bytes >= smallest[waiter.holder])
 
     def _smallest_growing_loan(self, holder: Holder) -> int:
-        """Return the size in bytes that a loan of this holder must have to be allowed to grow.
+        """Return the minimum size in bytes at which a loan of this holder may take more memory.
 
         Within the holder's fair share, any loan may grow. Beyond it, a loan may grow only if it is the only one.
         """

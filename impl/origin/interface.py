@@ -117,9 +117,9 @@ class ColdTier(Protocol):
         """Ship a path's head to its origin now, and return its generation and its key there."""
 
     async def restore_own_import(self, path: str) -> bool:
-        """Write an imported object again unless it may be foreign, and return whether that was done.
+        """Copy an imported object to the disks and return True, or return False if it may be another writer's.
 
-        An import is never shipped, so only then does a change of its attributes reach the origin.
+        A change of an imported object's attributes is shipped to the origin only after the object has been restored.
         """
 
     def evict_transitioned(self) -> None:

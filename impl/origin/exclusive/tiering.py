@@ -433,7 +433,7 @@ class Tiering(Job):
         return self._settings.evict
 
     async def restore_own_import(self, path: str) -> bool:
-        """Write an imported object again unless it may be foreign, and return whether that was done.
+        """Copy an imported object to the disks and return True, or return False if it may be another writer's.
 
         Raises the errors of `Restorer.restore`, except ForeignObject.
         """

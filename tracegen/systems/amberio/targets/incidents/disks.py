@@ -31,7 +31,7 @@ HEALED_S: Final = 3.0
 """The time that a restarted node is given to find the writes that it missed while it was down."""
 SWAPS: Final = 10
 SWAP_WITHIN_S: Final = 0.6
-"""The period over which the writes around the swap of a disk, and the swap itself, are spread."""
+"""The maximum random delay before each write, and before the swap of a disk, so that they overlap."""
 BUSY_S: Final = 0.02
 IDLE_STEPS: Final = 12
 """The number of extra pauses of `BUSY_S` that the client makes between requests while no slots are moving."""
