@@ -4,7 +4,7 @@ from typing import Final
 
 import pytest
 
-from impl.protocol.tests.refuting import is_refuted
+from impl.protocol.tests.refuting import is_falsified, is_refuted
 from tracegen.mutants.process import call_with
 
 ACCEPTOR: Final = ("impl.protocol.tests.test_acceptor_machine", "AcceptorMachine", 3000, 40)
@@ -28,7 +28,6 @@ NOTICED: Final = {
         "condition-before-write-id",
         "delete-ignores-if-match",
         "delete-of-deleted-applies",
-        "delete-without-predecessor",
         "generation-skips",
         "ignore-if-none-match",
         "ignore-write-id",
@@ -46,7 +45,6 @@ NOTICED: Final = {
         "reuse-generation",
         "tombstone-forgets-generation",
         "version-not-kept",
-        "write-without-load",
     ),
     STORAGE: (
         "ack-before-commit",
@@ -76,3 +74,11 @@ NOTICED: Final = {
 )
 def test_each_state_machine_catches_its_mutants(machine: tuple[str, str, int, int], mutant: str) -> None:
     assert call_with([mutant], is_refuted, *machine)
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("mutant", ["delete-without-predecessor", "write-without-load"])
+def test_the_model_of_versions_catches_its_mutants(mutant: str) -> None:
+    """These mutants need versions in registers of their own, whereas `ProposerMachine` has only one register."""
+    test = "test_concurrent_changes_and_reads_see_the_versions_of_a_plain_head"
+    assert call_with([mutant], is_falsified, "impl.node.tests.test_versions", test)

@@ -5,6 +5,7 @@
 
 from collections.abc import Callable
 from importlib import import_module
+from typing import Final
 
 import pytest
 from hypothesis import Phase, settings
@@ -12,6 +13,10 @@ from hypothesis.errors import Flaky
 from hypothesis.stateful import RuleBasedStateMachine, run_state_machine_as_test
 
 Machine = Callable[[], RuleBasedStateMachine]
+FIRST_FAILURE: Final = settings(
+    deadline=None, derandomize=True, database=None, phases=(Phase.generate,), report_multiple_bugs=False
+)
+"""Settings with which Hypothesis uses a fixed seed, and stops at the first failure without shrinking it."""
 
 
 def walk(machine: Machine, examples: int, steps: int) -> None:
@@ -28,15 +33,7 @@ def assert_refuted(machine: Machine, examples: int, steps: int) -> None:
     `examples` is the maximum number of runs. It should be several times the number usually needed, because runs can
     differ between calls: Hypothesis may also draw from the constants of imported modules.
     """
-    same_walks = settings(
-        max_examples=examples,
-        stateful_step_count=steps,
-        deadline=None,
-        derandomize=True,
-        database=None,
-        phases=(Phase.generate,),
-        report_multiple_bugs=False,
-    )
+    same_walks = settings(FIRST_FAILURE, max_examples=examples, stateful_step_count=steps)
     # Flaky: threads were scheduled differently when Hypothesis retried; correct code never gets here
     with pytest.raises((AssertionError, Flaky)):
         run_state_machine_as_test(machine, settings=same_walks)  # type: ignore[arg-type]
@@ -52,3 +49,17 @@ def is_refuted(module: str, machine: str, examples: int, steps: int) -> bool:
     except pytest.fail.Exception:
         return False
     return True
+
+
+def is_falsified(module: str, test: str) -> bool:
+    """Import a Hypothesis property by name, run it, and return whether one of its assertions fails.
+
+    Call this function in a process of its own, because it replaces the default settings of Hypothesis.
+    """
+    settings.register_profile("first-failure", FIRST_FAILURE)
+    settings.load_profile("first-failure")
+    try:
+        getattr(import_module(module), test)()
+    except AssertionError:
+        return True
+    return False

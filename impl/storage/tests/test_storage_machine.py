@@ -29,6 +29,7 @@ from impl.base.errors import (
 )
 from impl.base.model import Register
 from impl.protocol.tests.refuting import walk
+from impl.protocol.upgrade import NEWEST, OLDEST
 from impl.storage.layout import DiskLayout
 from impl.storage.parts import PartStore
 from impl.storage.slot_files import SlotFiles
@@ -64,6 +65,7 @@ class StorageMachine(RuleBasedStateMachine):
         self.parts: PartStore
         self.rounds = 0
         self.incarnation = 0
+        self.prepared_version = self.entered_version = OLDEST
         self.is_open = False
 
     @initialize(
@@ -124,6 +126,16 @@ class StorageMachine(RuleBasedStateMachine):
         assert first > self.rounds, "a round is given out once"
         self.rounds = first + count - 1
 
+    @precondition(lambda self: self.entered_version < NEWEST)
+    @rule()
+    def continue_the_upgrade(self) -> None:
+        """Prepare the next cluster version, or enter the version that has been prepared."""
+        if self.prepared_version == self.entered_version:
+            self.prepared_version += 1
+        else:
+            self.entered_version += 1
+        self.runner.run(self.store.records.raise_version(prepared=self.prepared_version, entered=self.entered_version))
+
     # -- parts
 
     @rule(key=keys, concurrency=st.integers(1, 3))
@@ -152,6 +164,15 @@ class StorageMachine(RuleBasedStateMachine):
             assert self.part(key) == NeverWritten, "what is corrupt is quarantined"
             self.kept_parts.is_whole.pop(key, None)
 
+    @rule(key=keys)
+    def get_pieces_of_a_part(self, key: Part) -> None:
+        """Read a part as two ranges. The store may decline to do so, but it must never return wrong bytes."""
+        part = PARTS[key]
+        spans = [range(len(part) // 3), range(len(part) // 3, len(part))]
+        if (pieces := self.runner.run(self.parts.get_pieces(*key, spans))) is not None:
+            assert pieces == {span: part[span.start : span.stop] for span in spans}
+            self.kept_parts.used(key)
+
     @precondition(lambda self: any(PARTS[key] for key in self.kept_parts.whole))
     @rule(data=st.data(), is_read=st.booleans())
     def corrupt(self, data: st.DataObject, is_read: bool) -> None:
@@ -159,6 +180,7 @@ class StorageMachine(RuleBasedStateMachine):
         self.disk.corrupt(DiskLayout(self.directory).parts(key[0]) / key[1])
         self.kept_parts.is_whole[key] = False
         if is_read:
+            self.get_pieces_of_a_part(key)
             self.get_a_part(key)
 
     @rule(seen=st.sets(keys), named=st.sets(keys), now_s=st.floats(0, 9))
@@ -252,6 +274,8 @@ class StorageMachine(RuleBasedStateMachine):
         self.incarnation += 1
         self.events_left = only_disk(self.store).engine.events()
         self.store.records.begin()
+        assert self.store.records.disk_version == self.prepared_version, "only an upgrade changes the disk's format"
+        assert self.store.records.version == self.entered_version, "the cluster version survives a restart"
         self.tracer, self.traced = PoweredTracer(lambda: self.disk.is_dead), 0
         if is_known:
             self.kept.start()
