@@ -48,7 +48,10 @@ class _Response(msgspec.Struct):
 class ResidentTlc:
     """A thread-safe client for a child process that runs TLC repeatedly in one JVM, to save the start-up time.
 
-    `runs` counts the completed runs, and `cpu_s` is the processor time that the JVM has needed for them.
+    Attributes:
+        runs: The number of completed runs.
+        cpu_s: The processor time of these runs, as far as `os.times` does not include it. `os.times` includes the time
+            of a JVM once this process has ended it, for example to replace it.
     """
 
     def __init__(self, java: Path, jars: Sequence[Path]) -> None:
@@ -127,8 +130,11 @@ class ResidentTlc:
     def close(self) -> None:
         """Kill the child process that hosts TLC's JVM, and delete its files. Otherwise it ends with this process."""
         if self.process:
+            before_s = sum(os.times()[2:4])
             with self.process:
                 self.process.kill()
+            ended_s = sum(os.times()[2:4]) - before_s  # This is 0 in a fork, which is not the JVM's parent.
+            self.cpu_s = max(0.0, self.cpu_s - ended_s)
         if self._address:
             shutil.rmtree(self._address.parent, ignore_errors=True)
         self.process = self._address = None

@@ -62,6 +62,13 @@ def test_a_jvm_that_is_late_or_killed_is_replaced(tool: tlc.Tool, tmp_path: Path
     assert tool.resident.runs == before + 1
 
 
+def test_the_time_of_a_replaced_jvm_is_not_counted_twice(tool: tlc.Tool, tmp_path: Path) -> None:
+    run(tool, tmp_path, COUNTER)
+    assert tool.resident and tool.resident.cpu_s > 0
+    tool.resident.close()
+    assert tool.resident.cpu_s == 0, "`os.times` now includes this time"
+
+
 def test_another_release_is_never_resident() -> None:
     assert tlc.Tool(Path("java"), Path("tla2tools.jar"), digest="another").with_resident().resident is None
 
