@@ -100,8 +100,9 @@ class Attempts:
     ) -> Verdict:
         """Simulate a scenario with its own seed, check the run and return the verdict.
 
-        The run is written to `run_paths` if given, and otherwise to a temporary directory. If `unmutated` is true, the
-        mutants are left out. A `HarnessError` is returned as a failure in the verdict.
+        If `run_paths` is given, the run is kept there, and is the same run that `tracegen run` would make. Other runs
+        are temporary, and omit the final writes that test liveness unless the failure needs them. If `unmutated` is
+        true, the mutants are left out. A `HarnessError` is returned as a failure in the verdict.
         """
         used = run_paths or RunPaths(self.root / "run")
         shutil.rmtree(used.root, ignore_errors=True)
@@ -112,7 +113,7 @@ class Attempts:
 
         try:
             mutants = () if unmutated else self._mutants
-            simulate(scenario, scenario.seed, used, mutants=mutants, must_live=self._must_live)
+            simulate(scenario, scenario.seed, used, mutants=mutants, must_live=self._must_live or run_paths is not None)
             return check_run(used)[0]
         except HarnessError as error:
             return Verdict(checks=[run_check([str(error)])])
