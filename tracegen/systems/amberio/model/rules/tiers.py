@@ -82,7 +82,8 @@ def _change_origin(request: Request, name: str, path: str) -> Document:
     bucket_name, _, key = path.partition("/")
     bucket = request.state.buckets.get(bucket_name)
     current = bucket.current(key) if bucket else None
-    absent = versions.absence(request, bucket, key, NOT_FOUND) if bucket else NOT_FOUND
+    is_admin = request.step.operation.startswith("admin:")  # The admin API requires no S3 permissions.
+    absent = versions.absence(request, bucket, key, NOT_FOUND) if bucket and not is_admin else NOT_FOUND
     request.require(name != "Drop", NOT_FOUND)  # nothing is quarantined between steps
     if name == "Restore":
         if bucket and current:

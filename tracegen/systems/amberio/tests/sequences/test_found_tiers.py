@@ -181,3 +181,16 @@ def test_the_transition_of_a_recovered_object_survives_another_loss_of_the_site(
         Step(5, "bob", "s3:DeleteBucketLifecycle", Bucket="photos"),
         Step(6, "root", "operator:LoseSite"),
     )
+
+
+def test_an_administrator_who_may_not_list_a_bucket_is_told_that_a_key_is_missing() -> None:
+    policy = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "admin:*", "Resource": "*"}]}
+    replay(
+        Setup(seed=1, nodes=1, features=("users", "administration", "archive")),
+        Step(1, "alice", "s3:CreateBucket", Bucket="photos"),
+        Step(2, "root", "iam:CreateUser", UserName="b"),
+        Step(3, "root", "iam:PutUserPolicy", UserName="b", PolicyName="b", PolicyDocument=policy),
+        Step(4, "root", "iam:CreateAccessKey", UserName="b"),
+        Step(5, Chosen(4, "AccessKeyId"), "admin:ShipToOrigin", path="photos/a"),
+        Step(6, Chosen(4, "AccessKeyId"), "admin:RestoreFromOrigin", path="photos/a"),
+    )
