@@ -11,6 +11,7 @@ import pytest
 
 from impl.config.schema import MIB
 from impl.origin.bucket.labels import ENCRYPTED
+from integration.support import moto_server
 from integration.support.attached import attached, refusal, unattached
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.moto_server import Fault, Moto, stalled
@@ -233,9 +234,12 @@ def test_an_object_with_as_much_metadata_as_s3_allows_is_read(nodes: Nodes, moto
         assert nodes.request(f"GET /{name}/k").body == b"body"
 
 
-def test_readers_that_wait_for_the_origin_leave_the_memory_to_others(moto: Moto, tmp_path: Path) -> None:
+def test_readers_that_wait_for_the_origin_leave_the_memory_to_others(tmp_path: Path) -> None:
     body = bytes(16 * MIB)
-    with running(Nodes(tmp_path, 1, preset=ADMINISTERED, limits={"downloads_bytes_max": 8 * MIB})) as node:
+    with (
+        moto_server.running() as moto,  # The module's origin also counts the background requests of its cluster.
+        running(Nodes(tmp_path, 1, preset=ADMINISTERED, limits={"downloads_bytes_max": 8 * MIB})) as node,
+    ):
         bucket = attached(node, moto)
         client = bucket.clients[0]
         client.put("warm", body[:MIB])

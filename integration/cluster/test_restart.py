@@ -260,6 +260,8 @@ def test_a_node_that_is_stopped_finishes_its_requests_and_exits_with_0(nodes: No
 
 
 def test_the_traces_of_all_incarnations_are_complete_valid_and_without_dangling_causes(nodes: Nodes) -> None:
+    for name in NAMES:
+        nodes.stop(name)  # Otherwise an event could name a cause that was appended after its file was read.
     ids: set[str] = set()
     causes: set[str] = set()
     files = sorted((nodes.root / "traces").iterdir())
