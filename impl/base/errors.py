@@ -615,3 +615,14 @@ class RegistryUnavailable(AmberioError):
     """
 
     code, status = "RegistryUnavailable", 503
+
+
+def drop_tracebacks(error: BaseException | None) -> None:
+    """Remove the tracebacks of a handled error and of the errors that led to it.
+
+    The readers of a body keep their error in order to raise it again. Its traceback refers to the reader, so the two
+    form a cycle. The buffers in its frames would then stay in memory, outside any budget, until the next garbage
+    collection.
+    """
+    while error is not None:
+        error = error.with_traceback(None).__context__

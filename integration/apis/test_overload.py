@@ -199,6 +199,25 @@ def test_a_flood_of_bodies_on_any_route_stays_within_the_memory_limit(
             flood(node, reader, is_finished=True)
 
 
+@pytest.mark.parametrize("fault", ["cut short", "wrong digest"])
+@pytest.mark.parametrize(
+    ("method", "target"), [("POST", TABLE), ("POST", f"/{BUCKET}?delete"), *sorted(OBJECT_UPLOADS)]
+)
+def test_a_failed_body_is_freed_when_its_request_ends(node: Node, method: str, target: str, fault: str) -> None:
+    """The budgets no longer count such a body, so it must not wait for Python's garbage collector."""
+    body, count = bytes(4 * MIB), 50
+    headers = f"Content-Length: {len(body)}", f"Content-MD5: {'A' * 22}=="
+    with within_limits(node):
+        before_mib = peak_mib(node.pid("n1"))
+        for _ in range(count):
+            with node.begin("alice", method, target, *headers) as sent:
+                sent.sendall(body[:-1] if fault == "cut short" else body)
+                if fault == "cut short":
+                    sent.shutdown(socket.SHUT_WR)
+                assert sent.recv(12) in (b"HTTP/1.1 400", b"")
+        assert (peak_mib(node.pid("n1")) - before_mib) * MIB < count * len(body) // 4
+
+
 def test_unread_responses_stay_within_the_memory_limit(node: Node) -> None:
     node.ok("alice", "POST", f"{NAMESPACE}/tables", new("large"))
     for name in "abc":

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
 
-from impl.base.errors import AmberioError, BodyCutShort, DigestMismatch, TooLarge
+from impl.base.errors import AmberioError, BodyCutShort, DigestMismatch, TooLarge, drop_tracebacks
 from impl.base.threads import computed
 from impl.base.transport import BLOCK_BYTES, SMALL_BYTES_MAX
 
@@ -228,6 +228,7 @@ class BodyStream:
     def close(self) -> None:
         """Drop the unread bytes, and let the connection read on."""
         self._pieces.clear()
+        drop_tracebacks(self._failure)
         self._count(-self._unread_bytes)
         self._count_taken(0)
         if self._full:

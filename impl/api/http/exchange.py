@@ -12,7 +12,7 @@ from impl.access.credentials import ANONYMOUS, Identity
 from impl.access.denials import Denied
 from impl.access.policy_conditions import ConnectionProperties, Context, RequestProperties, Signature
 from impl.api.http.body import BodyStream
-from impl.base.errors import AmberioError, InternalError, MethodNotAllowed, TooLarge
+from impl.base.errors import AmberioError, InternalError, MethodNotAllowed, TooLarge, drop_tracebacks
 from impl.base.request_scope import reserve
 from impl.base.requester import ARRIVAL, CLIENT_REQUEST, Arrival, ClientRequest, is_account
 from impl.host.printable import printable, printable_json
@@ -274,6 +274,7 @@ async def respond_to(request: Request, operation: Operation) -> Response:
     try:
         return await operation.handle(request)
     except AmberioError as error:
+        drop_tracebacks(error)
         return error_response(error, request.request_id)
     except Exception:
         log.exception("request failed", operation=operation.name, path=request.path, request_id=request.request_id)

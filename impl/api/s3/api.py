@@ -30,7 +30,7 @@ from impl.api.s3.website import Websites
 from impl.api.s3.wire import control, forms, lock_headers
 from impl.api.s3.wire.error_responses import describe, error_xml
 from impl.api.s3.wire.names import S3Resource, bucket_of_host, check_key, decode_path, target
-from impl.base.errors import AmberioError, DiskFailed, OriginError
+from impl.base.errors import AmberioError, DiskFailed, OriginError, drop_tracebacks
 from impl.base.request_scope import LISTING_BYTES, reserve
 from impl.base.s3_errors import AccessDenied, S3Error
 from impl.config.apis import S3Settings
@@ -120,6 +120,7 @@ class S3Api:
             if not isinstance(error, AmberioError):
                 log.exception("S3 request failed", path=request.path, request_id=request.request_id)
             response = self.refusal(request, error)
+            drop_tracebacks(error)
         may_be_logged = request.bucket.documents.logging if request.bucket else response.status == AccessDenied.status
         if may_be_logged:
             await self._log_access(ServedRequest(request, response, int((self._clock.monotonic_s() - began_s) * 1000)))
