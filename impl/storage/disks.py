@@ -112,8 +112,6 @@ class DataDisk:
         """The highest event number known to be in the trace file. The next group commit deletes events up to it."""
         self.failure = engine.reason if isinstance(engine, AbsentEngine) else ""
         self.is_failed = bool(self.failure)
-        self.refusal: AmberioError | None = _refusal(self.failure) if self.failure else None
-        """The error with which all steps and queries fail once the disk has failed or is closed, otherwise None."""
         self.in_doubt: set[str] = set()
         """The paths whose Claim or Rejoin was in the commit queue when the disk failed, and may be on the disk."""
         self._users = InProgress()
@@ -132,6 +130,17 @@ class DataDisk:
         self._repairing: asyncio.Future[None] | None = None
         self._checkpoint_timer: asyncio.TimerHandle | None = None
         self._is_closed = False
+
+    @property
+    def refusal(self) -> AmberioError | None:
+        """The error with which all steps and queries fail once the disk has failed or is closed, otherwise None.
+
+        It is a new object each time, because the traceback of a shared one would keep the frames of all requests.
+        """
+        if self.is_failed:
+            return _refusal(self.failure)
+        # A closed engine would fail a late step, and that would count as a failure of the disk.
+        return NotReady("the node is stopping; use another node") if self._is_closed else None
 
     @property
     def disk_generation(self) -> int:
@@ -178,8 +187,6 @@ class DataDisk:
         """Refuse new work, wait for the reader and writer threads to finish, and close the engine."""
         if self._is_closed:
             return
-        # a closed engine would fail a late step, and that would count as a failure of the disk
-        self.refusal = self.refusal or NotReady("the node is stopping; use another node")
         self._is_closed = True
         self._cancel_checkpoint()
         await self.in_writer(lambda: None)
@@ -453,7 +460,7 @@ class DataDisk:
         """Take the disk out of service."""
         if not self.is_failed:
             log.critical("the disk failed; it is out of service", file=str(self.engine.place), error=reason)
-            self.is_failed, self.failure, self.refusal = True, reason, _refusal(reason)
+            self.is_failed, self.failure = True, reason
             self._on_failed(self)
 
 

@@ -1,8 +1,10 @@
 """A full or broken disk loses no acknowledged write, keeps no refused write, and never guesses an outcome."""
 
 import asyncio
+import gc
 import subprocess
-from collections.abc import Iterator
+import weakref
+from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from pathlib import Path
 from typing import ClassVar
@@ -184,6 +186,27 @@ def failing_disk() -> Iterator[type[FailingFile]]:
     FailingFile.broken = FailingFile.database_full = False
     apsw.set_default_vfs(usual)
     disk.unregister()
+
+
+def test_a_failed_disk_does_not_keep_the_data_of_the_requests_that_it_refuses(tmp_path: Path) -> None:
+    async def request(ask: Callable[[], Awaitable[object]]) -> weakref.ref[memoryview]:
+        body = memoryview(b"body")
+        with pytest.raises(DiskFailed):
+            await ask()
+        return weakref.ref(body)
+
+    async def scenario() -> None:
+        async with opened(tmp_path) as store:
+            store.disks.fail([1], "it is broken")
+            bodies = [
+                await request(lambda: store.registers.read("a")),
+                await request(lambda: store.registers.apply("a", 1, accepting("a", 1))),
+                await request(lambda: store.queries.scan("", None, 10)),
+            ]
+            gc.collect()
+            assert [body() for body in bodies] == [None] * 3
+
+    asyncio.run(scenario())
 
 
 def test_after_a_failed_fsync_the_node_stops_rather_than_answer_from_memory(
