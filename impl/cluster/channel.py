@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Sequence
+from copy import copy
 from typing import Any, Final, TypeVar, cast
 
 import structlog
@@ -112,7 +113,7 @@ class Channel:
                 sending.cancel()
         received = await response
         if isinstance(received, AmberioError):
-            raise received
+            raise copy(received)  # The original would form a cycle with this frame, which holds the chunks.
         if received[0] is FrameKind.FAILED:
             raise _as_error(self._node, wire.decode(received[2], type=Failure))
         return received

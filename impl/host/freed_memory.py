@@ -2,6 +2,7 @@
 
 import asyncio
 import ctypes
+import gc
 import resource
 from pathlib import Path
 from typing import Final
@@ -9,10 +10,11 @@ from typing import Final
 from impl.base.background import BackgroundTask, Job
 from impl.base.environment import Clock
 
+GROWTH_CHECK_S: Final = 1.0
 EVERY_S: Final = 5.0
 EVERY_MOST_S: Final = 60.0
 PEAK_BYTES: Final = 64 * 1024 * 1024
-"""The growth of resident memory above its lowest value at which the heap is trimmed.
+"""The growth of resident memory above its lowest value at which garbage is collected and the heap is trimmed.
 
 Trimming takes milliseconds, so it is tried less often while it frees little.
 """
@@ -47,10 +49,27 @@ class FreedMemory(Job):
 
     def __init__(self, clock: Clock) -> None:
         reuse_freed_memory()
-        self.tasks = (BackgroundTask("freed memory", self.trim, lambda: clock.sleep(self._wait_s), waits_first=True),)
+        self.tasks = (
+            BackgroundTask("reference cycles", self.free_cycles, lambda: clock.sleep(GROWTH_CHECK_S), waits_first=True),
+            BackgroundTask("freed memory", self.trim, lambda: clock.sleep(self._wait_s), waits_first=True),
+        )
         self._trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
-        self._least_bytes = resident_bytes()
+        self._least_bytes = self._least_since_collection_bytes = resident_bytes()
         self._wait_s = EVERY_S
+
+    async def free_cycles(self) -> None:
+        """Run Python's garbage collector if resident memory has grown by PEAK_BYTES since this method last ran it.
+
+        Python schedules collections by the number of objects, regardless of their size. But an exception easily forms
+        a reference cycle with a frame that holds a body, so a few failed requests could keep much memory for hours.
+        """
+        now_bytes = resident_bytes()
+        self._least_since_collection_bytes = min(self._least_since_collection_bytes, now_bytes)
+        if now_bytes >= self._least_since_collection_bytes + PEAK_BYTES:
+            gc.collect()
+            if self._trim is not None:  # Otherwise new garbage could fill the freed memory without any growth.
+                await asyncio.to_thread(self._trim, 0)
+            self._least_since_collection_bytes = resident_bytes()
 
     async def trim(self) -> None:
         """Return free heap memory to the system if resident memory is at least PEAK_BYTES above its lowest value."""

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import grpc
 import pytest
 
 from impl.base import metrics
@@ -24,7 +25,7 @@ from impl.tests.moved import assert_moved
 from integration.lakehouse.iceberg_rig import new, setting
 from integration.support import presets
 from integration.support.cluster import Nodes, blob, peak_mib, running, wait_until
-from integration.support.grpc_client import channel_to, messages
+from integration.support.grpc_client import Client, channel_to, messages
 from integration.support.operations import BUCKET, KEY, routing_headers, served
 from integration.support.presets import Preset, token
 
@@ -262,6 +263,18 @@ def test_a_flood_of_the_largest_grpc_messages_stays_within_the_memory_limit(node
         calls = [put.future(encoded, 120, proof) for _ in range(100)]
         assert {each.code().name for each in calls} - {"RESOURCE_EXHAUSTED"} == {"INVALID_ARGUMENT"}
         assert any("other than data" in each.details() for each in calls)
+
+
+def test_a_refused_grpc_message_is_freed_when_its_call_ends(node: Node) -> None:
+    body, count = bytes(3 * MIB), 50
+    with within_limits(node) as connections:
+        anonymous = Client(connections.enter_context(channel_to(node.ports["n1"])), {})
+        peaks_mib = []
+        for _ in range(count):
+            with pytest.raises(grpc.RpcError, match="UNAUTHENTICATED"):
+                anonymous.call("PutObject", f"{BUCKET}/{KEY}", data=body)
+            peaks_mib.append(peak_mib(node.pid("n1")))
+        assert (peaks_mib[-1] - peaks_mib[0]) * MIB < count * len(body) // 2
 
 
 @pytest.mark.parametrize("way", ["chunked", "form"])

@@ -14,7 +14,7 @@ from impl.api.http.connection import Http2Server
 from impl.api.http.frontend import Frontend
 from impl.api.http.routes import Route
 from impl.api.s3.wire.error_responses import describe
-from impl.base.errors import AmberioError
+from impl.base.errors import AmberioError, drop_tracebacks
 from impl.base.request_scope import SCOPE, DocumentBudget
 from impl.base.requester import CLIENT, is_account
 from impl.components.grpc import schema, standard
@@ -136,6 +136,7 @@ class GrpcServer:
             call.report(refused.headers | {"x-amberio-code": refused.code})
             code = grpc.StatusCode.CANCELLED if call.is_cancelled else refused.status_code(call.has_credentials)
             details = str(refused)
+            drop_tracebacks(error)
         finally:
             call.leave()
         self.metrics.count(call.name, code.name, self._frontend.clock.monotonic_s() - began_s)
