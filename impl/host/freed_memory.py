@@ -14,7 +14,7 @@ GROWTH_CHECK_S: Final = 1.0
 EVERY_S: Final = 5.0
 EVERY_MOST_S: Final = 60.0
 PEAK_BYTES: Final = 64 * 1024 * 1024
-"""The growth of resident memory above its lowest value at which garbage is collected and the heap is trimmed.
+"""How far resident memory may grow before the process collects garbage and returns free memory to the system.
 
 Trimming takes milliseconds, so it is tried less often while it frees little.
 """
@@ -58,7 +58,7 @@ class FreedMemory(Job):
         self._wait_s = EVERY_S
 
     async def free_cycles(self) -> None:
-        """Run Python's garbage collector if resident memory has grown by PEAK_BYTES since this method last ran it.
+        """Run Python's garbage collector if resident memory has grown by PEAK_BYTES since the last such collection.
 
         Python schedules collections by the number of objects, regardless of their size. But an exception easily forms
         a reference cycle with a frame that holds a body, so a few failed requests could keep much memory for hours.
