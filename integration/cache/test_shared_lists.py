@@ -68,6 +68,18 @@ def test_own_writes_are_listed_at_once_and_foreign_ones_on_request(nodes: Nodes,
     assert reader.get("foreign") == b""
 
 
+def test_a_cached_list_keeps_the_checksum_algorithms_that_the_origin_has_shown(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto)
+    client = bucket.clients[0]
+    bucket.origin.put_object(Key="foreign", Body=bytes(1_000_000), ChecksumAlgorithm="SHA1")
+    client.listed()
+    client.put_object(Key="own", Body=b"body", ChecksumAlgorithm="SHA256")
+    assert client.get_object(Key="foreign", Range="bytes=0-0")["Body"].read() == bytes(1)  # It shows no checksum.
+    moto.reset()
+    assert [each.get("ChecksumAlgorithm") for each in client.list_objects_v2()["Contents"]] == [["SHA1"], ["SHA256"]]
+    assert moto.seen == []
+
+
 def test_a_list_renews_unchanged_objects_and_reveals_the_others(nodes: Nodes, moto: Moto) -> None:
     bucket = filled(nodes, moto)
     bucket.admin("POST cache/warm")

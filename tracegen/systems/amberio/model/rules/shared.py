@@ -90,10 +90,12 @@ def list_objects(request: Request) -> Any:
     view.buckets[name].objects = {key: each for key, each in objects.items() if each}
     page = _by_s3(request, view)
     for entry in page["Contents"]:
+        checksum = objects[entry["Key"]][0].checksum
         if entry["Key"] in ambiguous:  # Several of its states have this ETag.
             entry |= dict.fromkeys(("LastModified", "StorageClass", "ChecksumAlgorithm", "ChecksumType"), ANY)
-        elif not entry["ChecksumType"] and (checksum := objects[entry["Key"]][0].checksum):
-            # The origin lists an encrypted object without its kind of checksum, which the cache may know from a HEAD.
+        elif checksum and not (entry["ChecksumType"] and _revalidates(request, origin)):
+            # The cache lists the kind of checksum that it has seen. The origin omits it from the response to a range
+            # request, and from the list of an encrypted object, but shows it in the response to a HEAD.
             entry["ChecksumAlgorithm"] = OneOf((None, [checksum.algorithm]))
             entry["ChecksumType"] = OneOf((None, checksum.type))
     return page

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tracegen.systems.amberio.model.rules.shared import NO_CACHE
 from tracegen.systems.amberio.model.steps import Chosen, Content, Document, Moment, Step
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.run import replay
@@ -193,4 +194,15 @@ def test_an_administrator_who_may_not_list_a_bucket_is_told_that_a_key_is_missin
         Step(4, "root", "iam:CreateAccessKey", UserName="b"),
         Step(5, Chosen(4, "AccessKeyId"), "admin:ShipToOrigin", path="photos/a"),
         Step(6, Chosen(4, "AccessKeyId"), "admin:RestoreFromOrigin", path="photos/a"),
+    )
+
+
+def test_a_cached_list_may_lack_the_kind_of_checksum_of_an_object_that_only_a_get_has_shown() -> None:
+    replay(
+        Setup(seed=1, nodes=1, features=("origins",)),
+        Step(1, "root", "admin:AttachOrigin", bucket="edge-1", url="s3://cloud/", ttl_s=3600),
+        Step(2, "root", "shared:ListObjectsV2", Bucket="edge-1"),
+        Step(3, "root", "cloud:PutObject", Bucket="s3://cloud/", Key="a", Body=Content(0, 140_000)),
+        Step(4, "root", "shared:GetObject", Bucket="edge-1", Key="a", Range="bytes=0-0", Extra=NO_CACHE),
+        Step(5, "root", "shared:ListObjectsV2", Bucket="edge-1"),
     )
