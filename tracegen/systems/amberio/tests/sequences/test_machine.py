@@ -2,6 +2,7 @@
 
 import random
 import tempfile
+from collections import Counter
 from contextlib import ExitStack, closing
 from pathlib import Path
 
@@ -24,6 +25,7 @@ class OneNode(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.cleanup = ExitStack()
+        self.uses = Counter[bytes]()
         self.is_consistent = False
 
     @initialize(switches=st.fixed_dictionaries({name: st.booleans() for name in FEATURES}))
@@ -41,8 +43,14 @@ class OneNode(RuleBasedStateMachine):
 
     @rule(choices=st.binary(min_size=4, max_size=4))
     def step(self, choices: bytes) -> None:
+        """Take a random step. No two steps get the same seed, although Hypothesis often repeats its choices.
+
+        The generator relies on random names being new, such as that of a master key which a step abandons for good.
+        """
         self.is_consistent = False
-        self.sim.run(self.driver.take(self.generator.steps(self.driver.state, random.Random(choices))))
+        self.uses[choices] += 1
+        rng = random.Random(choices * self.uses[choices])
+        self.sim.run(self.driver.take(self.generator.steps(self.driver.state, rng)))
         assert not self.sim.loop.errors
         self.is_consistent = True
 
