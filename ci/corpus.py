@@ -45,6 +45,7 @@ CANDIDATES: Final = {
     "brief-membership": 4,
     "erasure": 4,
     "glitches": 3,
+    "rolling": 3,
     "lookups": 3,
     "cache": 6,
     "volumes": 3,

@@ -24,6 +24,7 @@ SEEDS_OF: Final = {
     "brief-membership": range(3_000_000, 3_000_040),
     "erasure": range(2_000_000, 2_000_040),
     "glitches": range(4_000_201, 4_000_401),
+    "rolling": range(1, 41),
     "lookups": range(1, 11),
     "cache": range(111, 171),
     "model": range(3, 31),

@@ -225,6 +225,7 @@ SURVEYED: Final = {
     "membership": 4,
     "erasure": 4,
     "glitches": 24,
+    "rolling": 12,
     "lookups": 12,
     "cache": 12,
     "store": 120,

@@ -12,7 +12,7 @@ from tracegen.core.nemesis import FaultSpec
 from tracegen.faults.registry import LOSES_COPIES, ORIGIN_NEMESES
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.codes import shape_of
-from tracegen.systems.amberio.generator.base import RESPONSE_MS, draw, draw_origin_fault
+from tracegen.systems.amberio.generator.base import QUIET_S, RESPONSE_MS, draw, draw_origin_fault
 from tracegen.systems.amberio.scenario import (
     NO_ORIGIN,
     AmberioScenario,
@@ -218,6 +218,40 @@ def glitches(seed: int) -> AmberioScenario:
     others = (fault for fault in scenario.faults if fault.nemesis != "disk_restored")
     aimed = (replace(fault, when="mid_step") if fault.when == "mid_write" else fault for fault in others)
     return replace(scenario, faults=(*aimed, glitching))
+
+
+# -- rolling outages
+
+OUTAGES: Final = ("kill", "power_cut", "pause", "partition")
+OUTAGE_GAPS_S: Final = (0.01, 0.2)
+"""The choices for the time between the end of one node's outage and the start of the next node's."""
+ROLLING_KEYS: Final = (10, 40)
+"""The range of the number of keys. There are so many that clients do not soon rewrite all that a node has missed."""
+
+
+def rolling_outages(seed: int) -> AmberioScenario:
+    """Return a random scenario in which three nodes fail one after another, as in a hurried rolling restart.
+
+    Each outage begins before the previous node has caught up, so a quorum must include a replica that is stale for many
+    keys. Faults at independent times seldom produce this state. The cluster always tolerates the loss of one node.
+    """
+    rng = random.Random(f"{seed}/swarm/rolling")
+    drawn = (draw(seed + turn * REDRAW_STRIDE) for turn in count())
+    scenario = next(each for each in drawn if each.cluster.min_write_replicas < each.cluster.factor)
+    nodes = rng.sample(scenario.cluster.node_ids, 3)
+    turn_s = (scenario.duration_s - QUIET_S) / len(nodes)
+    for_s = round(turn_s - rng.choice(OUTAGE_GAPS_S), 3)
+    outages = (
+        FaultSpec(rng.choice(OUTAGES), round(turn * turn_s, 3), for_s, target=node) for turn, node in enumerate(nodes)
+    )
+    return replace(
+        scenario,
+        name=f"swarm-{seed}",
+        description=f"What seed {seed} draws.",
+        seed=seed,
+        workload=replace(scenario.workload, keys=rng.randint(*ROLLING_KEYS), hot_keys=0, hot_share=0.0),
+        faults=(*outages, *(fault for fault in scenario.faults if fault.nemesis in ORIGIN_NEMESES)),
+    )
 
 
 # -- lookups

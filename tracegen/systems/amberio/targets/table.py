@@ -77,6 +77,7 @@ TARGETS: Final[Mapping[str, SimTarget]] = {
     "brief-membership": SimTarget("the same in short runs of at most four nodes", generator=extensions.brief),
     "erasure": SimTarget("faults with erasure codes, and their conversion", generator=extensions.erasure),
     "glitches": SimTarget("faults, and late or failed calls at rare places", generator=extensions.glitches),
+    "rolling": SimTarget("nodes fail in turn, with no time to catch up", generator=extensions.rolling_outages),
     "lookups": SimTarget("faults, while registers are evicted and looked up again", generator=extensions.lookups),
     "cache": SimTarget("two shared buckets and a foreign writer, under faults", generator=extensions.shared_buckets),
     "model": SimTarget("all APIs and operator actions on one node, against the reference model", "model", 100),
