@@ -226,7 +226,10 @@ OUTAGES: Final = ("kill", "power_cut", "pause", "partition")
 OUTAGE_GAPS_S: Final = (0.01, 0.2)
 """The choices for the time between the end of one node's outage and the start of the next node's."""
 ROLLING_KEYS: Final = (10, 40)
-"""The range of the number of keys. There are so many that clients do not soon rewrite all that a node has missed."""
+"""The minimum and maximum number of keys in a scenario of `rolling_outages`.
+
+With fewer keys, clients would soon overwrite every key, which would bring a returning node up to date.
+"""
 
 
 def rolling_outages(seed: int) -> AmberioScenario:
