@@ -6,45 +6,33 @@ SHELL := bash
 
 PYTHON ?= python3
 BIN := .venv/bin
-JOBS ?= 2
+# One job for each core, but at most eight: each job starts nodes and Java processes of its own.
+JOBS ?= $(shell cores=$$(nproc 2> /dev/null || echo 2); echo $$((cores < 8 ? cores : 8)))
 CLIENT ?= *
 SHARD ?= 1/1
 MINUTES ?= 60
-PYTEST = $(BIN)/pytest --numprocesses $(JOBS) --dist loadfile --no-loadscope-reorder --durations 10 \
+PYTEST = $(BIN)/pytest --numprocesses $(JOBS) --dist loadfile --no-loadscope-reorder \
   $(if $(AREA),--area $(AREA)) $(if $(REPORTS),--junitxml "$(REPORTS)/$@.xml")
 
-.PHONY: help setup demo test gate test-gate test-deep search corpus lint atheris fuzz model mutants sim reach sim-long sim-mutants weaken clients engines pyiceberg-suite upgrade-test outage-test volumes log-tier guest bench bench-peers containers week image dist docs reference fixtures lock clean
+.PHONY: help setup demo test gate test-newcomer test-gate test-deep search corpus lint atheris fuzz model mutants sim reach sim-long sim-mutants weaken clients engines pyiceberg-suite upgrade-test outage-test volumes log-tier guest bench bench-peers containers week image dist docs reference fixtures lock clean
 
-help:  ## list these targets
-	@grep -E '^[a-z-]+:.*##' Makefile | sed -E 's/:.*## /\t/' | expand -t 12
-
-# One stamp, so that a second `make` costs nothing: rebuilt when the lock or the project's metadata change.
-.venv/.ready: ci/requirements.lock pyproject.toml
-	ci/setup "$(PYTHON)"
+# These stamps make a second `make` cost nothing. The first stands for the packages of `pip install .`, and the second
+# for those that the tests need as well.
+.venv/.runtime: ci/requirements.lock pyproject.toml
+	@ci/setup "$(PYTHON)"
 	touch $@
 
-setup: .venv/.ready  ## create .venv with the pinned dependencies and the commands tracegen and checker
+.venv/.ready: .venv/.runtime
+	@ci/setup "$(PYTHON)" dev
+	touch $@
 
-demo: .venv/.ready  ## break a three-node cluster on purpose and have TLC check what happened
+##@ Every day
+
+demo: .venv/.runtime  ## break a three-node cluster on purpose and have TLC check what happened
 	$(BIN)/tracegen demo
 
-test: .venv/.ready  ## test every package, with real parts; REPORTS=DIR keeps JUnit files
+test: .venv/.ready  ## run the quick tests of every package; JOBS=4: on four cores
 	$(PYTEST) --suite test $(TEST_OPTIONS)
-
-gate: .venv/.ready  ## what a merge must pass: lint, test, test-gate; AREA=origins: one of ci/areas.toml; needs root
-	$(BIN)/python -m ci.gate --reports "$(or $(REPORTS),build/gate)" --area "$(AREA)"
-
-test-gate: .venv/.ready  ## the last stage of the gate: incidents, the corpus of seeds, models, real nodes, containers, clients
-	$(PYTEST) --suite gate --numprocesses $$(($(JOBS) * 3 / 2))  # these tests wait for nodes a third of the time
-
-test-deep: atheris  ## every test at full size (hours; needs root); resumes where it was stopped; SHARD=2/8: a part
-	$(PYTEST) --suite deep --shard $(SHARD) --journal build/test-deep
-
-search: .venv/.ready  ## try fresh seeds of all targets for MINUTES=60, and write a test for each failure; SEED=the first, OPTIONS=more
-	$(BIN)/tracegen search --minutes $(MINUTES) --jobs $(JOBS) $(if $(SEED),--seed $(SEED)) --tests integration/simulation/found $(OPTIONS)
-
-corpus: .venv/.ready  ## choose the gate's simulated runs again, by coverage for each CPU-second (ci/corpus.toml)
-	$(BIN)/python -m ci.corpus --jobs $(JOBS)
 
 lint: .venv/.ready  ## check style, imports and types
 	$(BIN)/ruff check .
@@ -52,17 +40,54 @@ lint: .venv/.ready  ## check style, imports and types
 	$(BIN)/lint-imports --no-cache
 	$(BIN)/mypy
 
-atheris: .venv/.ready
-	ci/uv pip install --quiet --python $(BIN)/python --only-binary :all: "atheris>=3" || echo "atheris cannot be installed here"
+gate: .venv/.ready  ## run all that a merge must pass (needs root); AREA=origins: one area of ci/areas.toml
+	$(BIN)/python -m ci.gate --reports "$(or $(REPORTS),build/gate)" --area "$(AREA)"
 
-fuzz: atheris  ## feed each parser of untrusted input a million inputs, guided by coverage where atheris has a wheel
-	nice -n 15 $(BIN)/python -m ci.fuzz
+docs: .venv/.ready  ## build the manual as a website, in build/docs
+	ci/uv pip install --quiet --python $(BIN)/python --constraint ci/requirements.lock "mkdocs-material>=9.5,<10"
+	$(BIN)/mkdocs build --strict --config-file ci/mkdocs.yml
+
+##@ Set up and maintain
+
+help:  ## list these targets
+	@sed -nE 's/^##@ (.*)/\n\1/p; s/^([a-z-]+):.*## /  \1\t/p' Makefile | tail -n +2 | expand -t 19
+
+setup: .venv/.ready  ## install all pinned dependencies and our three commands into .venv
+
+reference: .venv/.ready  ## write the reference pages, and the schema of traces, from the tables in the code
+	$(BIN)/python -m ci.reference
+
+corpus: .venv/.ready  ## choose the gate's simulated runs again, by coverage for each CPU-second (ci/corpus.toml)
+	$(BIN)/python -m ci.corpus --jobs $(JOBS)
+
+lock: .venv/.runtime  ## pin the newest dependencies, with hashes
+	pin=(ci/uv pip compile --quiet --upgrade --universal --python-version 3.11 --generate-hashes --no-header)
+	"$${pin[@]}" --extra dev --output-file ci/requirements.lock pyproject.toml
+	for clients in ci/clients/*.in; do
+	  "$${pin[@]}" --output-file "$${clients%.in}.lock" "$$clients"
+	done
+
+clean:  ## remove generated files, except runs/
+	rm -rf .venv .venv-clients build *.egg-info .pytest_cache .mypy_cache .ruff_cache .hypothesis
+
+##@ Larger suites
+
+test-newcomer: .venv/.ready  ## run `make demo` and `make test` as an ordinary user without a compiler (needs root)
+	$(BIN)/python -m ci.newcomer $(OPTIONS)
+
+test-gate: .venv/.ready  ## the slower tests of the gate: incidents, the corpus of seeds, models, real nodes, containers, clients
+	$(PYTEST) --suite gate --durations 10 --numprocesses $$(($(JOBS) * 3 / 2))  # these tests wait for nodes a third of the time
+
+test-deep: atheris  ## every test at full size (hours; needs root); resumes where it was stopped; SHARD=2/8: a part
+	$(PYTEST) --suite deep --durations 10 --shard $(SHARD) --journal build/test-deep
 
 model: .venv/.ready  ## check every bounded model, the long ones too, and refute every spec mutant (an hour or more)
 	$(BIN)/pytest --numprocesses $(JOBS) -vv spec/tests
 
-mutants: .venv/.ready  ## show that the checker catches every deliberate bug, without false positives
-	$(BIN)/tracegen mutants --seeds 1..50
+##@ Search for bugs
+
+search: .venv/.ready  ## try fresh seeds of all targets for MINUTES=60, and write a test for each failure; SEED=the first, OPTIONS=more
+	$(BIN)/tracegen search --minutes $(MINUTES) --jobs $(JOBS) $(if $(SEED),--seed $(SEED)) --tests integration/simulation/found $(OPTIONS)
 
 sim: .venv/.ready  ## simulate 2,000 clusters with a mix of faults each, 200 whose members change, 500 stores, and incidents (40 minutes)
 	$(BIN)/tracegen sim --seeds 1..2000 --jobs $(JOBS)
@@ -71,19 +96,32 @@ sim: .venv/.ready  ## simulate 2,000 clusters with a mix of faults each, 200 who
 	$(BIN)/tracegen sim --target store --seeds 1..500
 	$(BIN)/tracegen sim --target incidents --seeds 1..20
 
-reach: .venv/.ready  ## the operations, pairs of features and statements that generated runs reach (up to an hour of CPU)
-	ci/debian-packages faketime redis-server etcd-server
-	$(BIN)/python -m ci.reach --jobs $(JOBS)
-
 sim-long: .venv/.ready  ## simulate 10,000 clusters, all of which must pass
 	$(BIN)/tracegen sim --seeds 1..10000 --jobs $(JOBS)
+
+fuzz: atheris  ## feed each parser of untrusted input a million inputs, guided by coverage where atheris has a wheel
+	nice -n 15 $(BIN)/python -m ci.fuzz
+
+atheris: .venv/.ready
+	ci/uv pip install --quiet --python $(BIN)/python --only-binary :all: "atheris>=3" || echo "atheris cannot be installed here"
+
+##@ Measure the harness
+
+mutants: .venv/.ready  ## show that the checker catches every deliberate bug, without false positives
+	$(BIN)/tracegen mutants --seeds 1..50
 
 sim-mutants: .venv/.ready  ## how soon the simulator finds each deliberate bug: a table
 	$(BIN)/tracegen mutants --backend sim --target cluster --blind --jobs $(JOBS)
 
+reach: .venv/.ready  ## the operations, pairs of features and statements that generated runs reach (up to an hour of CPU)
+	ci/debian-packages faketime redis-server etcd-server
+	$(BIN)/python -m ci.reach --jobs $(JOBS)
+
 weaken: .venv/.ready  ## weaken each condition of the spec in turn: a trace or a model must notice (10 minutes of CPU)
 	$(BIN)/python -m integration.traces.corpus runs/corpus
 	$(BIN)/checker weaken runs/corpus --jobs $(JOBS)
+
+##@ Real clients and containers
 
 clients: .venv/.ready  ## S3 clients (CLIENT=boto3: one): 2,000 files, 1 GiB; one node, and three with one killed
 	CLIENT_JOBS=full $(BIN)/pytest -m clients -s integration/clients/test_$(CLIENT).py
@@ -91,24 +129,37 @@ clients: .venv/.ready  ## S3 clients (CLIENT=boto3: one): 2,000 files, 1 GiB; on
 engines: .venv/.ready  ## engines that store their data in S3 (SlateDB, ZeroFS, Icechunk, delta-rs, Lance, Databend), with large jobs
 	CLIENT_JOBS=full $(BIN)/pytest -m clients -s integration/lakehouse/test_engines.py
 
+outage-test: .venv/.ready  ## five real jobs on three containers, while the uplink is down and the nodes restart
+	$(BIN)/pytest integration/outage
+
 upgrade-test: .venv/.ready  ## upgrade, roll back and finalize three containers under faults; FROM=a revision, directory or wheel
 	$(BIN)/tracegen run integration/upgrade/rolling.toml --backend docker $(if $(FROM),--set "previous=$(FROM)")
 
-outage-test: .venv/.ready  ## five real jobs on three containers, while the uplink is down and the nodes restart
-	$(BIN)/pytest integration/outage
+week: .venv/.ready  ## an operator's week on containers, under load, in MINUTES=60; STEPS=a,b: only some; needs root
+	$(BIN)/python -m integration.week --minutes $(MINUTES) --only "$(STEPS)"
+
+containers: .venv/.ready  ## fifty runs in containers: check for leftovers; measure runs per hour and startup time
+	CONTAINER_RUNS=50 $(BIN)/pytest -s tracegen/backends/tests/test_docker_left.py
+
+##@ Experimental components
 
 volumes: .venv/.ready  ## block volumes: 1,000 simulated clusters, every mutant, all of iscsi-test-cu (30 minutes)
 	$(BIN)/tracegen sim --target volumes --seeds 1..1000
 	$(BIN)/tracegen mutants --backend sim --target volumes
 	CLIENT_JOBS=full $(BIN)/pytest -m clients integration/block/test_closed.py
 
+guest: .venv/.ready  ## Linux in QEMU on volumes: a database loses power, and NVMe loses a node (Debian only)
+	$(BIN)/pytest integration/block/in_guest.py
+
 log-tier: .venv/.ready  ## the log-authoritative tier: its models, 500 simulated runs, every mutant (30 minutes)
 	$(BIN)/checker model --spec logtiering
 	$(BIN)/tracegen sim --target log-tier --seeds 1..500
 	$(BIN)/tracegen mutants --backend sim --target log-tier
 
-guest: .venv/.ready  ## Linux in QEMU on volumes: a database loses power, and NVMe loses a node (Debian only)
-	$(BIN)/pytest integration/block/in_guest.py
+pyiceberg-suite: .venv/.ready  ## pyiceberg's own catalog tests, against a node
+	$(BIN)/python -m integration.lakehouse.pyiceberg_suite
+
+##@ Benchmarks
 
 bench: .venv/.ready  ## print the figures: checker, server, growth (installs nothing; needs wrk)
 	$(BIN)/python -m ci.bench
@@ -120,11 +171,7 @@ bench-peers: .venv/.ready  ## S3 side by side with MinIO, SeaweedFS, Ceph RGW an
 	  minio-server seaweedfs garage || true
 	$(BIN)/python -m ci.bench.server --chart build/performance.svg
 
-containers: .venv/.ready  ## fifty runs in containers: check for leftovers; measure runs per hour and startup time
-	CONTAINER_RUNS=50 $(BIN)/pytest -s tracegen/backends/tests/test_docker_left.py
-
-week: .venv/.ready  ## an operator's week on containers, under load, in MINUTES=60; STEPS=a,b: only some; needs root
-	$(BIN)/python -m integration.week --minutes $(MINUTES) --only "$(STEPS)"
+##@ Release
 
 image: .venv/.ready  ## build the image, amberio and amberio:VERSION, with Docker (a minute or two)
 	$(BIN)/python -m tracegen.backends.docker.images amberio
@@ -138,28 +185,5 @@ dist: docs image  ## build a release in build/dist: source archive, wheel, image
 	tar --create --gzip --file "amberio-$$version-manual.tar.gz" --directory .. --transform "s/^docs/amberio-$$version-manual/" docs
 	sha256sum amberio-* | tee SHA256SUMS
 
-docs: .venv/.ready  ## build the manual as a website, in build/docs
-	ci/uv pip install --quiet --python $(BIN)/python --constraint ci/requirements.lock "mkdocs-material>=9.5,<10"
-	$(BIN)/mkdocs build --strict --config-file ci/mkdocs.yml
-
-reference: .venv/.ready  ## write the reference pages, and the schema of traces, from the tables in the code
-	$(BIN)/python -m ci.reference
-
 fixtures: .venv/.ready  ## record the formats and interfaces of a new release, RELEASE=1.1.0, which later ones must keep
 	$(BIN)/python -m integration.stability.record $(RELEASE)
-
-pyiceberg-suite: .venv/.ready  ## pyiceberg's own catalog tests, against a node
-	$(BIN)/python -m integration.lakehouse.pyiceberg_suite
-
-lock:  ## pin the newest dependencies, with hashes
-	$(BIN)/pip install --quiet pip-tools
-	$(BIN)/pip-compile --quiet --upgrade --extra dev --generate-hashes --allow-unsafe --strip-extras --no-header \
-	  --no-emit-index-url --no-emit-find-links --no-emit-trusted-host --no-emit-options \
-	  --output-file ci/requirements.lock pyproject.toml
-	for clients in ci/clients/*.in; do
-	  $(BIN)/uv pip compile --quiet --upgrade --universal --python-version 3.11 --generate-hashes --no-header \
-	    --no-emit-index-url --no-emit-find-links --output-file "$${clients%.in}.lock" "$$clients"
-	done
-
-clean:  ## remove generated files, except runs/
-	rm -rf .venv .venv-clients build *.egg-info .pytest_cache .mypy_cache .ruff_cache .hypothesis

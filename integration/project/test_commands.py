@@ -153,7 +153,8 @@ def of_overview() -> Iterator[Any]:
 
 @pytest.mark.parametrize("command", tuple(of_overview()))
 def test_a_command_of_the_overview_works(command: str, tmp_path: Path) -> None:
-    typed = command.replace("make ", "make -o .venv/.ready ") if command.startswith("make ") else f".venv/bin/{command}"
+    make = "make -o .venv/.runtime -o .venv/.ready "
+    typed = command.replace("make ", make) if command.startswith("make ") else f".venv/bin/{command}"
     ended = Clone(tmp_path).run(typed)
     assert ended.returncode == 0, ended.stdout + ended.stderr
 
