@@ -1,9 +1,11 @@
 """Finds a model: a built-in one, one in a Python file, or one that an installed package offers."""
 
 import copy
+import hashlib
 import re
-import runpy
+import sys
 from importlib.metadata import entry_points
+from importlib.util import module_from_spec, spec_from_file_location
 from pathlib import Path
 from typing import Final
 
@@ -93,7 +95,7 @@ def find_model(name: str) -> Model:
     if not (Path(name).is_file() if is_file else name in model_names()):
         raise CannotCheck(f"there is no model {name!r}; name a Python file, or one of {', '.join(model_names())}")
     try:
-        found = runpy.run_path(name).get("MODEL") if is_file else entry_points(group=ENTRY_POINTS)[name].load()
+        found = _model_in(Path(name).absolute()) if is_file else entry_points(group=ENTRY_POINTS)[name].load()
     except (Exception, SystemExit) as error:  # a user's exit code would look like a verdict
         raise CannotCheck(f"the model {name} cannot be loaded: {type(error).__name__}: {error}") from error
     if not isinstance(found, Model):
@@ -101,6 +103,15 @@ def find_model(name: str) -> Model:
     model = copy.copy(found)
     model.name = name  # the verdict says how to find it again
     return model
+
+
+def _model_in(file: Path) -> object:
+    """Execute a Python file as a module, so that its classes can be pickled, and return its `MODEL` or None."""
+    spec = spec_from_file_location(f"model_{hashlib.sha256(bytes(file)).hexdigest()[:16]}", file)
+    assert spec and spec.loader
+    module = sys.modules[spec.name] = module_from_spec(spec)
+    spec.loader.exec_module(module)
+    return getattr(module, "MODEL", None)
 
 
 def describe(model_name: str, operation: Operation) -> str:

@@ -1,10 +1,10 @@
 """Shares the time until a deadline among tasks, stops them even inside one long call, and keeps what they produced.
 
-Tasks run one after another in a forked process, which shares the history without copying it and can be killed at any
-point. A task that exceeds its share is killed, and starts again in the next round with a larger one.
+The tasks are copied once to a new interpreter, which has no threads and can therefore fork safely. They run one after
+another in a fork of that interpreter, which can be killed at any point. A task that exceeds its share is killed, and
+starts again in the next round with a larger one.
 """
 
-import gc
 import math
 import os
 import signal
@@ -12,36 +12,62 @@ import time
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from itertools import chain, islice
+from functools import partial
+from itertools import islice, repeat
 from multiprocessing.connection import Connection, Pipe
-from typing import Any, Final, NoReturn, TypeVar
+from typing import Final, NoReturn, TypeVar
 
 from checker.errors import CannotCheck
+from checker.history.interpreter import in_new_interpreter, received, send
 
 T = TypeVar("T")
 DEADLINE_MAX_S: Final = 1_000_000  # poll(2) counts milliseconds in 31 bits
 ORPHAN_GRACE_S: Final = 5
 FIRST_ROUND: Final = 0.1  # of the time: enough for easy tasks, and little is lost on hard ones
 SHARE_MIN_S: Final = 0.02
+_TOO_LATE: Final = "the deadline passed; check the history again with a longer --deadline"
+_DIED: Final = "the model's process died, perhaps for lack of memory"
 
 
 def within(deadline_s: float, tasks: Sequence[Callable[[], Iterable[T]]]) -> Iterator[T]:
-    """Run tasks one after another in a forked process for up to `deadline_s` seconds, and yield their items.
+    """Run tasks one after another in another process for up to `deadline_s` seconds, and yield their items.
 
     A task that exceeds its share of the time is killed and restarted later, and the items that it had delivered are
-    skipped. Each task must therefore produce the same items on every call. Items must be picklable, and never None.
+    skipped. Each task must therefore produce the same items on every call. Tasks and items must be picklable.
 
     Raises:
         CannotCheck: Time ran out, or a task's process died. All available items are yielded first.
     """
-    deadline_s = min(max(deadline_s, 0), DEADLINE_MAX_S)
-    end = time.monotonic() + deadline_s
+    end = time.monotonic() + min(max(deadline_s, 0), DEADLINE_MAX_S)
+    try:
+        yield from in_new_interpreter(partial(_share_time, end, tasks), end)
+    except TimeoutError:
+        raise CannotCheck(_TOO_LATE) from None
+    except EOFError:
+        raise CannotCheck(_DIED) from None
+
+
+def each_within(limit_s: float, tasks: Sequence[Callable[[], T]]) -> Iterator[T | None]:
+    """Run tasks one after another in another process, and yield the result of each, in order.
+
+    The result is None for a task that raises, takes longer than `limit_s`, or cannot be run.
+    """
+    left = len(tasks)
+    with suppress(CannotCheck, EOFError):
+        for result in in_new_interpreter(partial(_each_within, limit_s, tasks), time.monotonic() + DEADLINE_MAX_S):
+            left -= 1
+            yield result
+    yield from repeat(None, left)
+
+
+def _share_time(end: float, tasks: Sequence[Callable[[], Iterable[T]]]) -> Iterator[T]:
+    """Do the work of `within` in the new interpreter. `end` is a monotonic time, which all processes share."""
     waiting, postponed = deque(range(len(tasks))), deque[int]()
     delivered, has_died = Counter[int](), False
-    share_s = max(FIRST_ROUND * deadline_s / max(len(tasks), 1), SHARE_MIN_S)
+    share_s = max(FIRST_ROUND * (end - time.monotonic()) / max(len(tasks), 1), SHARE_MIN_S)
     while waiting or postponed:
         if (left_s := end - time.monotonic()) <= 0:
-            raise CannotCheck("the deadline passed; check the history again with a longer --deadline")
+            raise CannotCheck(_TOO_LATE)
         if not waiting:
             waiting, postponed = postponed, waiting
             share_s = max(2 * share_s, left_s / len(waiting))
@@ -49,7 +75,7 @@ def within(deadline_s: float, tasks: Sequence[Callable[[], Iterable[T]]]) -> Ite
             with _forked((tasks[number] for number in waiting), left_s) as receiver:
                 while waiting:
                     until = end if len(waiting) + len(postponed) == 1 else min(end, time.monotonic() + share_s)
-                    for item in islice(_received(receiver, until), delivered[waiting[0]], None):
+                    for item in islice(received(receiver, until), delivered[waiting[0]], None):
                         delivered[waiting[0]] += 1
                         yield item
                     waiting.popleft()
@@ -59,15 +85,10 @@ def within(deadline_s: float, tasks: Sequence[Callable[[], Iterable[T]]]) -> Ite
             waiting.popleft()
             has_died = True
     if has_died:
-        raise CannotCheck("the model's process died, perhaps for lack of memory")
+        raise CannotCheck(_DIED)
 
 
-def each_within(limit_s: float, tasks: Sequence[Callable[[], T]]) -> Iterator[T | None]:
-    """Run tasks one after another in a forked process, and yield the result of each, in order.
-
-    The result is None for a task that raises or takes longer than `limit_s`. The remaining tasks then get a new
-    process.
-    """
+def _each_within(limit_s: float, tasks: Sequence[Callable[[], T]]) -> Iterator[T | None]:
     waiting = deque(tasks)
     while waiting:
         try:
@@ -75,7 +96,7 @@ def each_within(limit_s: float, tasks: Sequence[Callable[[], T]]) -> Iterator[T 
                 [lambda: (task() for task in waiting)], min(limit_s * len(waiting), DEADLINE_MAX_S)
             ) as receiver:
                 while waiting:
-                    result = next(_received(receiver, time.monotonic() + limit_s), None)
+                    result = next(received(receiver, time.monotonic() + limit_s), None)
                     waiting.popleft()
                     yield result
         except (EOFError, OSError):  # a TimeoutError, too
@@ -83,18 +104,9 @@ def each_within(limit_s: float, tasks: Sequence[Callable[[], T]]) -> Iterator[T 
             yield None
 
 
-def _received(receiver: Connection, until: float) -> Iterator[Any]:
-    """Yield the items that one task sends. Raise TimeoutError if it has not ended by the monotonic time `until`."""
-    while (left_s := until - time.monotonic()) > 0 and receiver.poll(left_s):
-        if (item := receiver.recv()) is None:
-            return
-        yield item
-    raise TimeoutError
-
-
 @contextmanager
 def _forked(tasks: Iterable[Callable[[], Iterable[object]]], deadline_s: float) -> Iterator[Connection]:
-    """Run tasks in a forked process, and provide the pipe on which it sends each task's items, followed by None.
+    """Run tasks in a forked process, and provide the pipe on which it sends each task's items.
 
     The process and its process group are killed when the context ends.
     """
@@ -102,7 +114,7 @@ def _forked(tasks: Iterable[Callable[[], Iterable[object]]], deadline_s: float) 
     pid = os.fork()
     if pid == 0:
         receiver.close()
-        _produce(chain.from_iterable(chain(task(), [None]) for task in tasks), sender, deadline_s)
+        _produce(tasks, sender, deadline_s)
     sender.close()
     try:
         yield receiver
@@ -114,13 +126,12 @@ def _forked(tasks: Iterable[Callable[[], Iterable[object]]], deadline_s: float) 
         receiver.close()
 
 
-def _produce(items: Iterable[object], sender: Connection, deadline_s: float) -> NoReturn:
+def _produce(tasks: Iterable[Callable[[], Iterable[object]]], sender: Connection, deadline_s: float) -> NoReturn:
     try:
         os.setpgid(0, 0)
         signal.signal(signal.SIGALRM, signal.SIG_DFL)
         signal.alarm(math.ceil(deadline_s) + ORPHAN_GRACE_S)  # in case the parent is killed first
-        gc.disable()  # collections would copy the parent's pages, and run its finalizers
-        for item in items:
-            sender.send(item)
+        for task in tasks:
+            send(sender, task())
     finally:
         os._exit(0)

@@ -79,7 +79,7 @@ class Model(ABC):
         """Yield the anomalies among the operations of one key, or of all keys if `per_key` is false.
 
         Yield each anomaly as soon as it is found: at the deadline the check is killed, and what it has yielded is kept.
-        The method may run in a forked process, so changes to `self` may be lost. It may be restarted for the same key,
+        The method may run in another process, so changes to `self` may be lost. It may be restarted for the same key,
         so it must be deterministic.
 
         Args:
@@ -150,8 +150,8 @@ def check_history(
     accepted.
 
     Args:
-        deadline_s: The number of seconds that all keys share. The model then runs in a forked process. With None, it
-            runs to its end in this process.
+        deadline_s: The number of seconds that all keys share. The model and the history are then pickled, and the check
+            runs in another process. With None, it runs to its end in this process.
         stops_at_anomaly: Whether to stop at the first anomaly, which may then lack a witness. The remaining keys stay
             unchecked.
     """
@@ -169,7 +169,8 @@ def check_history(
     try:
         for step in (step for task in tasks for step in task()) if deadline_s is None else within(deadline_s, tasks):
             if deadline_s is not None and isinstance(step, Anomaly):
-                counts[step.name] += 1  # for the next process; the current one counts in its own copy
+                counts[step.name] += 1  # each of the other processes counts only its own anomalies
+                step = step if counts[step.name] <= EXAMPLES_MAX else _Repeated(step.name, step.key)
             progress.append(step)
             if stops_at_anomaly and isinstance(step, Anomaly):
                 break

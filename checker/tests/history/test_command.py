@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import threading
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from xml.etree import ElementTree
@@ -139,13 +140,11 @@ def of_keys(*keys: str) -> History:
 
 
 def test_the_deadline_ends_one_long_step() -> None:
-    verdict = check_history(Unruly(), of_keys("fine", "hangs"), deadline_s=0.3)
+    verdict = check_history(Unruly(), of_keys("fine", "hangs"), deadline_s=2)
     assert verdict.status == "unchecked" and "the deadline passed" in verdict.reasons[0]
 
 
-def test_a_slow_task_yields_to_the_others_and_continues_without_duplicates(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_slow_task_yields_to_the_others_and_continues_without_duplicates(tmp_path: Path) -> None:
     def hard() -> Iterator[str]:
         yield "begun"
         if not (tmp_path / "easy").exists():
@@ -156,8 +155,30 @@ def test_a_slow_task_yields_to_the_others_and_continues_without_duplicates(
         (tmp_path / "easy").touch()
         yield "easy"
 
-    monkeypatch.setattr(deadline, "FIRST_ROUND", 0.01)
-    assert sorted(deadline.within(60, [hard, easy])) == ["begun", "easy", "ended"]
+    assert sorted(deadline.within(30, [hard, easy])) == ["begun", "easy", "ended"]
+
+
+LOCK = threading.Lock()
+
+
+class Locking(Unruly):
+    """A model that needs a lock of its module, as one that logs or imports something does."""
+
+    def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
+        with LOCK:
+            yield from super().check(operations)
+
+
+def test_a_model_does_not_inherit_a_lock_that_is_held_in_the_callers_process() -> None:
+    with LOCK:
+        assert check_history(Locking(), of_keys("wrong"), deadline_s=60).status == "refused"
+
+
+def test_a_model_that_cannot_be_pickled_gives_no_verdict() -> None:
+    model = Unruly()
+    vars(model)["lock"] = LOCK
+    verdict = check_history(model, of_keys("fine"), deadline_s=60)
+    assert verdict.status == "unchecked" and "cannot pickle '_thread.lock'" in verdict.reasons[0]
 
 
 @pytest.mark.parametrize(("key", "reason"), [("dies", "process died"), ("raises", "KeyError('oops') at ")])

@@ -11,6 +11,8 @@ import sys
 import tempfile
 import threading
 from collections.abc import Sequence
+from concurrent.futures import ProcessPoolExecutor
+from multiprocessing import get_context
 from pathlib import Path
 
 import pytest
@@ -134,6 +136,11 @@ def states(steps: int) -> dict[str, bytes | None]:
 
 @pytest.mark.gate
 def test_a_crash_at_any_call_leaves_objects_whole_and_nothing_else() -> None:
+    with ProcessPoolExecutor(1, get_context("spawn")) as pool:  # only a process without threads can fork safely
+        pool.submit(crash_at_each_call).result()
+
+
+def crash_at_each_call() -> None:
     crashes = 0
     for calls in range(1000):
         with tempfile.TemporaryDirectory(dir=QUICK) as directory:
