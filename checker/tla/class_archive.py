@@ -13,6 +13,8 @@ from typing import Final
 
 import xxhash
 
+from checker.tla.java_locale import java_environment
+
 TIMEOUT_S: Final = 120.0
 _QUIET: Final = "-Xlog:disable"  # a warning about an outdated archive would pass for something that the spec printed
 _SAMPLE: Final = r"""---- MODULE Sample ----
@@ -53,7 +55,9 @@ def _make(java: Path, class_path: str, archive: Path) -> None:
             ("-Xshare:dump", "-XX:SharedClassListFile=classes", "-XX:SharedArchiveFile=archive"),
         ):
             command = [str(java), _QUIET, "-Xmx256m", "-cp", class_path, *step]
-            subprocess.run(command, cwd=folder, capture_output=True, timeout=TIMEOUT_S, check=True)
+            subprocess.run(
+                command, cwd=folder, env=java_environment(), capture_output=True, timeout=TIMEOUT_S, check=True
+            )
         with (folder / "archive").open("rb") as file:
             os.fsync(file)
         (folder / "archive").replace(archive)

@@ -22,6 +22,7 @@ import xxhash
 from defusedxml import ElementTree
 
 from checker.errors import CannotCheck
+from checker.tla.java_locale import java_environment
 from checker.tla.libraries import write_modules
 from checker.tla.user_cache import user_cache
 
@@ -142,7 +143,13 @@ class Parser:
         command = [self.java[0], f"-Djava.io.tmpdir={tempfile.mkdtemp(dir=folder)}", *self.java[1:], *arguments]
         try:
             return subprocess.run(
-                command, cwd=folder, capture_output=True, encoding="utf-8", errors="replace", timeout=TIMEOUT_S
+                command,
+                cwd=folder,
+                env=java_environment(),
+                capture_output=True,
+                encoding="utf-8",
+                errors="replace",
+                timeout=TIMEOUT_S,
             )
         except (OSError, subprocess.TimeoutExpired) as error:
             raise CannotCheck(f"{arguments[0]} cannot be run with {self.java[0]}: {error}") from error

@@ -38,6 +38,7 @@ from checker.tla import (
 )
 from checker.tla.depth_first import USE_OWN_STACK, stack_patch
 from checker.tla.features import Features
+from checker.tla.java_locale import java_environment
 from checker.tla.libraries import COMMUNITY, module_texts, write_modules
 from checker.tla.resident import ResidentTlc
 from checker.tla.user_cache import user_cache
@@ -450,6 +451,7 @@ def _execute(command: list[str], directory: Path, timeout_s: float | None) -> tu
         process = subprocess.Popen(
             command,
             cwd=directory,
+            env=java_environment(),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
