@@ -39,6 +39,7 @@ def program(
     exit_codes: Mapping[str, ExitCodes],
     expected: tuple[type[Exception], ...],
     describe: Callable[[Exception], str],
+    admit: Callable[[str], None] = lambda _: None,
 ) -> typer.Typer:
     """Build a Typer application whose commands are imported on demand.
 
@@ -47,6 +48,7 @@ def program(
         exit_codes: The meanings of each command's exit codes, by the command's name.
         expected: The errors that end a command with a message and exit code 2, without a stack trace.
         describe: Returns the message for such an error.
+        admit: Is called with the name of a command before it runs, and may refuse it with an expected error.
     """
     locations = {title: location for commands in groups.values() for title, location in commands.items()}
 
@@ -54,7 +56,7 @@ def program(
         def get_command(self, ctx: Any, cmd_name: str) -> Any:
             if cmd_name not in locations:
                 return None
-            return _command(cmd_name, locations[cmd_name], exit_codes[cmd_name], expected, describe)
+            return _command(cmd_name, locations[cmd_name], exit_codes[cmd_name], expected, describe, admit)
 
         def command_rows(self) -> Iterator[HelpRow]:
             for heading, commands in groups.items():
@@ -98,6 +100,7 @@ def _command(
     exit_codes: ExitCodes,
     expected: tuple[type[Exception], ...],
     describe: Callable[[Exception], str],
+    admit: Callable[[str], None],
 ) -> Any:
     from checker.progress import Progress
     from checker.terminal import echo
@@ -108,6 +111,7 @@ def _command(
     @wraps(command)
     def run(**arguments: object) -> None:
         try:
+            admit(title)
             with Progress(title):
                 command(**arguments)
         except expected as error:

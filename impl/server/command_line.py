@@ -5,6 +5,7 @@ This module parses arguments and sets exit codes. main.py runs the node.
 
 import os
 import pkgutil
+import platform
 import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -44,6 +45,8 @@ JOIN_WAIT_S: Final = 30.0
 HELP: Final = ("-h", "--help")
 VERSION: Final = "--version"
 COMPLETION: Final = ("--install-completion", "--show-completion")
+LINUX_ONLY: Final = ("start", "join", "quickstart", "cache", "recover")
+"""The commands that run a node. Elsewhere than on Linux, `fsync` may return before the data is durable."""
 
 ABOUT: Final = """Run a node of an Amberio cluster, or administer a running cluster.
 
@@ -74,6 +77,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run `amberio` with these arguments, or with those of the process, and return the exit code."""
     os.umask(PRIVATE_UMASK)
     given = with_command(sys.argv[1:] if arguments is None else arguments)
+    if given and given[0] in LINUX_ONLY and platform.system() != "Linux" and not set(HELP) & set(given):
+        warn(f"a node needs Linux, but this is {platform.system()}; run it in a container or a virtual machine")
+        return 2
     try:
         commands(*given[:1]).main(given, "amberio" if Path(sys.argv[0]).name == "amberio" else PROGRAM)
     except AmberioError as error:

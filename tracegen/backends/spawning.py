@@ -15,6 +15,7 @@ from typing import IO, Final
 
 from tracegen.backends.proxy import HOST
 from tracegen.core.errors import HarnessError
+from tracegen.core.host import without_credentials, without_proxies
 
 PORTS_BELOW_EPHEMERAL: Final = 12_000
 RESERVED_PORTS_MAX: Final = 256
@@ -38,7 +39,8 @@ async def spawn(
     Args:
         command: The program and its arguments.
         log: The file that receives the standard output and the standard error.
-        variables: Environment variables to add to the harness's own.
+        variables: Environment variables to add to the harness's own. The user's AWS settings and proxies are not
+            inherited, so that a node can reach neither the user's cloud account nor a proxy outside the run.
         cwd: The working directory, or None for the harness's own.
         owner: The user id and group id to run as, or None for the harness's own.
 
@@ -51,7 +53,7 @@ async def spawn(
             stdin=asyncio.subprocess.DEVNULL,
             stdout=log,
             stderr=log,
-            env={**os.environ, **(variables or {})},
+            env={**without_proxies(without_credentials(os.environ)), **(variables or {})},
             cwd=cwd,
             user=owner[0] if owner else None,
             group=owner[1] if owner else None,

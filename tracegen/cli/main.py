@@ -7,6 +7,7 @@ from typing import Final
 
 from checker.cli.program import ExitCodes, Groups, program
 from tracegen.core.errors import HarnessError
+from tracegen.core.host import require_linux
 
 EXIT_CODES: Final = {
     "run": ExitCodes(
@@ -95,5 +96,13 @@ GROUPS: Final[Groups] = {
         "new-system": "tracegen.cli.run:new_system_command",
     },
 }
+PORTABLE: Final = ("s3", "new-system", "scenarios")
+"""The commands that do not need Linux, because they start no nodes."""
 
-app = program("tracegen", __doc__ or "", GROUPS, EXIT_CODES, (HarnessError,), "tracegen: {}".format)
+
+def _admit(command: str) -> None:
+    if command not in PORTABLE:
+        require_linux(f"`tracegen {command}`")
+
+
+app = program("tracegen", __doc__ or "", GROUPS, EXIT_CODES, (HarnessError,), "tracegen: {}".format, _admit)

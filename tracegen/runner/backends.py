@@ -9,6 +9,7 @@ from tracegen.backends.docker.cluster import DockerCluster, FilteredCluster, Mac
 from tracegen.backends.process import ProcessCluster
 from tracegen.core.calling import call
 from tracegen.core.errors import HarnessError
+from tracegen.core.host import require_linux
 from tracegen.core.nemesis import NODES_FOR, Capability
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
@@ -101,6 +102,7 @@ def check_presets(system: System, names: Collection[str]) -> None:
 def _cluster_class(backend: str, system: System, scenario: Scenario) -> type[RealCluster]:
     if system.running_at:
         return RemoteCluster
+    require_linux("starting nodes")
     if backend == "process":
         return ProcessCluster
     if system.container.machine_image:

@@ -15,9 +15,10 @@ from functools import cache
 from typing import Any, Final, NoReturn
 from urllib.parse import parse_qsl, quote, unquote_plus
 
-import botocore.session
 import structlog
 from botocore.awsrequest import HeadersDict
+from botocore.loaders import Loader
+from botocore.model import ServiceModel
 from botocore.parsers import ResponseParserError, create_parser
 from botocore.serialize import create_serializer
 from msgspec.structs import replace
@@ -357,7 +358,8 @@ class _Fields(dict[str, Any]):
 @cache
 def service_model() -> Any:
     """Return botocore's description of S3. The first call blocks while it reads megabytes of JSON."""
-    return botocore.session.Session().get_service_model("s3")
+    # A botocore session would read the user's profile, and fail if that does not exist.
+    return ServiceModel(Loader().load_service_model("s3", "service-2"), "s3")
 
 
 def _encode(model: Any, given: dict[str, Any]) -> OriginRequest:

@@ -12,9 +12,10 @@ from typing import Any
 from urllib.parse import quote, urlencode
 from xml.etree import ElementTree
 
-import botocore.session
 from botocore.awsrequest import HeadersDict
 from botocore.eventstream import EventStreamBuffer
+from botocore.loaders import Loader
+from botocore.model import ServiceModel
 from botocore.parsers import PROTOCOL_PARSERS
 from botocore.serialize import create_serializer
 
@@ -26,7 +27,8 @@ from tracegen.systems.amberio.model.steps import Document, Reply
 @cache
 def service_model(service: str) -> Any:
     """Return botocore's `ServiceModel` for an AWS service, such as "s3"."""
-    return botocore.session.get_session().get_service_model(service)
+    # A botocore session would read the user's profile, and fail if that does not exist.
+    return ServiceModel(Loader().load_service_model(service, "service-2"), service)
 
 
 def encode(operation: Any, parameters: Document) -> tuple[str, str, dict[str, str], bytes]:
