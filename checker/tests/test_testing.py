@@ -1,6 +1,7 @@
 """The fixtures of the pytest plug-in, in a test suite of someone else's, with the manual's examples."""
 
 import re
+import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -71,7 +72,7 @@ event.Add = { action = "Add(e.count)", fields = { count = "value" } }
 def failures(folder: Path, test: str) -> dict[str, str]:
     """Run the source of a parametrized test under pytest, and map each case to its failure message, or to ""."""
     (folder / "test_theirs.py").write_text(SYSTEMS + test)
-    emitter = f"pythonpath={ROOT / 'checker/emitters/python'}"
+    emitter = f"pythonpath={shlex.quote(str(ROOT / 'checker/emitters/python'))}"
     command = [sys.executable, "-m", "pytest", "-o", emitter, "--junitxml=out.xml", f"--basetemp={folder / 'tmp'}"]
     subprocess.run(command, cwd=folder, capture_output=True, check=False)
     cases = ElementTree.parse(folder / "out.xml").iter("testcase")

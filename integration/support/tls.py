@@ -21,6 +21,17 @@ from integration.support.presets import KEYS, Preset
 CLIENTS_MAX = 40
 LIMITS = {"write_stall_s": 3.0, "idle_s": 10.0, "connections_max": CLIENTS_MAX}
 OPTIONS = {"httptools": (), "tornado": ("--http-server=tornado",)}
+AUTHORITY_USAGE = x509.KeyUsage(
+    digital_signature=True,
+    key_cert_sign=True,
+    crl_sign=True,
+    content_commitment=False,
+    key_encipherment=False,
+    data_encipherment=False,
+    key_agreement=False,
+    encipher_only=False,
+    decipher_only=False,
+)
 
 
 @dataclass
@@ -112,6 +123,7 @@ def signed(
         The two paths, under the keys `certificate_file` and `key_file`.
     """
     key, subject, now = ec.generate_private_key(ec.SECP256R1()), _named(name), datetime.now(UTC)
+    signer = issuer.key if issuer else key
     made = (
         x509.CertificateBuilder()
         .subject_name(subject)
@@ -121,11 +133,16 @@ def signed(
         .not_valid_before(now - timedelta(days=1))
         .not_valid_after(now + lifetime)
         .add_extension(x509.BasicConstraints(ca=issuer is None, path_length=None), critical=True)
+        # RFC 5280 requires the key identifiers, and an authority's key usage. Python enforces that since 3.13.
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key()), critical=False)
     )
+    if issuer is None:
+        made = made.add_extension(AUTHORITY_USAGE, critical=True)
     if addresses:
         names = [x509.IPAddress(ipaddress.ip_address(each)) for each in addresses]
         made = made.add_extension(x509.SubjectAlternativeName(names), critical=False)
-    certificate = made.sign(issuer.key if issuer else key, hashes.SHA256())
+    certificate = made.sign(signer, hashes.SHA256())
     files = {"certificate_file": directory / f"{name}.pem", "key_file": directory / f"{name}.key"}
     files["certificate_file"].write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
     files["key_file"].touch(mode=0o600)

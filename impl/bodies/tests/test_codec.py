@@ -1,6 +1,7 @@
 """O2: every erasure backend decodes each decodable set of shards, and any corruption of a shard is detected."""
 
 import random
+from importlib.util import find_spec
 from itertools import chain, combinations
 
 import pytest
@@ -21,6 +22,19 @@ CODES = [
     Code(1, 0, 0, ""),
     Code(1, 0, 2, ""),
 ]
+MISSING = () if find_spec("zfec") else ("zfec",)
+INSTALLED_CODES = [code for code in CODES if code.backend not in MISSING]
+PARITIES = {
+    "isa_l_cauchy": "374f3f18",
+    "isa_l_vandermonde": "1e402f0b",
+    "liberasurecode": "1e40e112",
+    "zfec": "1a5860e0",
+}
+
+
+def need(backend: str) -> None:
+    if backend in MISSING:
+        pytest.skip(f"{backend} is not installed; it is optional, and has no wheel for this Python or processor")
 
 
 def stripe_of(code: Code, content: bytes) -> PartRef:
@@ -29,6 +43,7 @@ def stripe_of(code: Code, content: bytes) -> PartRef:
 
 @pytest.mark.parametrize("code", CODES, ids=lambda code: f"{code} {code.backend}")
 def test_any_shards_give_all_others_exactly_if_the_rules_call_them_decodable(code: Code) -> None:
+    need(code.backend)
     every = range(code.width)
     shards = [bytes(each) for each in codec.encode(code, random.Random(0).randbytes(1001))]
     for left in chain.from_iterable(combinations(every, count) for count in range(code.k - 1, code.width + 1)):
@@ -41,7 +56,7 @@ def test_any_shards_give_all_others_exactly_if_the_rules_call_them_decodable(cod
     assert codec.undecodable(code) is None
 
 
-@given(st.sampled_from(CODES), st.binary(min_size=1, max_size=300), st.data())
+@given(st.sampled_from(INSTALLED_CODES), st.binary(min_size=1, max_size=300), st.data())
 def test_any_range_is_read_from_the_sources_that_the_rules_choose(code: Code, body: bytes, data: st.DataObject) -> None:
     shards = shard.split(stripe_of(code, body), [body])
     start = data.draw(st.integers(0, len(body) - 1))
@@ -68,23 +83,20 @@ def test_backends_of_the_same_code_decode_each_others_shards(writer: str, reader
         assert codec.rebuild(Code(k, 0, 1, reader), left, [lost]) == {lost: shards[lost]}
 
 
-def test_the_parities_of_each_backend_never_change() -> None:
+@pytest.mark.parametrize("backend", BACKENDS)
+def test_the_parities_of_each_backend_never_change(backend: str) -> None:
     """Parity shards are stored on disks, so a library update that changed them would lose data."""
-    parities = {name: b"".join(codec.encode(Code(4, 0, 2, name), b"amberio!")[4:]).hex() for name in BACKENDS}
-    assert parities == {
-        "isa_l_cauchy": "374f3f18",
-        "isa_l_vandermonde": "1e402f0b",
-        "liberasurecode": "1e40e112",
-        "zfec": "1a5860e0",
-    }
+    need(backend)
+    assert b"".join(codec.encode(Code(4, 0, 2, backend), b"amberio!")[4:]).hex() == PARITIES[backend]
 
 
 @pytest.mark.parametrize("code", [Code(6, 0, 5, "isa_l_vandermonde"), Code(6, 2, 2, "zfec")], ids=str)
 def test_the_decodability_check_finds_a_code_that_its_backend_cannot_decode(code: Code) -> None:
+    need(code.backend)
     assert codec.undecodable(code) is not None
 
 
-@given(st.sampled_from(CODES), st.binary(min_size=1, max_size=50), st.data())
+@given(st.sampled_from(INSTALLED_CODES), st.binary(min_size=1, max_size=50), st.data())
 def test_a_shard_with_any_bit_flipped_or_any_end_cut_is_refused(code: Code, body: bytes, data: st.DataObject) -> None:
     one = data.draw(st.sampled_from(shard.split(stripe_of(code, body), [body])))
     file = b"".join(one.chunks())

@@ -1,6 +1,7 @@
 """The HTTP server limits the size and number of requests and connections, and the memory that they use."""
 
 import asyncio
+import select
 from contextlib import AsyncExitStack
 
 import pytest
@@ -272,7 +273,10 @@ def test_a_request_is_not_begun_before_its_client_has_read_the_last_response(htt
             transport = connection._transport
             assert isinstance(transport, BlockTransport)
             # Writing also pauses while a thread sends a block, so only the kernel shows that the client is stalled.
-            await until(lambda: not transport._socket.free_bytes() and not connection.writable.done())
+            # Its buffer need not be full: the kernel wakes a writer only once a third of the buffer is free.
+            kernel = select.poll()
+            kernel.register(transport._socket.raw, select.POLLOUT)
+            await until(lambda: not kernel.poll(0) and not connection.writable.done())
             await until(lambda: transport.get_write_buffer_size() < WRITE_BUFFER_BYTES + 2 * len(response))
             assert len(was_writable) < count
             client.reader._transport.resume_reading()  # type: ignore[attr-defined]
