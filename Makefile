@@ -32,7 +32,7 @@ demo: .venv/.runtime  ## break a three-node cluster on purpose and have TLC chec
 	$(BIN)/tracegen demo
 
 test: .venv/.ready  ## run the quick tests of every package; JOBS=4: on four cores
-	$(PYTEST) --suite test $(TEST_OPTIONS)
+	@$(PYTEST) --suite test --by-folder --override-ini console_output_style=classic $(TEST_OPTIONS)
 
 lint: .venv/.ready  ## check style, imports and types
 	$(BIN)/ruff check .

@@ -1,19 +1,15 @@
-"""Settings for all tests. ci/suites.py divides them into suites, and ci/fixed_inputs.py seeds them."""
+"""Settings for all tests. ci/README.md describes the plug-ins."""
 
 import gc
 import os
 import signal
 import sys
-from pathlib import Path
 
-pytest_plugins = ["ci.suites", "ci.fixed_inputs"]
+pytest_plugins = ["ci.suites", "ci.fixed_inputs", "ci.isolation", "ci.deprecations", "ci.folder_results"]
 
 # Many images turn the bytecode cache off. Each of the hundreds of processes that tests start would compile our sources.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
-
-# Tests use the bundled TLC, whatever `checker tlc install` has put into the user's cache.
-os.environ["AMBERIO_CACHE_DIR"] = str(Path(__file__).with_name("build") / "cache")
 
 # With the default of 700 allocations, the garbage collector takes a tenth of a test process's time.
 gc.set_threshold(20_000)

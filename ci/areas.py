@@ -15,10 +15,10 @@ class Area(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Budgets(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The CI gate's time budgets from `areas.toml`: in total, for linting, and for each area of tests by name."""
+    """The CI gate's time budgets from `areas.toml`: in total, for each stage without areas, and for each area."""
 
     total_minutes: float
-    lint_minutes: float
+    stage_minutes: dict[str, float]
     areas: dict[str, Area]
 
 

@@ -50,6 +50,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption("--journal", metavar="DIR", type=Path, help="record results here, and resume from them")
 
 
+@pytest.hookimpl(tryfirst=True)  # other plug-ins depend on the suite
 def pytest_configure(config: pytest.Config) -> None:
     for mark, meaning in MARKS.items():
         config.addinivalue_line("markers", f"{mark}: {meaning}")

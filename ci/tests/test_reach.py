@@ -10,6 +10,8 @@ from tracegen.systems.amberio.sequences.features import FEATURES, Setup
 from tracegen.systems.amberio.sequences.goals import DENIED, EXCEPTIONS, SUCCEEDS, TABLES, Goal, all_goals, reached_by
 from tracegen.systems.amberio.sequences.run import run_sequence
 
+pytestmark = pytest.mark.gate
+
 
 @pytest.mark.parametrize("table", TABLES)
 def test_every_operation_of_the_server_has_a_rule_and_is_drawn(table: str) -> None:

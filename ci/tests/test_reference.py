@@ -17,6 +17,7 @@ from tracegen.systems.amberio.node_config import NodeSite, node_config
 from tracegen.systems.amberio.scenario import ClusterShape
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("name", GENERATED)
 def test_a_generated_file_is_current(name: str) -> None:
     assert (ROOT / name).read_text(encoding="utf-8") == GENERATED[name](), "run: make reference"

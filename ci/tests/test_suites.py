@@ -1,5 +1,6 @@
 """Each suite runs the tests that it should, and passes only if they all pass the first time."""
 
+import re
 import subprocess
 import sys
 from collections import Counter
@@ -33,6 +34,29 @@ def test_client(): note("client")
 @pytest.mark.clients
 @pytest.mark.deep
 def test_long_client(): note("long")
+"""
+SEARCHING = """
+import botocore.session, botocore.utils
+
+def test_it():
+    if botocore.session.Session().get_credentials(): note("credentials")
+    if botocore.utils.get_environ_proxies("http://127.0.0.1:9000"): note("proxy")
+"""
+DEPRECATED = """
+import os, subprocess, sys, warnings
+
+@pytest.mark.parametrize("module", ["impl.node", "botocore.auth"])
+def test_call(module):
+    warnings.warn_explicit("old", DeprecationWarning, "file.py", 1, module)
+    note(module)
+
+def test_command():
+    subprocess.run([sys.executable, "-c", "import warnings; warnings.warn('old', DeprecationWarning)"], check=True)
+    note("command")
+
+def test_fork():
+    os.fork() or os._exit(0)
+    note("fork")
 """
 MANY_CASES = """
 @pytest.mark.parametrize("case", range(40))
@@ -148,3 +172,23 @@ def test_a_resumed_run_keeps_each_first_result_until_the_sources_change(run: Run
     assert run(tests, *options, "-n1")[:2] == (0 if passes else 1, {"second": 1})
     assert run(tests, *options)[:2] == (0 if passes else 1, {})
     assert run(tests + "# changed", *options)[:2] == (0, {"first": 1, "second": 1})
+
+
+@pytest.mark.parametrize("suite", ["test", "deep"])
+def test_no_test_finds_the_users_credentials_or_sends_local_requests_to_a_proxy(
+    suite: str, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / ".aws").mkdir()
+    (tmp_path / ".aws/credentials").write_text("[default]\naws_access_key_id = a\naws_secret_access_key = b\n")
+    monkeypatch.delenv("AWS_SHARED_CREDENTIALS_FILE")
+    monkeypatch.setenv("HOME", str(tmp_path))
+    for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "HTTP_PROXY"):
+        monkeypatch.setenv(name, "of-the-user")
+    assert run(SEARCHING, f"--suite={suite}")[1] == {"credentials": 1, "proxy": 1}
+    assert run(SEARCHING, f"--suite={suite}", "-p", "ci.isolation")[:2] == (0, {})
+
+
+def test_a_deprecation_warning_fails_a_test_if_our_own_code_causes_it(run: Run) -> None:
+    code, passed, output = run(DEPRECATED, "-p", "ci.deprecations", "-p", "ci.folder_results", "--by-folder")
+    assert (code, passed) == (1, {"botocore.auth": 1})
+    assert re.search(r"^\[100%\] +3 failed, 1 passed$", output, re.MULTILINE)
