@@ -11,6 +11,8 @@ from checker.cli import main
 from checker.tests.history.test_command import HISTORY
 from checker.tests.relay_logs import UNSPLIT, line, write_log, write_manifest
 
+pytestmark = pytest.mark.gate
+
 CHECK_HISTORY = "history run --model register"
 VERIFY = "verify run --manifest relay.toml"
 

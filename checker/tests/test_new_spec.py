@@ -66,6 +66,7 @@ def new_spec(module: Path, folder: Path, *options: str) -> list[str]:
     return shlex.split(json.loads(result.stdout)["next"])[1:]
 
 
+@pytest.mark.gate
 def test_the_first_run_is_accepted(tmp_path: Path) -> None:
     verdict = json.loads(CliRunner().invoke(app, [*new_spec(SPEC, tmp_path), "--json"]).stdout)
     assert (verdict["status"], verdict["replay"]["canary"], verdict["replay"]["traces"]) == ("accepted", True, 1)

@@ -43,6 +43,7 @@ def test_a_valid_run_is_accepted_with_every_event_counted(lock: LockRun) -> None
     assert verdict.replay.never_taken == ["Take mode=hasty", "Look held=true"]
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("seed", range(3))
 def test_another_linear_extension_gives_the_same_verdict(lock: LockRun, seed: int) -> None:
     lock.turns(7, "door")
@@ -78,6 +79,7 @@ def test_a_refused_event_is_explained_by_the_conjunct_that_is_false(lock: LockRu
     assert verdict.replay.coverage["Take"]["all"] == 2 + 5
 
 
+@pytest.mark.gate
 def test_the_steps_that_the_node_could_have_taken_instead_are_listed(lock: LockRun) -> None:
     lock.turns(1)
     take = lock.add("b", "Take", "door", "a.1.4", fence=25, was_fence=15, mode="hasty")
@@ -88,6 +90,7 @@ def test_the_steps_that_the_node_could_have_taken_instead_are_listed(lock: LockR
     assert (event_of(refusal).id, event_of(refusal).enabled) == (give, ["Give it back"])
 
 
+@pytest.mark.gate
 def test_a_false_universal_quantifier_shows_the_elements_that_fail(lock: LockRun) -> None:
     lock.turns(2)
     late = lock.add("b", "Look", "door", "a.1.3", fence=15, held=False)
@@ -115,6 +118,7 @@ def test_all_refused_traces_are_listed_and_those_beside_them_accepted(lock: Lock
     assert any("7 traces were refused" in note for note in verdict.notes)
 
 
+@pytest.mark.gate
 def test_a_received_message_that_differs_from_the_sent_one_is_refused(lock: LockRun) -> None:
     lock.turns(1)
     lock.files["b", 1][1]["fence"] = 16
@@ -123,6 +127,7 @@ def test_a_received_message_that_differs_from_the_sent_one_is_refused(lock: Lock
     assert "Look says fence 16, but its cause a.1.3, Take, says fence 15" in refusal.explanation
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("causes", "expected"),
     [
@@ -157,6 +162,7 @@ def test_the_verdict_says_what_the_run_left_unchecked(lock: LockRun) -> None:
     assert "healing is off" in checked(lock, unchecked=["healing is off"]).notes
 
 
+@pytest.mark.gate
 def test_a_refused_trace_stays_refused_in_an_inadequate_run(lock: LockRun) -> None:
     stolen(lock)
     verdict = checked(lock, adequate=False, inadequate=["no fault bit"])

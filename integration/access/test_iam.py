@@ -21,6 +21,8 @@ from integration.support.cluster import read_files, running
 from integration.support.iam_cluster import Caller, IamNodes
 from integration.support.s3_fixtures import outcome, refused
 
+pytestmark = pytest.mark.gate
+
 DENIED = "AccessDenied"
 READ_ONLY = "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess"
 PROXY = "127.0.0.2"

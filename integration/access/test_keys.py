@@ -9,6 +9,8 @@ from integration.support import presets
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.presets import token
 
+pytestmark = pytest.mark.gate
+
 WAIT_S = 20.0
 KEYS = {"AKIAALICE": "alice", "AKIABOB": "bob", "AKIAROOT": "root"}
 

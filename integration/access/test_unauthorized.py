@@ -17,6 +17,8 @@ from integration.support.cluster import Nodes, running
 from integration.support.operations import BUCKET, KEY, routing_headers, served
 from integration.support.packages import ROOT
 
+pytestmark = pytest.mark.gate
+
 OPEN = set(product(("GET", "HEAD"), ("/_/api/v1/healthz", "/_health", "/_ready")))
 """Requests that need no credentials."""
 OF_ANY_KEY = {("GET", "/_admin/v1/identity"), ("GET", "/"), ("PUT", f"/{BUCKET}")}

@@ -21,6 +21,8 @@ from integration.support import presets
 from integration.support.cluster import SECRET, Nodes, running, wait_until
 from integration.support.presets import token
 
+pytestmark = pytest.mark.gate
+
 MASTER_KEY = "master-key-0123456789"
 VERSIONED = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
 

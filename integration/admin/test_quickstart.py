@@ -57,6 +57,7 @@ def test_what_is_printed_works_when_pasted_and_the_next_start_keeps_keys_and_dat
         assert "--nodes is 3, but" in third.printed and "use another directory" in third.printed
 
 
+@pytest.mark.gate
 def test_its_configuration_is_an_ordinary_one(tmp_path: Path) -> None:
     """docs/tutorial/quickstart.md says how to run the nodes as a service."""
     data = tmp_path / "data"

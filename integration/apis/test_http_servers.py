@@ -9,6 +9,8 @@ import pytest
 
 from integration.support.cluster import BLOBS, Nodes, Reply, blob, running
 
+pytestmark = pytest.mark.gate
+
 LARGE = bytes(range(256)) * 40_000
 OF_THE_MOMENT = ("date", "last-modified", "x-amberio-challenge", "x-amberio-request-id")
 Request = tuple[str, str, bytes | None, Mapping[str, str]]

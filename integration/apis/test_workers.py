@@ -32,6 +32,8 @@ from tracegen.runner.run import run
 from tracegen.systems.amberio.targets.case import findings
 from tracegen.systems.loading import load_scenario
 
+pytestmark = pytest.mark.gate
+
 ROOT = {"Authorization": f"Bearer {presets.token('AKIAROOT')}"}
 GETS = 'http_request_seconds_count{operation="s3_get_object",status="200"}'
 

@@ -13,6 +13,8 @@ from integration.support.cluster import Nodes, running, wait_until
 from integration.support.moto_server import Moto
 from integration.support.presets import ADMINISTERED
 
+pytestmark = pytest.mark.gate
+
 
 def test_each_metric_of_the_cache_moves_and_its_status_fits_the_openapi_document(moto: Moto, tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 1, preset=ADMINISTERED, more={"cache": {"size_bytes": MIB}})) as node:

@@ -17,6 +17,8 @@ from integration.support.cluster import Nodes, running, wait_until
 from integration.support.moto_server import Fault, Moto, stalled
 from integration.support.presets import ADMINISTERED
 
+pytestmark = pytest.mark.gate
+
 PARTIAL = '206 Partial Content\r\nETag: "e"\r\nLast-Modified: Wed, 01 Jan 2025 00:00:00 GMT\r\nContent-Range: bytes '
 PORTAL = "<html><body>Please log in</body></html>"
 NESTED = f"<ListBucketResult>{'<a>' * 5000}{'</a>' * 5000}</ListBucketResult>"
@@ -122,7 +124,6 @@ def test_a_key_with_a_dot_segment_never_reaches_the_origin(nodes: Nodes, moto: M
     assert not [line for line in moto.seen if "secret" in line]
 
 
-@pytest.mark.gate
 def test_a_delete_that_cannot_be_sent_fails_only_if_the_origin_has_the_key(nodes: Nodes, moto: Moto) -> None:
     bucket = unattached(nodes, moto)
     bucket.clients[0].create_bucket()

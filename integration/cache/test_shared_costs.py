@@ -13,6 +13,8 @@ from integration.support.cluster import Nodes, running, wait_until
 from integration.support.moto_server import Moto
 from integration.support.presets import ADMINISTERED, token
 
+pytestmark = pytest.mark.gate
+
 LARGE = random.Random(1).randbytes(32 * MIB + 123)
 
 

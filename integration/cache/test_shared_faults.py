@@ -17,6 +17,8 @@ from integration.support.cluster import Nodes, running, wait_until
 from integration.support.moto_server import Fault, Moto
 from integration.support.presets import ADMINISTERED
 
+pytestmark = pytest.mark.gate
+
 KEYS = [f"k{number}" for number in range(4)]
 
 
@@ -82,7 +84,6 @@ def test_an_expired_object_is_served_in_an_outage_only_if_allowed_and_is_marked(
     wait_until(lambda: b"InvalidAccessKeyId" in nodes.request(read).body)
 
 
-@pytest.mark.gate
 def test_nodes_that_were_paused_in_turn_show_the_writes_that_they_missed_in_an_outage(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto)
     for key in (*KEYS, "folder/n2", "folder/n3", "other/n2", "other/n3", "other/z"):
@@ -167,7 +168,6 @@ def test_two_clusters_and_a_direct_client_lose_no_increment(nodes: Nodes, moto: 
     assert [held[name] for name in acknowledged] == [1] * 56
 
 
-@pytest.mark.gate
 def test_a_shared_bucket_is_refused_while_nodes_of_release_0_1_may_run(moto: Moto, tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 1, preset=ADMINISTERED, more={"initial_cluster_version": 1})) as node:
         bucket = attached(node, moto)

@@ -80,6 +80,7 @@ def test_a_cached_list_keeps_the_checksum_algorithms_that_the_origin_has_shown(n
     assert moto.seen == []
 
 
+@pytest.mark.gate
 def test_a_list_renews_unchanged_objects_and_reveals_the_others(nodes: Nodes, moto: Moto) -> None:
     bucket = filled(nodes, moto)
     bucket.admin("POST cache/warm")
@@ -142,6 +143,7 @@ def test_a_new_folder_leaves_no_gap_in_a_pinned_listing(nodes: Nodes, moto: Moto
     wait_until(lambda: b"c/new/1" in nodes.request(f"GET /{bucket.name}?prefix=c/").body)
 
 
+@pytest.mark.gate
 def test_a_key_whose_head_fails_after_a_change_is_asked_for_again(nodes: Nodes, moto: Moto) -> None:
     client = (bucket := attached(nodes, moto)).clients[0]
     client.put("tagged")

@@ -16,6 +16,8 @@ from tracegen.systems.amberio.sequences.run import run_sequence, shrink
 from tracegen.systems.amberio.targets.case import Case, findings
 from tracegen.systems.loading import default_scenario, load
 
+pytestmark = pytest.mark.gate
+
 
 @pytest.mark.parametrize("case", [Case(1, "model"), Case(2, "model")], ids=lambda case: case.name)
 def test_the_server_does_what_the_model_says(case: Case, tmp_path: Path) -> None:
@@ -31,7 +33,6 @@ def test_a_seed_gives_the_same_steps_and_responses_again() -> None:
     assert first == second
 
 
-@pytest.mark.gate
 def test_a_failure_shrinks_to_a_test_that_fails_only_with_the_bug() -> None:
     mutants = ["range-off-by-one"]
     shrunk = call_with(mutants, shrink, call_with(mutants, run_sequence, Setup(1, 1, ("native", "tags"))))

@@ -32,6 +32,8 @@ from integration.support.s3_fixtures import bucket as bucket
 from integration.support.s3_fixtures import refused
 from integration.support.s3_fixtures import s3 as s3
 
+pytestmark = pytest.mark.gate
+
 FRAME = 64 * 1024
 WRONG = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": bytes(32)}
 At = dict[str, str]

@@ -11,6 +11,8 @@ from integration.support import presets
 from integration.support.cluster import Nodes, running
 from integration.support.s3_fixtures import bucket, everywhere, nodes, outcome, policy_of, refused, s3, who  # noqa: F401
 
+pytestmark = pytest.mark.gate
+
 POLICIES: dict[str, list[dict[str, Any]]] = {
     "none": [],
     "read for all": [{"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "/*"}],

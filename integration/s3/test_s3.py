@@ -206,6 +206,7 @@ def test_exactly_one_concurrent_create_wins(nodes: Nodes, bucket: str) -> None:
 # -- checksums and encodings
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("algorithm", ["CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"])
 @pytest.mark.parametrize("size", [5, len(LARGE)])
 def test_a_checksum_is_checked_kept_and_returned(s3: Any, bucket: str, algorithm: str, size: int) -> None:

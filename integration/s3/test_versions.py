@@ -11,6 +11,8 @@ from botocore.exceptions import ClientError
 from integration.support.cluster import Nodes
 from integration.support.s3_fixtures import LARGE, bucket, everywhere, nodes, s3  # noqa: F401
 
+pytestmark = pytest.mark.gate
+
 
 def versioning(s3: Any, bucket: str, status: str) -> None:
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": status})

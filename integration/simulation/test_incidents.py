@@ -10,7 +10,7 @@ from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.targets.case import Case
 from tracegen.systems.amberio.targets.incidents.run import INCIDENTS
 
-QUICK: Final = ("node-with-a-failed-disk-is-replaced", "import-is-corrupt", "only-row-is-corrupt")
+QUICK: Final = ("node-with-a-failed-disk-is-replaced",)
 
 
 @pytest.mark.parametrize(

@@ -21,6 +21,8 @@ from integration.traces.tampering import (
     tampered_operations,
 )
 
+pytestmark = pytest.mark.gate
+
 WAYS_MIN = 200
 A_FEW = (
     "history: of another run",

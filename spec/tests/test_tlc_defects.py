@@ -57,6 +57,7 @@ def test_the_model_that_defers_an_except_has_the_same_states_without_the_remedy(
         assert (result.problem, result.error) == (None, None)
 
 
+@pytest.mark.gate
 def test_no_model_that_was_recorded_without_the_remedy_checks_liveness() -> None:
     for name, each in LONG.items():
         assert not (

@@ -122,6 +122,7 @@ def histories(draw: st.DrawFn) -> list[S3Exchange]:
     return calls
 
 
+@pytest.mark.gate
 def test_tlc_and_the_check_refuse_the_same_histories() -> None:
     drawn = [calls for calls, _ in CASES.values()]
 

@@ -39,6 +39,7 @@ def is_current(specs: Path) -> bool:
     return results.current_run(results.read_runs(specs), "counter", deep) is not None
 
 
+@pytest.mark.gate
 def test_only_a_long_model_leaves_a_row_and_the_page_shows_it(specs: Path) -> None:
     assert run_command(specs, "--deep", "--record")[0] == 0
     (run,) = results.read_runs(specs)

@@ -111,6 +111,7 @@ def test_a_vector_clock_overrules_the_order_of_lines(tmp_path: Path) -> None:
     assert run_checker(manifest, *({"n": n, "clock": {"system": n}} for n in (1, 3, 2))).status == "accepted"
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("spec", "not_checked", "is_behaviour"),
     [

@@ -419,6 +419,7 @@ def assert_refused(ended: subprocess.CompletedProcess[str], *texts: str) -> None
         assert text in ended.stderr
 
 
+@pytest.mark.gate
 def test_init_writes_the_clusters_configuration_once_and_says_so(tmp_path: Path) -> None:
     first = server(tmp_path, of_one(tmp_path), "--init")
     again = server(tmp_path, of_one(tmp_path), "--init")

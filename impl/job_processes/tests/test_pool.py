@@ -17,6 +17,8 @@ from impl.job_processes.pool import WorkerPool
 from impl.job_processes.tests import jobs
 from impl.tests.waiting import until
 
+pytestmark = pytest.mark.gate
+
 MIB = 2**20
 
 

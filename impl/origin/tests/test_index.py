@@ -122,6 +122,7 @@ class Cluster:
         return True
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("seed", range(3))
 def test_a_majority_shows_nothing_outdated_and_after_one_list_everything(tmp_path: Path, seed: int) -> None:
     async def run(cluster: Cluster, rng: random.Random) -> None:

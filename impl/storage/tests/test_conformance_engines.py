@@ -111,6 +111,7 @@ class EngineMachine(RuleBasedStateMachine):
         self.engine.abandon()
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("name", ENGINES)
 def test_an_engine_matches_the_model_over_restarts_kills_and_power_cuts(name: str, is_small: bool) -> None:
     walk(partial(EngineMachine, name), examples=3 if is_small else 25, steps=15)

@@ -28,6 +28,8 @@ from tracegen.systems.amberio.targets.case import Case, RunResult
 from tracegen.systems.amberio.targets.model import generator_of, setup_of
 from tracegen.systems.amberio.targets.table import TARGETS
 
+pytestmark = pytest.mark.gate
+
 
 class FakeRuns:
     """Replaces the simulator and the clock. A run of `model` takes ten seconds, and any other run takes one."""

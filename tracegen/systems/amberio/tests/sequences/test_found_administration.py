@@ -6,6 +6,8 @@ from tracegen.systems.amberio.model.steps import Content, Step
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.run import replay
 
+pytestmark = pytest.mark.gate
+
 SECTOR = {"start": 0, "end": 512, "content": Content(1, 512)}
 
 
@@ -61,7 +63,6 @@ def test_the_durability_of_an_object_shows_the_shards_of_a_version_that_has_left
     )
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize("eviction", ["evicted_bodies", "evicted_bodies,forgotten_registers"])
 def test_a_body_that_only_the_origin_has_needs_no_conversion(eviction: str) -> None:
     replay(

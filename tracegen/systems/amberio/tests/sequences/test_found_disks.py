@@ -6,6 +6,8 @@ from tracegen.systems.amberio.model.steps import Chosen, Content, Step
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.run import replay
 
+pytestmark = pytest.mark.gate
+
 
 def test_garbage_is_not_reported_as_damaged_because_an_upload_has_the_same_bytes_in_another_slot() -> None:
     body, upload = Content(1, 70_000), Chosen(7, "UploadId")
@@ -23,7 +25,6 @@ def test_garbage_is_not_reported_as_damaged_because_an_upload_has_the_same_bytes
     )
 
 
-@pytest.mark.gate
 def test_a_node_that_every_quorum_needs_recovers_although_bodies_are_evicted() -> None:
     replay(
         Setup.named(1, 3, "repairs,membership,evicted_bodies"),

@@ -8,6 +8,8 @@ from tracegen.systems.amberio.model.steps import Chosen, Step
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.run import replay
 
+pytestmark = pytest.mark.gate
+
 ALL = {"Effect": "Allow", "Action": "*", "Resource": "*"}
 
 

@@ -1,8 +1,12 @@
 """Sequences with operator actions that have shown bugs of the server."""
 
+import pytest
+
 from tracegen.systems.amberio.model.steps import Step
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.run import replay
+
+pytestmark = pytest.mark.gate
 
 
 def test_a_rotation_is_refused_until_all_nodes_encrypt_with_the_new_key() -> None:

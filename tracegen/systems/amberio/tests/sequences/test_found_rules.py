@@ -1,8 +1,12 @@
 """Bugs in the rules of buckets, and in APIs other than S3's REST, that generated sequences have found."""
 
+import pytest
+
 from tracegen.systems.amberio.model.steps import Step
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.run import replay
+
+pytestmark = pytest.mark.gate
 
 
 def test_the_response_to_a_form_says_when_the_object_expires() -> None:

@@ -1,8 +1,12 @@
 """Bugs in the catalog that the reference model has found."""
 
+import pytest
+
 from tracegen.systems.amberio.model.steps import Chosen, Step
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.run import replay
+
+pytestmark = pytest.mark.gate
 
 
 def test_a_retry_gets_the_id_of_the_data_filter_that_was_created() -> None:

@@ -7,6 +7,8 @@ from tracegen.systems.amberio.model.steps import Chosen, Content, Document, Mome
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.run import replay
 
+pytestmark = pytest.mark.gate
+
 
 def test_the_origin_index_does_not_show_the_keys_of_a_hidden_bucket_to_the_new_owner_of_its_name() -> None:
     replay(

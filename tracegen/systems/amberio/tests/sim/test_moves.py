@@ -25,6 +25,8 @@ from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.sim.cluster import SimCluster
 
+pytestmark = pytest.mark.gate
+
 
 class Body:
     """A body that arrives in one piece."""
