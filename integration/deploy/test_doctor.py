@@ -209,8 +209,11 @@ def test_an_fsync_is_neither_too_slow_nor_too_fast(median_s: float, severity: st
     assert check_latency(Path("/srv"), median_s).severity == severity
 
 
-def test_a_file_limit_below_the_configured_connections_is_a_warning(tmp_path: Path) -> None:
-    hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+def test_a_file_limit_below_the_configured_connections_is_a_warning(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    hard = 4096
+    monkeypatch.setattr(resource, "getrlimit", lambda _: (1024, hard))
     report = before_start(Nodes(tmp_path, 1, limits={"connections_max": hard}))
     assert report.has("files", "warning", f"LimitNOFILE={hard + 1024}")
     assert before_start(Nodes(tmp_path, 1, limits={"connections_max": hard - 1024})).has("files", "ok")

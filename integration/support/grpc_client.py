@@ -7,6 +7,8 @@ import threading
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from importlib import import_module, resources
+from tempfile import TemporaryDirectory
 from typing import Any
 
 os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # tests fork only to start programs
@@ -14,15 +16,20 @@ os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # tests fork only to start program
 import grpc
 import pytest
 from google.protobuf.message_factory import GetMessageClass
+from grpc_tools import protoc
 
 from impl.components.grpc.schema import PROTO
 from integration.support import presets
 from integration.support.cluster import Nodes
 from integration.support.presets import KEYS, Preset
 
-with pytest.MonkeyPatch.context() as patch:
-    patch.syspath_prepend(PROTO.parent)
-    messages, services = grpc.protos_and_services(PROTO.name)
+# `grpc.protos_and_services` would be shorter, but fails if any directory of `sys.path` has a non-ASCII name.
+with TemporaryDirectory() as generated, pytest.MonkeyPatch.context() as patch:
+    includes = (f"-I{PROTO.parent}", f"-I{resources.files('grpc_tools') / '_proto'}")
+    outputs = (f"--python_out={generated}", f"--grpc_python_out={generated}")
+    assert protoc.main(["protoc", *includes, *outputs, PROTO.name]) == 0
+    patch.syspath_prepend(generated)
+    messages, services = import_module("mems3_pb2"), import_module("mems3_pb2_grpc")
 METHODS = messages.DESCRIPTOR.services_by_name["ObjectStore"].methods_by_name
 OPTIONS = (("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1))
 TIMEOUT_S = 60.0

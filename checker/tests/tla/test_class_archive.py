@@ -4,6 +4,7 @@ import subprocess
 from pathlib import Path
 
 from checker.tla import class_archive, tlc, tlc_defects
+from checker.tla.java_locale import java_environment
 
 
 def test_java_takes_tlc_from_the_archive() -> None:
@@ -17,7 +18,8 @@ def test_java_takes_tlc_from_the_archive() -> None:
         "--dry-run",
         "tlc2.TLC",
     ]
-    assert "tlc2.TLC source: shared objects file" in subprocess.run(command, capture_output=True, text=True).stdout
+    ended = subprocess.run(command, env=java_environment(), capture_output=True, text=True)
+    assert "tlc2.TLC source: shared objects file" in ended.stdout
 
 
 def test_a_patch_that_is_made_again_does_not_invalidate_the_archive(tmp_path: Path) -> None:

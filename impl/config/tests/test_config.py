@@ -402,8 +402,11 @@ def server(directory: Path, content: object, *arguments: str, node: str = "n1") 
     )
 
 
-def of_one(directory: Path, port: int = 1, **changes: object) -> dict[str, Any]:
-    """Return the configuration of a single node whose disk is in `directory`."""
+def of_one(directory: Path, port: int = 0, **changes: object) -> dict[str, Any]:
+    """Return the configuration of a single node whose disk is in `directory`. By default, it gets a free port."""
+    if not port:
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            port = free.getsockname()[1]
     content = tree(1, **changes)
     content["initial_cluster"]["nodes"][0].update(
         bind_addr=f"127.0.0.1:{port}", disks=[{"path": str(directory / "data")}]
