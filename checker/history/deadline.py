@@ -18,7 +18,7 @@ from multiprocessing.connection import Connection, Pipe
 from typing import Final, NoReturn, TypeVar
 
 from checker.errors import CannotCheck
-from checker.history.interpreter import in_new_interpreter, received, send
+from checker.history.interpreter import Attributes, in_new_interpreter, received, send
 
 T = TypeVar("T")
 DEADLINE_MAX_S: Final = 1_000_000  # poll(2) counts milliseconds in 31 bits
@@ -29,18 +29,19 @@ _TOO_LATE: Final = "the deadline passed; check the history again with a longer -
 _DIED: Final = "the model's process died, perhaps for lack of memory"
 
 
-def within(deadline_s: float, tasks: Sequence[Callable[[], Iterable[T]]]) -> Iterator[T]:
+def within(deadline_s: float, tasks: Sequence[Callable[[], Iterable[T]]], attributes: Attributes = ()) -> Iterator[T]:
     """Run tasks one after another in another process for up to `deadline_s` seconds, and yield their items.
 
     A task that exceeds its share of the time is killed and restarted later, and the items that it had delivered are
     skipped. Each task must therefore produce the same items on every call. Tasks and items must be picklable.
+    `attributes` is as for `in_new_interpreter`.
 
     Raises:
         CannotCheck: Time ran out, or a task's process died. All available items are yielded first.
     """
     end = time.monotonic() + min(max(deadline_s, 0), DEADLINE_MAX_S)
     try:
-        yield from in_new_interpreter(partial(_share_time, end, tasks), end)
+        yield from in_new_interpreter(partial(_share_time, end, tasks), end, attributes)
     except TimeoutError:
         raise CannotCheck(_TOO_LATE) from None
     except EOFError:

@@ -13,7 +13,8 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from importlib.machinery import ModuleSpec
 from importlib.util import spec_from_file_location
 from multiprocessing.connection import Connection, Pipe
@@ -25,6 +26,8 @@ import cloudpickle
 from checker.errors import CannotCheck
 
 T = TypeVar("T")
+Attributes = Sequence[tuple[object, Mapping[str, bytes]]]
+"""Classes and modules, each with its pickled attributes by name."""
 END_S: Final = 5.0
 """The time that the interpreter has for ending its own child processes, before it is killed."""
 _MAIN: Final = f"""
@@ -35,11 +38,11 @@ serve(int(sys.argv[1]))
 """
 
 
-def in_new_interpreter(produce: Callable[[], Iterable[T]], until_s: float) -> Iterator[T]:
+def in_new_interpreter(produce: Callable[[], Iterable[T]], until_s: float, attributes: Attributes = ()) -> Iterator[T]:
     """Call `produce` in a new interpreter, and yield its items. The interpreter ends when this generator does.
 
     `produce` and its items are copied with cloudpickle, so lambdas and local classes are allowed. The modules that they
-    refer to are imported again.
+    refer to are imported again, and then get the `attributes` that `attributes_of` has returned.
 
     Raises:
         CannotCheck: `produce` raised this error, or cannot be copied.
@@ -49,7 +52,7 @@ def in_new_interpreter(produce: Callable[[], Iterable[T]], until_s: float) -> It
     receiver, sender = Pipe(duplex=False)
     with receiver:
         with sender:
-            process = _start(produce, sender)
+            process = _start((produce, attributes), sender)
         try:
             for item in received(receiver, until_s):
                 if isinstance(item, CannotCheck):
@@ -62,6 +65,18 @@ def in_new_interpreter(produce: Callable[[], Iterable[T]], until_s: float) -> It
             except subprocess.TimeoutExpired:
                 process.kill()
                 process.wait()
+
+
+def attributes_of(kind: type) -> Attributes:
+    """Return the attributes of a class, of its bases and of their modules, as far as they can be pickled.
+
+    A new import would undo what the caller has assigned since its own import, as in `MyModel.initial = 9`. The check
+    would then silently use another model.
+    """
+    skipped = sys.stdlib_module_names | {"__main__"}  # cloudpickle copies the main script's classes whole.
+    classes = [each for each in kind.__mro__ if each.__module__.partition(".")[0] not in skipped]
+    owners = [*classes, *filter(None, {sys.modules.get(each.__module__) for each in classes})]
+    return [(owner, _pickled_attributes(owner)) for owner in owners]
 
 
 def send(sender: Connection, items: Iterable[object]) -> None:
@@ -95,13 +110,13 @@ def serve(descriptor: int) -> NoReturn:
         os._exit(0)
 
 
-def _start(produce: Callable[[], object], sender: Connection) -> subprocess.Popen[bytes]:
+def _start(work: object, sender: Connection) -> subprocess.Popen[bytes]:
     modules = {
         name: vars(each).get("__file__") for name, each in sys.modules.copy().items() if type(each) is ModuleType
     }
     with tempfile.TemporaryFile() as file:
         try:
-            for value in (sys.path, modules, produce):
+            for value in (sys.path, modules, work):
                 cloudpickle.dump(value, file)
         except Exception as error:  # the objects may be a user's
             raise _not_copied(error) from error
@@ -113,7 +128,10 @@ def _start(produce: Callable[[], object], sender: Connection) -> subprocess.Pope
 
 def _items() -> Iterator[object]:
     try:
-        produce = pickle.load(sys.stdin.buffer)
+        produce, attributes = pickle.load(sys.stdin.buffer)
+        for owner, wanted in attributes:
+            for name, pickled in wanted.items() - _pickled_attributes(owner).items():
+                setattr(owner, name, pickle.loads(pickled))
     except Exception as error:  # this imports a user's modules
         yield _not_copied(error)
         return
@@ -122,6 +140,15 @@ def _items() -> Iterator[object]:
         yield from produce()
     except CannotCheck as error:
         yield error
+
+
+def _pickled_attributes(owner: object) -> dict[str, bytes]:
+    found = {}
+    for name, value in list(vars(owner).items()):
+        if name.isidentifier() and not name.startswith("__"):
+            with suppress(Exception):  # A lock or a connection keeps the value that the new import gives it.
+                found[name] = cloudpickle.dumps(value)
+    return found
 
 
 def _not_copied(error: Exception) -> CannotCheck:

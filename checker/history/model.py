@@ -14,6 +14,7 @@ import msgspec
 
 from checker.errors import CannotCheck
 from checker.history.deadline import within
+from checker.history.interpreter import attributes_of
 from checker.operations import History, Operation, read_history
 from checker.verdict import HISTORY, Anomaly, Check, Status
 
@@ -166,8 +167,9 @@ def check_history(
     tasks = [partial(_steps, model, key, own, counts) for key, own in smallest_first]
     outcomes = dict(Counter(map(attrgetter("outcome"), history.operations)))
     progress: list[_Progress] = []
+    here = (step for task in tasks for step in task())
     try:
-        for step in (step for task in tasks for step in task()) if deadline_s is None else within(deadline_s, tasks):
+        for step in here if deadline_s is None else within(deadline_s, tasks, attributes_of(type(model))):
             if deadline_s is not None and isinstance(step, Anomaly):
                 counts[step.name] += 1  # each of the other processes counts only its own anomalies
                 step = step if counts[step.name] <= EXAMPLES_MAX else _Repeated(step.name, step.key)

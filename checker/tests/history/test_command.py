@@ -174,6 +174,24 @@ def test_a_model_does_not_inherit_a_lock_that_is_held_in_the_callers_process() -
         assert check_history(Locking(), of_keys("wrong"), deadline_s=60).status == "refused"
 
 
+FORBIDDEN_KEY = ""
+
+
+class Forbidding(Model):
+    forbidden_key = ""
+
+    def check(self, operations: Sequence[Operation]) -> Iterator[Anomaly]:
+        if operations[0].key in (type(self).forbidden_key, FORBIDDEN_KEY):
+            yield Anomaly("forbidden", "", tuple(operations))
+
+
+def test_a_deadline_keeps_what_was_assigned_to_a_models_class_and_module(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Forbidding, "forbidden_key", "a")
+    monkeypatch.setitem(globals(), "FORBIDDEN_KEY", "b")
+    verdict = check_history(Forbidding(), of_keys("a", "b", "c"), deadline_s=60)
+    assert verdict.keys == {"a": "refused", "b": "refused", "c": "accepted"}
+
+
 def test_a_model_that_cannot_be_pickled_gives_no_verdict() -> None:
     model = Unruly()
     vars(model)["lock"] = LOCK
