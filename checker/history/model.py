@@ -122,6 +122,18 @@ class Model(ABC):
         return sum(map(self.is_evidence, operations))
 
 
+class _Operations(list[Operation]):
+    """A list of operations that is pickled field by field, which is several times faster than one by one."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _from_columns, tuple(list(map(attrgetter(name), self)) for name in Operation.__struct_fields__)
+
+
+def _from_columns(*columns: list[Any]) -> list[Operation]:
+    names = Operation.__struct_fields__
+    return [Operation(**dict(zip(names, row, strict=True))) for row in zip(*columns, strict=True)]
+
+
 class _Repeated(NamedTuple):
     """An anomaly that is only counted, because the verdict already has enough examples with its name."""
 
@@ -159,7 +171,7 @@ def check_history(
     if stops_at_anomaly:
         model = copy.copy(model)
         model.needs_witness = False
-    by_key = defaultdict[str, list[Operation]](list)
+    by_key = defaultdict[str, list[Operation]](_Operations)
     for operation in history.operations:
         by_key[operation.key if model.per_key else ""].append(operation)
     counts = Counter[str]()
