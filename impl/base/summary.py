@@ -12,6 +12,7 @@ import msgspec
 from impl.base.model import Attributes, Head
 
 STORAGE_CLASS: Final = "x-amz-storage-class"
+RESTORE: Final = "x-amz-restore"
 CHECKSUM_START: Final = "x-amz-checksum-"
 CHECKSUM_TYPE: Final = CHECKSUM_START + "type"
 
@@ -20,7 +21,7 @@ class Summary(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The fields that an S3 listing shows for the current version of an object.
 
     `labels` holds the storage class and the kind of checksum in one string, because most objects of a page have the
-    same ones.
+    same ones. For an archived object of a shared origin, it also holds the state of its restore.
     """
 
     path: str
@@ -51,7 +52,7 @@ def labels_of(attributes: Attributes) -> str:
     """
     labels = ""
     for name, value in attributes:
-        if name in (STORAGE_CLASS, CHECKSUM_TYPE):
+        if name in (STORAGE_CLASS, CHECKSUM_TYPE, RESTORE):
             labels += f"{name}={value}\n"
         elif name.startswith(CHECKSUM_START):
             labels += f"{name}=-\n" if "-" in value else f"{name}=\n"

@@ -106,7 +106,7 @@ class Cache(Job):
                 return await self._lookups.after_miss(call)
             case calls.HasPages():
                 return await self.store.has_pages(call.key.origin_id, call.key.key)
-            case calls.ReadPage() | calls.TakeNote() | calls.Publish() | calls.Suspect():
+            case calls.ReadPage() | calls.TakeNote() | calls.FindDoubts() | calls.Publish() | calls.Suspect():
                 return await self._respond_as_replica(call)
             case _:
                 return await self._respond_about_pages(call)
@@ -131,13 +131,15 @@ class Cache(Job):
         return replace(found, body=await self._blocks.small_body(body)) if is_ours else found
 
     async def _respond_as_replica(
-        self, call: calls.ReadPage | calls.TakeNote | calls.Publish | calls.Suspect
+        self, call: calls.ReadPage | calls.TakeNote | calls.FindDoubts | calls.Publish | calls.Suspect
     ) -> object:
         match call:
             case calls.ReadPage():
                 return await self.replica.scan(call)
             case calls.TakeNote():
                 return await self.replica.note(call)
+            case calls.FindDoubts():
+                return await self.replica.doubts(call)
             case calls.Publish():
                 return await self.replica.publish(call)
             case calls.Suspect():

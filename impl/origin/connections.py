@@ -193,7 +193,7 @@ class Origins(Job):
     async def _list_once(self, bucket: str, origin: Origin) -> None:
         origin_bucket = self.open(bucket, lambda: origin)
         try:
-            await origin_bucket.list(origin.location.prefix, None, 1)
+            await origin_bucket.sample(origin.location.prefix)
         finally:
             await origin_bucket.close()
 

@@ -151,7 +151,7 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     event_token_sha256: str = ""
     """In shared mode, the hexadecimal digest of the token that the webhook for events accepts, or "" to accept none."""
     is_tested: bool = True
-    """Whether a test (client/probe.py) has set `ignored_conditions`, `merges_slashes` and `has_md5_etags`.
+    """Whether a test (client/probe.py) has set `ignored_conditions` and the three fields after it.
 
     Otherwise those properties are unknown.
     """
@@ -162,6 +162,8 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     """
     merges_slashes: bool = False
     """Whether the origin may treat keys as paths: two slashes, or a backslash, are then one slash to it."""
+    lists_in_order: bool | None = None
+    """Whether the origin lists keys in the order of their bytes, as S3 does, or None if that has not been tested."""
     has_md5_etags: bool = False
     """Whether the ETag of a single PUT is the MD5 of its body, unless the origin encrypts it with a key of KMS."""
     upload_bytes_per_s: int = 0
@@ -217,6 +219,16 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     def may_have_md5_etags(self) -> bool:
         """Whether an ETag of this origin that looks like an MD5 should be compared with the MD5 of the body."""
         return self.has_md5_etags or not (self.is_tested or self.location.sse.startswith(KMS))
+
+    @property
+    def lists_like_s3(self) -> bool:
+        """Whether the origin is known to list a sorted table of keys, and does not imitate that by walking a tree.
+
+        Without a test, this is known only of AWS, except for its directory buckets.
+        """
+        if self.lists_in_order is None:
+            return self.location.endpoint_url is None and not self.location.bucket.endswith("--x-s3")
+        return self.lists_in_order and not self.merges_slashes
 
     @property
     def unsafe_conditions(self) -> list[str]:

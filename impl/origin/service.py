@@ -69,6 +69,8 @@ class CacheService:
         cache = self.cache
         if call.with_pages:
             await cache.respond(calls.DropProvisional(call.prefix))
+        elif link := cache.origins.links.get(call.prefix.bucket):
+            link.cursors.clear()
         origin = await cache.origins.of(call.prefix.bucket)
         if origin is None or origin.id != call.prefix.origin_id:  # it has been detached
             cache.store.pin(call.prefix.origin_id, ())

@@ -28,6 +28,7 @@ import msgspec
 import xxhash
 from msgspec.structs import replace
 
+from impl.base.summary import RESTORE, attributes_in
 from impl.protocol.key_ranges import KeyRange, below, is_within, next_key, only, union
 
 PARTITIONS: Final = 256
@@ -71,7 +72,7 @@ class Description(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     Attributes:
         etag: The object's ETag, or None if the key has no object.
-        labels: The storage class and the kind of checksum that lists show, as in `Summary.labels`.
+        labels: The storage class, the kind of checksum and the state of a restore, as in `Summary.labels`.
         headers: All other metadata, or None if it is unknown, as for an object that has only been listed.
         is_partial: Whether the headers come from the response to a range request, which lacks the object's checksum.
     """
@@ -209,6 +210,27 @@ class Page(msgspec.Struct, frozen=True):
         facts.append(Fact(start, stop, self.objects.get(start, ABSENT)))
         return Observation([fact for fact in facts if fact.start < fact.stop], "list", self.folders)
 
+    def presences(self) -> Observation:
+        """Return only what this page shows of its own names, for a page that may have omitted others."""
+        return Observation(Observation.of_keys(self.objects).facts, "list", self.folders)
+
+    def corrected(self, query: PageQuery, current: Mapping[str, "Page"], until: str | None) -> "Page":
+        """Return this page with the current state of some names, up to the name `until` unless that is None.
+
+        `current` has, for each of those names, the first page of a new list with that name as its prefix.
+        """
+        objects = {key: each for key, each in self.objects.items() if key not in current}
+        folders = {folder for folder in self.folders if folder not in current}
+        for name, page in current.items():
+            if query.folder_of(name) and (page.objects or page.folders):
+                folders.add(name)
+            elif name in page.objects:
+                objects[name] = page.objects[name]
+        names = sorted(name for name in (*objects, *folders) if until is None or name <= until)
+        if names and (until is not None or len(names) > query.limit):
+            until = (names := names[: query.limit])[-1]
+        return Page({key: objects[key] for key in names if key in objects}, sorted(folders & {*names}), until)
+
 
 class Scan(msgspec.Struct, array_like=True):
     """One replica's report for a `PageQuery`. A key that it does not mention has no object.
@@ -235,20 +257,28 @@ class Generations:
     For a note from before those, every key counts as changed.
     """
 
-    def __init__(self, ranges_max: int) -> None:
-        self._log = deque[tuple[int, str, Change, KeyRange]](maxlen=ranges_max)
+    def __init__(self, ranges_max: int, now_s: float) -> None:
+        self._log = deque[tuple[int, float, str, Change, KeyRange]](maxlen=ranges_max)
+        self._began_s = now_s
         self.latest = 0
 
-    def advance(self, origin_id: str, change: Change, ranges: Iterable[KeyRange]) -> None:
+    def advance(self, origin_id: str, change: Change, ranges: Iterable[KeyRange], now_s: float) -> None:
         """Record a change of some keys, which raises their generation above that of every note taken so far."""
         for keys in ranges:
             self.latest += 1
-            self._log.append((self.latest, origin_id, change, keys))
+            self._log.append((self.latest, now_s, origin_id, change, keys))
 
     def since(self, note: Note, origin_id: str, change: Change) -> list[KeyRange]:
         """Return the ranges of an origin with one kind of change since a note. Check `remembers` first."""
         later = takewhile(lambda each: each[0] > note.generation, reversed(self._log))
-        return [keys for _, origin, kind, keys in later if kind == change and origin == origin_id]
+        return [keys for _, _, origin, kind, keys in later if kind == change and origin == origin_id]
+
+    def since_time(self, since_s: float, origin_id: str) -> list[KeyRange]:
+        """Return an origin's ranges with any change since a time, and also all keys if the log begins after it."""
+        later = takewhile(lambda each: each[1] >= since_s, reversed(self._log))
+        complete_after_s = self._log[0][1] if self.latest > len(self._log) else self._began_s
+        ranges = [keys for _, _, origin, _, keys in later if origin == origin_id]
+        return ranges if since_s > complete_after_s else [below(""), *ranges]
 
     def remembers(self, note: Note) -> bool:
         """Return whether the log has all changes since a note that this process has taken."""
@@ -272,6 +302,8 @@ def installed(fact: Fact, note: Note, old: Entry | None, *, is_list: bool) -> En
     if old and old.note.term == note.term and seen.etag and old.description.identity == seen.identity:
         if is_list:
             seen, suspicion = replace(old.description, labels=seen.labels), min(old.suspicion, Suspicion.HEADERS)
+            if seen.headers and dict(seen.headers).get(RESTORE) != dict(attributes_in(seen.labels)).get(RESTORE):
+                suspicion = Suspicion.HEADERS  # A restore from an archive changes neither the ETag nor the time.
         elif seen.is_partial:
             seen = replace(seen, labels=old.description.labels)
     return Entry(fact.start, fact.stop, seen, note, suspicion)

@@ -304,7 +304,7 @@ async def _prefix_in(origin_bucket: OriginBucket, prefix: str) -> str:
     """
     with suppress(OriginError):  # reading the checkpoint reports it
         for each in (prefix, prefix.removesuffix("/")):
-            if (await origin_bucket.list(each + SITE_START, None, 1)).objects:
+            if (await origin_bucket.sample(each + SITE_START)).objects:
                 return each
     return prefix
 

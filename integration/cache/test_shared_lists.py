@@ -1,6 +1,7 @@
 """Lists of a shared bucket come from the index, renew it, and go on in an outage."""
 
 import time
+from email.utils import parsedate_to_datetime
 from typing import Any
 
 import pytest
@@ -155,3 +156,15 @@ def test_a_key_whose_head_fails_after_a_change_is_asked_for_again(nodes: Nodes, 
     wait_until(lambda: sum("tagged" in line for line in moto.seen) >= 2 * seen_before)  # The first repair fails too.
     moto.trouble = lambda request: None if request["REQUEST_METHOD"] == "HEAD" else "cut"
     wait_until(lambda: b"tagged" in nodes.request(f"GET /{bucket.name}").body)
+
+
+def test_a_cached_list_shows_the_status_of_a_restore_to_clients_that_ask(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto)
+    bucket.origin.put("k", StorageClass="GLACIER")
+    bucket.origin.restore_object(Key="k", RestoreRequest={"Days": 1})
+    client = bucket.clients[0]
+    client.listed()
+    expiry = parsedate_to_datetime(client.head_object(Key="k")["Restore"].split('"')[3])
+    (asked,) = client.list_objects_v2(OptionalObjectAttributes=["RestoreStatus"])["Contents"]
+    assert asked["RestoreStatus"] == {"IsRestoreInProgress": False, "RestoreExpiryDate": expiry}
+    assert "RestoreStatus" not in client.list_objects_v2()["Contents"][0]

@@ -1,8 +1,8 @@
-"""Context managers that run MinIO or SeaweedFS from conda-forge, by default as one process with one access key."""
+"""Context managers that run MinIO, SeaweedFS or Garage from conda-forge, by default as one process with one key."""
 
 import os
 import subprocess
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
@@ -66,8 +66,44 @@ def seaweedfs(home: Path, key_id: str, secret: str, copies: int = 1) -> Iterator
 
 
 @contextmanager
+def garage(home: Path, key_id: str, secret: str) -> Iterator[int]:
+    """Run one node of Garage under `home`, and yield its S3 port.
+
+    Garage requires a `key_id` of "GK" and 24 hexadecimal digits, and a `secret` of 64 such digits.
+    """
+    s3, rpc = free_ports(2)
+    home.mkdir(exist_ok=True)
+    (home / "garage.toml").write_text(
+        f'metadata_dir = "meta"\ndata_dir = "data"\nreplication_factor = 1\nrpc_secret = "{secret}"\n'
+        f'rpc_bind_addr = "127.0.0.1:{rpc}"\nrpc_public_addr = "127.0.0.1:{rpc}"\n'
+        f's3_api = {{ api_bind_addr = "127.0.0.1:{s3}", s3_region = "us-east-1" }}\n'
+    )
+    command = [from_conda_forge("garage"), f"--config={home}/garage.toml"]
+
+    def run(line: str) -> subprocess.CompletedProcess[str]:
+        return subprocess.run([*command, *line.split()], cwd=home, capture_output=True, text=True)
+
+    def set_up() -> None:
+        wait_until(lambda: run("status").returncode == 0, every_s=0.2)
+        run(
+            f"layout assign --zone=a --capacity=1G {run('node id --quiet').stdout.partition('@')[0]}"
+        ).check_returncode()
+        run("layout apply --version=1").check_returncode()
+        run(f"key import --yes {key_id} {secret}").check_returncode()
+        run(f"key allow --create-bucket {key_id}").check_returncode()
+
+    with _serving(home, [[*command, "server"]], {"RUST_LOG": "error"}, s3, Credentials(key_id, secret), set_up):
+        yield s3
+
+
+@contextmanager
 def _serving(
-    home: Path, commands: Sequence[Sequence[str]], environment: Mapping[str, str], port: int, keys: Credentials
+    home: Path,
+    commands: Sequence[Sequence[str]],
+    environment: Mapping[str, str],
+    port: int,
+    keys: Credentials,
+    set_up: Callable[[], None] = lambda: None,
 ) -> Iterator[None]:
     client = boto_client("s3", f"http://127.0.0.1:{port}", keys)
 
@@ -85,5 +121,6 @@ def _serving(
             processes.append(subprocess.Popen(command, cwd=home, env=environment, stdout=log, stderr=log))
             ending.callback(processes[-1].wait)
             ending.callback(processes[-1].kill)
+        set_up()
         wait_until(answers, f"{home.name} does not answer", every_s=0.2)
         yield

@@ -1,7 +1,8 @@
 """The ways in which a store may deviate from S3 for a whole run. The simulator and the proxy both apply them.
 
 A flaw rewrites a request before a correct store executes it. For example, a store that ignores a condition behaves
-like a correct store that was never sent the condition.
+like a correct store that was never sent the condition. Deviations of lists cannot be made in this way, so only the
+simulator has them; tests of real nodes use the real stores.
 """
 
 import hashlib
@@ -10,9 +11,12 @@ import re
 from base64 import b64encode
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 _SOURCE: Final = "x-amz-copy-source"
+
+ListStyle = Literal["s3", "snapshot", "tree"]
+"""How a store lists: as S3 does, from snapshots as MinIO does, or in the order of a tree as SeaweedFS does."""
 
 
 class StoreRequest(NamedTuple):
@@ -32,11 +36,13 @@ class Flaw(NamedTuple):
         only_if_missing: Whether the rewrite applies only where a correct store would respond with 404.
         endangers_shipments: Whether a late request could destroy a newer object. This makes the exclusive origin modes,
             in which the cluster is the store's only writer, unsafe.
+        lists: How the store lists its keys.
     """
 
     rewrite: Callable[[StoreRequest], StoreRequest]
     only_if_missing: bool = False
     endangers_shipments: bool = False
+    lists: ListStyle = "s3"
 
     def attempts(self, request: StoreRequest) -> list[StoreRequest]:
         """Return the requests that make a correct store respond to `request` as the flawed store would.
@@ -87,5 +93,7 @@ FLAWS: Final[Mapping[str, Flaw]] = {
     "delete_merges_slashes": Flaw(partial(_merge_target, "DELETE")),
     "copy_merges_slashes": Flaw(_merge_source),
     "batch_merges_slashes": Flaw(partial(_edit_batch, rb"(?<=<Key>)[^<]+", posixpath.normpath)),
+    "lists_snapshots": Flaw(partial(_merge_target, "DELETE"), lists="snapshot"),
+    "lists_a_tree": Flaw(partial(_merge_target, "DELETE"), lists="tree"),
 }
 """All flaws by name. An operation that merges slashes also resolves the segments `.` and `..`."""

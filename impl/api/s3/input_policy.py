@@ -45,7 +45,6 @@ def _named(start: str, names: str) -> tuple[str, ...]:
 NO_PAGES: Final = InputPolicy(("?continuation-token",), "the list is always empty")
 MFA: Final = InputPolicy(("x-amz-mfa",), "MFA delete cannot be switched on")
 LOCK_TOKEN: Final = InputPolicy(("x-amz-bucket-object-lock-token",), "object lock can be enabled without a token")
-RESTORED: Final = InputPolicy(("x-amz-optional-object-attributes",), "every object can be read without being restored")
 LOCKED_OUT: Final = InputPolicy(
     ("x-amz-confirm-remove-self-bucket-access",), "owners can always change the policy of their bucket again"
 )

@@ -14,6 +14,7 @@ from typing import Final, TypeVar
 from impl.base.environment import Clock
 from impl.base.errors import NotAtOrigin, ObjectRefused, OriginError, OriginRefused, OriginUnavailable
 from impl.origin.bucket.interface import (
+    PAGE_MAX,
     ObjectLabel,
     OriginCondition,
     OriginObject,
@@ -22,6 +23,7 @@ from impl.origin.bucket.interface import (
 )
 from impl.origin.bucket.tree import DirectoryTree, ObjectMetadata, PartFile
 from impl.origin.client.link import OriginLink
+from impl.protocol.key_ranges import HIGHEST
 
 THREADS: Final = 4
 BY_ERRNO: Final[Mapping[int, type[OriginError]]] = {
@@ -65,7 +67,21 @@ class DirectoryBucket:
     async def delete_object(self, key: str, if_match: str | None) -> None:
         await self._run(partial(self._tree.delete, key, if_match), key)
 
-    async def list_objects(self, prefix: str, after: str | None, limit: int) -> OriginPage:
+    async def list_objects(self, prefix: str, after: str | None, limit: int, may_jump: bool) -> OriginPage:
+        return await self.sample_objects(prefix, after, limit)  # A directory omits nothing.
+
+    async def list_folders(self, prefix: str) -> Sequence[str]:
+        folders: dict[str, None] = {}
+        after: str | None = None
+        while True:
+            page = await self.sample_objects(prefix, after, PAGE_MAX)
+            found = [each.key[: each.key.find("/", len(prefix)) + 1] for each in page.objects]
+            folders |= dict.fromkeys(filter(None, found))
+            if page.next_token is None:
+                return list(folders)
+            after = max(page.next_token, found[-1] and found[-1] + HIGHEST)
+
+    async def sample_objects(self, prefix: str, after: str | None, limit: int) -> OriginPage:
         return await self._run(partial(self._tree.page, prefix, after, limit), prefix)
 
     async def create_upload(self, key: str, label: ObjectLabel) -> str:

@@ -70,10 +70,15 @@ class OriginEntry(msgspec.Struct, frozen=True):
 
 
 class OriginPage(msgspec.Struct, frozen=True):
-    """A page of listed objects, in the byte order of their keys. `next_token` is None on the last page."""
+    """A page of listed objects, in the byte order of their keys. `next_token` is None on the last page.
+
+    `age_s` and `proves_absence` are as in `ListedPage` (client/cursors.py).
+    """
 
     objects: tuple[OriginEntry, ...]
     next_token: str | None
+    age_s: float | None = None
+    proves_absence: bool = True
 
 
 class OriginObject(msgspec.Struct, frozen=True):
@@ -259,12 +264,28 @@ class OriginBucket(Protocol):
         """
         ...
 
-    async def list(self, prefix: str = "", token: str | None = None, limit: int = PAGE_MAX) -> OriginPage:
+    async def list(
+        self, prefix: str = "", token: str | None = None, limit: int = PAGE_MAX, *, may_jump: bool = False
+    ) -> OriginPage:
         """Return a page of up to `limit` objects whose keys begin with `prefix`.
 
         `token` is None for the first page, and otherwise the key after which the page begins, such as the `next_token`
         of the previous page. Objects that are written during a list may or may not appear in it.
+
+        A page far from all earlier ones costs a listing of the keys before it. `may_jump` avoids that where possible
+        (`Cursors.page`), and must be false if a decision rests on the absence of a key.
         """
+        ...
+
+    async def sample(self, prefix: str, after: str | None = None, limit: int = 1) -> OriginPage:
+        """Return some objects with a prefix that sort after a key, usually the first `limit`, in about one request.
+
+        The page may omit any object. But if `after` is None, it is empty only if the prefix has no objects.
+        """
+        ...
+
+    async def folders(self, prefix: str) -> Sequence[str]:
+        """Return all folders directly below a prefix, each with that prefix and a final slash. Some may be empty."""
         ...
 
     @property
@@ -412,9 +433,13 @@ class BucketBackend(Protocol):
         """
         ...
 
-    async def list_objects(self, prefix: str, after: str | None, limit: int) -> OriginPage:
+    async def list_objects(self, prefix: str, after: str | None, limit: int, may_jump: bool) -> OriginPage:
         """Return a page of the objects whose keys sort after `after`. The page's token is its last key."""
         ...
+
+    async def sample_objects(self, prefix: str, after: str | None, limit: int) -> OriginPage: ...
+
+    async def list_folders(self, prefix: str) -> Sequence[str]: ...
 
     async def create_upload(self, key: str, label: ObjectLabel) -> str:
         """Start a multipart upload and return its id."""

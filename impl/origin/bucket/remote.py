@@ -170,9 +170,20 @@ class RemoteBucket:
         check_key(key)
         await self._requests.ask("delete_object", partial(self._bucket.delete_object, key, if_match))
 
-    async def list(self, prefix: str = "", token: str | None = None, limit: int = PAGE_MAX) -> OriginPage:
+    async def list(
+        self, prefix: str = "", token: str | None = None, limit: int = PAGE_MAX, *, may_jump: bool = False
+    ) -> OriginPage:
         check_page(token, limit)
-        return await self._requests.ask("list_objects", partial(self._bucket.list_objects, prefix, token, limit))
+        return await self._requests.ask(
+            "list_objects", partial(self._bucket.list_objects, prefix, token, limit, may_jump)
+        )
+
+    async def sample(self, prefix: str, after: str | None = None, limit: int = 1) -> OriginPage:
+        check_page(after, limit)
+        return await self._requests.ask("list_objects", partial(self._bucket.sample_objects, prefix, after, limit))
+
+    async def folders(self, prefix: str) -> Sequence[str]:
+        return await self._requests.ask("list_objects", partial(self._bucket.list_folders, prefix))
 
     @property
     def native(self) -> NativeRequests | None:

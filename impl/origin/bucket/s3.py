@@ -38,8 +38,6 @@ from impl.base.errors import (
     OtherBytesStored,
     RangeNotSatisfiable,
 )
-from impl.config.tiers import KEY_BYTES_MAX
-from impl.origin.bucket.byte_order import check_advances, page_in_byte_order
 from impl.origin.bucket.interface import (
     CONTENT_TYPE,
     DIGEST_NAME,
@@ -57,8 +55,10 @@ from impl.origin.bucket.labels import CLUSTER, WRITE
 from impl.origin.bucket.native import NativeVersion
 from impl.origin.bucket.remote import INLINE_HASH_BYTES_MAX
 from impl.origin.client.client import OriginClient
+from impl.origin.client.cursors import Scope
+from impl.origin.client.listing import NAMES_MAX, REQUESTS_PER_PAGE_MAX, ListedObject, request_names
 from impl.origin.client.requests import PAYLOAD_HASH, OriginRequest, content_md5
-from impl.origin.client.responses import OBJECT_BYTES_MAX, OriginResponse, not_from_s3
+from impl.origin.client.responses import OriginResponse, not_from_s3
 from impl.origin.definition import REGION, Location, Origin
 from impl.origin.validation import STORAGE_CLASS_FORM
 from impl.protocol.etags import md5_etag
@@ -76,7 +76,7 @@ _FIELDS: Final = {
 """boto3's names for the headers that are text. `expires` is sent as a date, but may be any text in a response."""
 _UNREAD: Final = {"WebsiteRedirectLocation": "website redirect", "MissingMeta": "unreadable metadata"}
 
-_LISTS: Final = frozenset({"Contents", "Versions", "DeleteMarkers", "TagSet"})
+_LISTS: Final = frozenset({"Versions", "DeleteMarkers", "TagSet"})
 
 Response = Mapping[str, Any]
 """boto3's response to a request."""
@@ -144,30 +144,30 @@ class S3Bucket:
         given = {"Key": key, **_conditions(OriginCondition(if_match))}
         await self._call("delete_object", given, missing=OriginChanged)
 
-    async def list_objects(self, prefix: str, after: str | None, limit: int) -> OriginPage:
-        if self._origin.merges_slashes:
-            return await page_in_byte_order(self._list, prefix, after or "", limit)
-        return await self._list(prefix, after, limit)
-
-    async def _list(self, prefix: str, after: str | None, limit: int) -> OriginPage:
-        given: dict[str, Any] = {"Prefix": prefix, "MaxKeys": limit}
-        if after is not None:
-            given["StartAfter"] = after
-        response = await self._call("list_objects_v2", given)
-        objects = tuple(
-            OriginEntry(
-                found["Key"], found["Size"], _etag(found), _ms(found["LastModified"]), storage_class=_class(found)
-            )
-            for found in response.get("Contents", ())
+    async def list_objects(self, prefix: str, after: str | None, limit: int, may_jump: bool) -> OriginPage:
+        client = await self._client()
+        scope = Scope(client.origin, prefix)
+        page = await client.link.cursors.page(
+            self._list, scope, after or "", limit, client.origin.ttl_s, may_jump=may_jump
         )
-        if any(
-            len(each.key.encode()) > KEY_BYTES_MAX or not 0 <= each.size_bytes <= OBJECT_BYTES_MAX for each in objects
-        ):
-            raise OriginUnavailable("the origin lists an object whose key or size S3 does not allow")
-        if not response["IsTruncated"]:
-            return OriginPage(objects, None)
-        check_advances(after or "", objects[-1].key if objects else "")
-        return OriginPage(objects, objects[-1].key)
+        return OriginPage(_entries(page.names), page.next_after, page.age_s, page.proves_absence)
+
+    async def sample_objects(self, prefix: str, after: str | None, limit: int) -> OriginPage:
+        names, token, _ = await request_names(self._list, prefix, limit, after=after or "")
+        return OriginPage(_entries(names), token and max(names), proves_absence=False)
+
+    async def list_folders(self, prefix: str) -> Sequence[str]:
+        folders, token = set[str](), ""
+        for _ in range(REQUESTS_PER_PAGE_MAX):
+            response = await request_names(self._list, prefix, NAMES_MAX, is_grouped=True, token=token)
+            folders.update(name[: name.find("/", len(prefix)) + 1] for name in response.names)
+            if not (token := response.token or ""):
+                return sorted(folders - {""})
+        raise OriginUnavailable(f"the folders of the origin do not end after {REQUESTS_PER_PAGE_MAX} responses")
+
+    async def _list(self, query: Mapping[str, str]) -> bytes:
+        request = OriginRequest("GET", None, query, operation="ListObjectsV2")
+        return (await self._send(request, is_streamed=False)).document
 
     async def create_upload(self, key: str, label: ObjectLabel) -> str:
         given = {"Key": key, "ChecksumAlgorithm": "SHA256", **_described(label)}
@@ -321,12 +321,15 @@ class S3Bucket:
             raise not_from_s3(request) from error
         return _Fields(request, {**decoded, "Body": body})
 
-    async def _send(self, request: OriginRequest, *, is_streamed: bool) -> OriginResponse:
-        """Send a request. Like AWS's clients, repeat it if the origin replies that the bucket is in another region."""
+    async def _client(self) -> OriginClient:
         try:
-            client = await self._connect()
+            return await self._connect()
         except KeyUnavailable as error:
             raise OriginUnavailable(f"the origin's credentials cannot be read: {error}") from error
+
+    async def _send(self, request: OriginRequest, *, is_streamed: bool) -> OriginResponse:
+        """Send a request. Like AWS's clients, repeat it if the origin replies that the bucket is in another region."""
+        client = await self._client()
 
         def at(location: Location) -> OriginClient:
             known = replace(client.origin, location=location, has_md5_etags=self._has_md5_etags)
@@ -363,7 +366,7 @@ def service_model() -> Any:
 
 
 def _encode(model: Any, given: dict[str, Any]) -> OriginRequest:
-    if model.name in ("ListObjectsV2", "ListObjectVersions"):
+    if model.name == "ListObjectVersions":
         given["EncodingType"] = "url"  # XML cannot represent every key
     encoded = create_serializer("rest-xml", include_validation=False).serialize_to_request(given, model)
     query = dict(parse_qsl(encoded["url_path"].partition("?")[2], keep_blank_values=True))
@@ -380,7 +383,7 @@ def _decode(model: Any, headers: Mapping[str, str], body: bytes) -> Response:
     parsable = HeadersDict({name: value for name, value in headers.items() if name != "expires"})  # it may be no date
     raw = {"status_code": 200, "headers": parsable, "body": body}
     decoded = create_parser("rest-xml").parse(raw, model.output_shape)
-    for name in ("Contents", "Versions", "DeleteMarkers") if decoded.get("EncodingType") == "url" else ():
+    for name in ("Versions", "DeleteMarkers") if decoded.get("EncodingType") == "url" else ():
         for entry in decoded.get(name, ()):
             entry["Key"] = unquote_plus(entry["Key"])
     return {**decoded, "ExpiresString": headers.get("expires")}
@@ -444,14 +447,23 @@ def _object_in(key: str, response: Response) -> OriginObject:
         has_tags=bool(response.get("TagCount")),
         version="" if response.get("VersionId", "null") == "null" else response["VersionId"],  # that one is replaced
         lock=_lock(response),
-        storage_class=_class(response),
+        storage_class=_class(response.get("StorageClass", "")),
         encryption=f"{response.get('ServerSideEncryption', '')} {response.get('SSEKMSKeyId', '')}".strip(),
         unread=tuple(name for field, name in _UNREAD.items() if response.get(field)),
     )
 
 
-def _class(response: Response) -> str:
-    name = response.get("StorageClass", "")
+def _entries(names: Mapping[str, ListedObject | None]) -> tuple[OriginEntry, ...]:
+    if not all(each and each.etag for each in names.values()):
+        raise OriginUnavailable("the origin lists a name without an ETag, although it was not asked for folders")
+    return tuple(
+        OriginEntry(key, each.size_bytes, each.etag, each.modified_ms, storage_class=_class(each.storage_class))
+        for key, each in sorted(names.items())
+        if each
+    )
+
+
+def _class(name: str) -> str:
     return name if name != "STANDARD" and re.fullmatch(STORAGE_CLASS_FORM, name) else ""
 
 

@@ -17,6 +17,7 @@ from impl.base.environment import Clock
 from impl.base.errors import NotAtOrigin, ObjectRefused, OriginError, OriginRefused, OriginUnavailable
 from impl.base.metrics import Distribution
 from impl.base.requester import if_missed
+from impl.origin.client.cursors import Cursors
 from impl.origin.definition import Origin
 
 SILENT_AFTER_S: Final = 5.0
@@ -194,6 +195,7 @@ class OriginLink(Collector):
         self.traffic = Traffic()
         self.up, self.down = Bandwidth(clock), Bandwidth(clock)
         self.breaker = Breaker(clock)
+        self.cursors = Cursors(clock)
         self.outcomes = Counter[tuple[str, str]]()
         """The number of requests by their operation and their `Classification`, or "abandoned"."""
         self.times = defaultdict[str, Distribution](metrics.ORIGIN_SECONDS.series)

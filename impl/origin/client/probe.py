@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from impl.base.errors import AmberioError, NegativeResponse, NotAtOrigin, OriginError, OriginThrottled
 from impl.origin.client.client import DENIALS, OriginClient
 from impl.origin.client.link import PROBE
+from impl.origin.client.listing import read_listing
 from impl.origin.client.requests import OriginRequest, check_host, content_md5, parse, text_of
 from impl.origin.client.responses import OriginResponse
 from impl.origin.definition import RESERVED, Origin
@@ -60,9 +61,9 @@ async def write_denial(client: OriginClient) -> OriginError | None:
 async def probe(client: OriginClient, token: str) -> Origin:
     """Test an origin with temporary objects, and return its record with the results filled in.
 
-    The test shows which conditions the origin ignores, whether it treats keys as paths, and whether its ETags are MD5s.
-    It also sets a missing `exclusive_since_ms`. A read-only origin is only listed. `token` names the temporary objects,
-    and must be unique.
+    The test shows which conditions the origin ignores, whether it treats keys as paths, in which order it lists them,
+    and whether its ETags are MD5s. It also sets a missing `exclusive_since_ms`. A read-only origin is only listed.
+    `token` names the temporary objects, and must be unique.
 
     Raises:
         OriginError: The origin cannot be listed or, unless it is read-only, written.
@@ -83,6 +84,7 @@ async def probe(client: OriginClient, token: str) -> Origin:
         origin = replace(origin, has_md5_etags=trial.etag == md5(_BODY, usedforsecurity=False).hexdigest())
         if not origin.is_shared and not origin.exclusive_since_ms:
             origin = replace(origin, exclusive_since_ms=await trial.modified_at_ms())
+        origin = replace(origin, lists_in_order=await trial.lists_in_order())
         merges_slashes = not await trial.keeps_keys_apart()
         return replace(origin, merges_slashes=merges_slashes, ignored_conditions=await trial.ignored_conditions())
     finally:
@@ -112,6 +114,15 @@ class _Trial:
         with suppress(ValueError, OverflowError):
             return round(1000 * parsedate_to_datetime(response.headers.get("last-modified", "")).timestamp())
         return self._client.clock.now_ms()
+
+    async def lists_in_order(self) -> bool:
+        """Return whether the origin lists `a.b` before `a/b`. A store that walks a tree of directories may not."""
+        start, keys = self._location.prefix, [f"{self.key}-order/{name}" for name in ("a.b", "a/b", "b")]
+        for key in (keys[1], keys[2], keys[0]):  # The order of writing must not pass for the order of bytes.
+            await self._call(_put(key, _BODY))
+        query = {"list-type": "2", "encoding-type": "url", "prefix": f"{start}{self.key}-order/"}
+        _, document = await self._client.call(OriginRequest("GET", None, query))
+        return [*read_listing(document).names] == [start + key for key in keys]
 
     async def keeps_keys_apart(self) -> bool:
         """Return whether keys that differ only as the spellings of a path do are different objects.

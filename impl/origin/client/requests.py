@@ -19,6 +19,7 @@ from impl.origin.client.exchange import EXCHANGE, HEADER
 from impl.origin.client.transport import HttpRequest
 from impl.origin.definition import AccessKey, Location, Origin
 
+OBJECT_BYTES_MAX: Final = 2**60
 PAYLOAD_HASH: Final = "x-amz-content-sha256"
 FIRST_BYTE: Final = "bytes=0-0"
 """The range of a GET that is sent in place of a HEAD, because only a response with a body explains a 404."""

@@ -38,14 +38,13 @@ from impl.base.errors import (
     RangeNotAtOrigin,
 )
 from impl.origin.client.link import KEY_CODES, OriginLink, bursts
-from impl.origin.client.requests import SSE, OriginRequest, root_of, text_of
+from impl.origin.client.requests import OBJECT_BYTES_MAX, SSE, OriginRequest, root_of, text_of
 from impl.origin.client.transport import HttpResponse, TransportError
 from impl.origin.validation import is_etag
 from impl.protocol.lineage import is_md5
 
 DOCUMENT_BYTES_MAX: Final = 8 * 1024 * 1024
 """The maximum size of a response body that is not streamed. It exceeds a page of a list with the longest keys."""
-OBJECT_BYTES_MAX: Final = 2**60
 PROGRESS_BYTES: Final = 16 * 1024
 READ_PROGRESS_S: Final = 60.0
 WRITE_PROGRESS_S: Final = 1800.0

@@ -1,7 +1,7 @@
 """Finds the buckets in the default origin, once, for a cluster with `init_scan`. Objects are looked up (lookup.py).
 
-The list skips from each top-level folder to the next, so it takes at most a request for each, whatever they hold. It
-does no harm if two nodes do this, or one does it twice.
+The search lists the top-level folders, and then sends one request for each, whatever they hold. It does no
+harm if two nodes do this, or one does it twice.
 """
 
 import asyncio
@@ -19,7 +19,6 @@ from impl.origin.interface import DiscoveryState
 from impl.protocol.operations import Condition, Put
 
 AGAIN_S: Final = 2.0
-AFTER_SLASH: Final = chr(ord("/") + 1)
 
 OnBucket = Callable[[str], Awaitable[object]]
 """A function that creates the bucket for a top-level folder, unless the bucket exists or its name is invalid."""
@@ -64,7 +63,7 @@ class Discovery:
         """
         if self.is_done or self._tier is None:
             return False
-        return bool((await self._tier.origin_bucket.list(self._tier.key_of(prefix), None, 1)).objects)
+        return bool((await self._tier.origin_bucket.sample(self._tier.key_of(prefix))).objects)
 
     async def run_pass(self, on_bucket: OnBucket) -> None:
         """Search the default origin for buckets, unless that is done or another node is responsible.
@@ -85,21 +84,18 @@ class Discovery:
 
         The caller needs that time because the origin's clock may be ahead of this node's.
         """
-        settings, start, token, latest_ms = self._context.settings, tier.prefix, None, 0
-        while True:
-            page = await tier.origin_bucket.list(start, token, settings.init_scan.page_size)
+        settings, latest_ms = self._context.settings, 0
+        for folder in (tier.prefix, *await tier.origin_bucket.folders(tier.prefix)):
+            page = await tier.origin_bucket.sample(folder, None, settings.init_scan.page_size)
             latest_ms = max([latest_ms, *(each.modified_at_ms for each in page.objects)])
-            paths = [each.key.removeprefix(start) for each in page.objects]
-            for name in dict.fromkeys(path.partition("/")[0] for path in paths if "/" in path):
-                if settings.external_log and f"{name}/" == settings.external_log.prefix:
-                    # the cluster must miss this log if it is ever taken out (impl/services/stores.py)
-                    await self._record(LOGS_START + settings.external_log.name)
-                elif settings.s3.enabled:
-                    await on_bucket(name)
-            if page.next_token is None:
-                return latest_ms
-            name, slash, _ = paths[-1].partition("/")
-            token = start + name + AFTER_SLASH if slash else page.next_token
+            if not page.objects or not (name := folder.removeprefix(tier.prefix)):
+                continue
+            if settings.external_log and name == settings.external_log.prefix:
+                # the cluster must miss this log if it is ever taken out (impl/services/stores.py)
+                await self._record(LOGS_START + settings.external_log.name)
+            elif settings.s3.enabled:
+                await on_bucket(name.removesuffix("/"))
+        return latest_ms
 
     async def _record(self, path: str, not_before_ms: int = 0) -> None:
         change = Put(

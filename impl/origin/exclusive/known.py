@@ -22,7 +22,7 @@ from impl.cluster.version import ClusterVersion
 from impl.origin.bucket.interface import OriginEntry
 from impl.origin.exclusive.resolver import Route
 from impl.origin.exclusive.tier import OriginTier
-from impl.origin.index.index import Exchange, Index
+from impl.origin.index.index import Exchange, Index, OriginsPage
 from impl.origin.pages.calls import Key
 from impl.protocol.cache import ANY_AGE, Description, Observation, Page, PageQuery
 from impl.protocol.key_ranges import KeyRange, only
@@ -43,10 +43,19 @@ class EvictedEntry(OriginEntry, frozen=True):
 
 
 class OriginRange(NamedTuple):
-    """A page of an origin's entries by path. It is complete up to the path `end`, or to its end if that is None."""
+    """A page of an origin's entries by path. It is complete up to the path `end`, or to its end if that is None.
+
+    `age_s` and `proves_absence` are as in `ListedPage` (client/cursors.py).
+    """
 
     entries: dict[str, OriginEntry]
     end: str | None
+    age_s: float | None = None
+    proves_absence: bool = True
+
+
+ListOrigin = Callable[[str, int, str | None], Awaitable[OriginRange]]
+"""A function of (prefix, limit, path after which to begin) that lists an origin by the cluster's paths."""
 
 
 def ttl_s(tier: OriginTier) -> float:
@@ -82,10 +91,7 @@ class KnownKeys:
         """Return a page from the index or None, and whether the origin should be asked first."""
         with suppress(AmberioError):
             if page := await self._index.page(tier.id, query, ANY_AGE):
-                start = f"{tier.bucket}/"
-                entries = {start + key: _entry(tier.prefix + key, each) for key, each in page.objects.items()}
-                found = OriginRange(entries, page.next_after and start + page.next_after)
-                return found, page.age_s >= ttl_s(tier) and not _is_down(tier)
+                return _range_of(tier, page), page.age_s >= ttl_s(tier) and not _is_down(tier)
         return None, True
 
     async def refresh(self, request: Coroutine[None, None, T]) -> T | None:
@@ -109,24 +115,15 @@ class KnownKeys:
             await self._try_publish(exchange, Observation.of_keys({key: MISSING}))
         return found
 
-    async def record_page(
-        self, tier: OriginTier, query: PageQuery, ask: Callable[[], Awaitable[OriginRange]]
-    ) -> OriginRange:
-        """Return the result of a list at the origin, after publishing it (spec: Observe)."""
-        exchange = await self._try_note(tier, keys := query.keys)
-        found = await ask()
-        objects = {
-            tier.relative_key(path): Description(
-                each.etag, each.size_bytes, each.modified_at_ms, _label(each.storage_class)
-            )
-            for path, each in found.entries.items()
-        }
-        if all(key in keys for key in objects):
-            page = Page(objects, [], found.end and tier.relative_key(found.end))
-            if await self._try_publish(exchange, page.observation(query)):
-                read_page = partial(self._index.page, tier.id, query, ANY_AGE)
-                self._index.repairs.start((tier.id, query), read_page, partial(self.record_page, tier, query, ask))
-        return found
+    async def record_page(self, tier: OriginTier, query: PageQuery, ask: ListOrigin) -> OriginRange:
+        """Return a page of a list at the origin, after publishing it (spec: Observe)."""
+        if (exchange := await self._try_note(tier, query.keys)) is None:
+            return _range_of(tier, (await _page_of(tier, ask, query)).page)
+        page, seen = await self._index.observe_page(exchange, query, partial(_page_of, tier, ask))
+        if await self._try_publish(exchange, seen):
+            read_page = partial(self._index.page, tier.id, query, ANY_AGE)
+            self._index.repairs.start((tier.id, query), read_page, partial(self.record_page, tier, query, ask))
+        return _range_of(tier, page)
 
     async def record_register(
         self, tier: OriginTier, path: str, state: Description | None, confirm: Callable[[], Awaitable[bool]]
@@ -186,6 +183,24 @@ def _is_down(tier: OriginTier) -> bool:
 
 def _label(storage_class: str) -> str:
     return storage_class and f"{STORAGE_CLASS}={storage_class}\n"
+
+
+async def _page_of(tier: OriginTier, ask: ListOrigin, query: PageQuery) -> OriginsPage:
+    start = f"{tier.bucket}/"
+    found = await ask(start + query.prefix, query.limit, start + query.after if query.after else None)
+    objects = {
+        tier.relative_key(path): Description(
+            each.etag, each.size_bytes, each.modified_at_ms, _label(each.storage_class)
+        )
+        for path, each in found.entries.items()
+    }
+    return OriginsPage(Page(objects, [], found.end and tier.relative_key(found.end)), found.age_s, found.proves_absence)
+
+
+def _range_of(tier: OriginTier, page: Page) -> OriginRange:
+    start = f"{tier.bucket}/"
+    entries = {start + key: _entry(tier.prefix + key, each) for key, each in page.objects.items()}
+    return OriginRange(entries, page.next_after and start + page.next_after)
 
 
 def _entry(key: str, state: Description) -> OriginEntry:

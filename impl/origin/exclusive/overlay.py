@@ -34,8 +34,8 @@ from impl.config.tiers import KEY_BYTES_MAX
 from impl.node.context import NodeContext
 from impl.node.coordinator.lister import PAGE_BYTES_MAX, Lister, is_listed, listed_bytes
 from impl.node.interface import Listing
-from impl.origin.bucket.byte_order import REQUESTS_PER_PAGE_MAX
 from impl.origin.bucket.interface import PAGE_MAX, OriginEntry
+from impl.origin.client.listing import REQUESTS_PER_PAGE_MAX
 from impl.origin.definition import origin_of
 from impl.origin.exclusive.known import EvictedEntry, OriginRange
 from impl.origin.exclusive.lookup import Lookup, decides
@@ -136,7 +136,8 @@ class Overlay:
         self, sources: list[OriginTier], prefix: str, rows: int, after: str | None, with_older: bool
     ) -> tuple[Listing, Entries, str | None]:
         """Return the same as `_range`, but from the index if possible (spec: ReadIndex of IndexedLookup.tla)."""
-        ask_origin, known = partial(self._range, sources, prefix, rows, after, with_older), self._lookup.known
+        ask_origin = partial(self._range, sources, prefix, rows, after, with_older, may_jump=True)
+        known = self._lookup.known
         tier = known.tier_of(route := await self._resolver.route(prefix))
         if tier is None or sources != [tier] or not (after or prefix).startswith(f"{tier.bucket}/"):
             return await ask_origin()
@@ -159,12 +160,14 @@ class Overlay:
         after: str | None,
         with_older: bool,
         query: PageQuery | None = None,
+        *,
+        may_jump: bool = False,
     ) -> tuple[Listing, Entries, str | None]:
         """List one page of the origins, and then one page of the registers.
 
         Returns the registers, the origins' entries that no register overrides, and the path up to which both are
         complete, which is None at the end of the list. If the index's `query` for this page is given, the origin's
-        response is published.
+        response is published. `may_jump` is as for `OriginBucket.list`.
         """
         asked = self._trace.begin()
         entries: Entries = {}
@@ -172,8 +175,8 @@ class Overlay:
         for tier in sources:
             if ends and f"{tier.bucket}/" > min(ends):
                 continue
-            ask = partial(_list, tier, prefix, rows, after)
-            found = await (self._lookup.known.record_page(tier, query, ask) if query else ask())
+            ask = partial(_list, tier, may_jump=may_jump)
+            found = await (self._lookup.known.record_page(tier, query, ask) if query else ask(prefix, rows, after))
             entries |= await self._visible(tier, found)
             ends += filter(None, (found.end,))
         self._trace.ask(asked, prefix, "list")
@@ -249,13 +252,13 @@ async def unaddressable_paths(tier: OriginTier, after: str | None, until: str | 
     The result is empty only if the origin has no such key in that range. Raises OriginError.
     """
     while True:
-        found, after = await _list(tier, "", PAGE_MAX, after)
+        found, after, *_ = await _list(tier, "", PAGE_MAX, after)
         paths = [path for path in found if tier.escapes(path) and (until is None or path <= until)]
         if paths or after is None or (until is not None and after >= until):
             return paths
 
 
-async def _list(tier: OriginTier, prefix: str, rows: int, after: str | None) -> OriginRange:
+async def _list(tier: OriginTier, prefix: str, rows: int, after: str | None, *, may_jump: bool = False) -> OriginRange:
     """Ask an origin for a page of its entries."""
     start = f"{tier.bucket}/" if tier.bucket else ""
     prefix = max(prefix, start, key=len)
@@ -266,17 +269,20 @@ async def _list(tier: OriginTier, prefix: str, rows: int, after: str | None) -> 
     if tier.excess_bytes(prefix) > 0:
         return OriginRange({}, None)
     token = None if after is None else tier.key_of(after).encode()[:KEY_BYTES_MAX].decode(errors="ignore") or None
+    is_proven = True
     for _ in range(REQUESTS_PER_PAGE_MAX):
         try:
             async with asyncio.timeout(LIST_S):
-                page = await unless_client_leaves(tier.origin_bucket.list(tier.key_of(prefix), token, rows))
+                request = tier.origin_bucket.list(tier.key_of(prefix), token, rows, may_jump=may_jump)
+                page = await unless_client_leaves(request)
         except TimeoutError:
             tier.monitor.failed(failure := OriginUnavailable(f"no response to a list within {LIST_S:g} s"))
             raise failure from None
+        is_proven &= page.proves_absence
         by_path = ((start + each.key.removeprefix(tier.prefix), each) for each in page.objects)
         found = {path: each for path, each in by_path if path > (after or start) and not tier.is_reserved(path)}
         if (token := page.next_token) is None or found:
-            return OriginRange(found, None if token is None else max(found))
+            return OriginRange(found, None if token is None else max(found), page.age_s, is_proven)
         if token.startswith(tier.reserved_prefix):
             token = max(token, tier.reserved_prefix + _AFTER_RESERVED)
     raise OriginUnavailable(f"{REQUESTS_PER_PAGE_MAX} responses of the origin have not filled one page")

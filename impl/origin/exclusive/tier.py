@@ -439,9 +439,7 @@ class OriginMonitor:
         """
         if self._features_passes <= 0:
             prefix = self._prefix
-            found = await read_features(
-                self._origin_bucket.native, prefix, lambda: self._origin_bucket.list(prefix, None, 1)
-            )
+            found = await read_features(self._origin_bucket.native, prefix, lambda: self._origin_bucket.sample(prefix))
             if found.has_versioning and not self._has_links:
                 with suppress(NotAtOrigin):
                     self._has_links = bool(await self._origin_bucket.head(self._prefix + LINKED_KEY))
@@ -505,7 +503,7 @@ class OriginMonitor:
 
     async def _try_list(self) -> None:
         try:
-            await self._origin_bucket.list(self._prefix, None, 1)
+            await self._origin_bucket.sample(self._prefix)
         except OriginError as error:
             self.failed(error)
             if self._is_directory:

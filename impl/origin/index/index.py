@@ -3,24 +3,26 @@
 impl/protocol/cache.py explains the protocol, and `replica.py` has the other side. To cache a page of a list:
 
     exchange = await index.note(origin.id, [query.keys])
-    page = await ask_the_origin(query)
-    await index.publish(exchange, page.observation(query))
+    page, seen = await index.observe_page(exchange, query, ask_the_origin)
+    await index.publish(exchange, seen)
     await index.page(origin.id, query, Freshness(ttl_s))  # returns the page, on any node
 """
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import aclosing
 from typing import Any, Final, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
 from impl.base.errors import NotReady
+from impl.origin.index.rechecks import RECHECKS_MAX
 from impl.origin.index.repairs import Repairs
 from impl.origin.index.terms import Terms
 from impl.origin.index.trace import UNKNOWN, UNSEEN, IndexTrace, states
 from impl.origin.pages.calls import (
     CacheCall,
     CacheCalls,
+    FindDoubts,
     Found,
     Key,
     Publish,
@@ -60,6 +62,22 @@ class Exchange(NamedTuple):
     id: str
     origin_id: str
     notes: Mapping[str, Note]
+
+    def backdated(self, age_s: float) -> "Exchange":
+        """Return this exchange for a response that was already `age_s` old, so that its entries expire sooner."""
+        notes = {
+            node: replace(note, monotonic_s=note.monotonic_s - age_s, wall_ms=note.wall_ms - round(1000 * age_s))
+            for node, note in self.notes.items()
+        }
+        return self._replace(notes=notes)
+
+
+class OriginsPage(NamedTuple):
+    """A page as an origin has listed it. `age_s` and `proves_absence` are as in `ListedPage` (client/cursors.py)."""
+
+    page: Page
+    age_s: float | None
+    proves_absence: bool
 
 
 class Index:
@@ -130,6 +148,25 @@ class Index:
             raise NotReady(_NO_MAJORITY)
         return Exchange(request, origin_id, notes)
 
+    async def observe_page(
+        self, exchange: Exchange, query: PageQuery, ask: Callable[[PageQuery], Awaitable[OriginsPage]]
+    ) -> tuple[Page, Observation]:
+        """List a page at the origin with `ask`, and return the page with what may be published of it (spec: Ask).
+
+        A page that continues an earlier listing is corrected first (rechecks.py), and has the age of that listing.
+        Errors of `ask` propagate.
+        """
+        rest, is_proven = query, True
+        while True:
+            page, age_s, proves_absence = await ask(rest)
+            is_proven &= proves_absence
+            if age_s is not None and (names := await self._doubts(exchange, rest, page, age_s)):
+                current = {name: (await ask(PageQuery(name, "", 1, query.is_grouped))).page for name in names}
+                page = page.corrected(rest, current, names[-1] if len(names) == RECHECKS_MAX else page.next_after)
+            if page.objects or page.folders or page.next_after is None:
+                return replace(page, age_s=age_s or 0.0), page.observation(query) if is_proven else page.presences()
+            rest = replace(query, after=page.next_after)
+
     async def publish(self, exchange: Exchange, seen: Observation) -> Collection[KeyRange]:
         """Make the origin's response durable at a majority. Call this before any client learns of the response.
 
@@ -169,6 +206,17 @@ class Index:
         term = await self._terms.current()
         if sum(node in nodes for node in term.replicas) >= term.majority:
             await self._terms.end(term)
+
+    async def _doubts(self, exchange: Exchange, query: PageQuery, page: Page, age_s: float) -> list[str]:
+        """Return the first names of a page that any of a majority of replicas has seen change in the last `age_s`."""
+        majority = (await self._terms.current()).majority
+        calls = {
+            node: FindDoubts(exchange.origin_id, note, age_s, query, page) for node, note in exchange.notes.items()
+        }
+        found = await self._calls.ask_most(calls, list[str], majority)
+        if len(found) < majority:
+            raise NotReady(_NO_MAJORITY)
+        return sorted(set[str]().union(*found.values()))[:RECHECKS_MAX]
 
     async def _grouped_from_keys(self, origin_id: str, query: PageQuery, freshness: Freshness) -> Page | None:
         """Put a grouped page together from ungrouped ones, or return None if one of those is not known.

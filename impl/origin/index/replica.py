@@ -4,6 +4,7 @@ Each step runs as a whole on the cache's thread, so no reader sees a change befo
 recently read keys are also kept on the event loop, which forgets them before it queues a change.
 """
 
+import math
 from collections import OrderedDict
 from collections.abc import Sequence
 from functools import cached_property, partial
@@ -14,9 +15,10 @@ from impl.base.errors import NotReady
 from impl.config.limits import AdvancedSettings
 from impl.origin.disk.file import CacheFile, Name
 from impl.origin.disk.store import CacheStore
+from impl.origin.index.rechecks import doubtful_names
 from impl.origin.index.table import IndexTable, Scanner
 from impl.origin.index.trace import UNKNOWN, IndexTrace, Part, horizon_ms, states
-from impl.origin.pages.calls import Drop, Found, Publish, Published, ReadEntry, ReadPage, Suspect, TakeNote
+from impl.origin.pages.calls import Drop, FindDoubts, Found, Publish, Published, ReadEntry, ReadPage, Suspect, TakeNote
 from impl.protocol.cache import Entry, Fact, Generations, Note, Scan, age_s, cut
 from impl.protocol.key_ranges import KeyRange, below, is_within, next_key, only, union
 
@@ -35,7 +37,7 @@ class IndexReplica:
         self._random = random
         self._store = store
         self._trace = trace
-        self._generations = Generations(advanced.cache_generations_max)
+        self._generations = Generations(advanced.cache_generations_max, clock.monotonic_s())
         self._recent_max = 1 + advanced.cache_memory_bytes // ENTRY_MEMORY_BYTES
         self._recent = OrderedDict[tuple[str, str], Entry | object]()
         """The entries of recently read keys, and a placeholder for each key that is being read from the file."""
@@ -84,6 +86,16 @@ class IndexReplica:
 
         return await self._store.on_thread(note)
 
+    async def doubts(self, call: FindDoubts) -> list[str]:
+        """Return the names of a page that the origin should be asked for again."""
+
+        def find(file: CacheFile) -> list[str]:
+            since_s = call.note.monotonic_s - call.age_s if call.note.process == self._process else -math.inf
+            changed = self._generations.since_time(since_s, call.origin_id)
+            return doubtful_names(IndexTable(file, call.origin_id), call.query, call.page, changed)
+
+        return await self._store.on_thread(partial(self._store.with_file, find, list[str]()))
+
     async def publish(self, call: Publish) -> Published:
         """Store an observation. Where it may be outdated, only remove what contradicts it."""
         self._forget_recent(call.origin_id, [*call.observation.facts, *map(below, call.observation.folders)])
@@ -99,7 +111,7 @@ class IndexReplica:
         ranges = [only(key) for key in call.keys]
 
         def mark(file: CacheFile) -> None:
-            self._generations.advance(call.origin_id, "suspicion", ranges)
+            self._generations.advance(call.origin_id, "suspicion", ranges, self._clock.monotonic_s())
             with file.changing_entries():
                 for key in call.keys:
                     IndexTable(file, call.origin_id).suspect(key)
@@ -124,7 +136,7 @@ class IndexReplica:
                 table.forget_folders([Fact(prefix, next_key(prefix), None)])
 
         def overtake_and_isolate() -> None:
-            self._generations.advance(origin_id, "fact", [keys])
+            self._generations.advance(origin_id, "fact", [keys], self._clock.monotonic_s())
             self._store.with_file(isolate, None)
 
         if not call.with_pages:
@@ -167,8 +179,8 @@ class IndexReplica:
         changed = self._changed_since(note, call) if note else [below("")]
         suspected = self._generations.since(note, origin_id, "suspicion") if note else []
         pieces, ranges = list(cut(seen.facts, changed)), union(seen.facts)
-        self._generations.advance(origin_id, "fact", ranges)
-        self._generations.advance(origin_id, "folder", map(below, seen.folders))
+        self._generations.advance(origin_id, "fact", ranges, self._clock.monotonic_s())
+        self._generations.advance(origin_id, "folder", map(below, seen.folders), self._clock.monotonic_s())
         parts: list[Part] = [(fact, {"installs": installs}) for fact, installs in pieces]
         self._trace.emit_parts("Publish", origin_id, parts, request=call.request)
 

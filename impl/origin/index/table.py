@@ -58,9 +58,13 @@ class IndexTable:
         for entry in self._starting_in(KeyRange(next_key(keys.start), keys.stop)):
             yield entry if entry.stop <= keys.stop else entry.within(entry.start, keys.stop)
 
-    def folders_in(self, folder: str) -> Iterator[Entry]:
-        """Yield the entries that show this folder, or a folder within it, to have an object."""
-        return self._starting_in(below(folder), FOLDER)
+    def folders_in(self, keys: KeyRange) -> Iterator[Entry]:
+        """Yield the entries that show a folder whose name is in this range to have an object."""
+        return self._starting_in(keys, FOLDER)
+
+    def has_only_absences(self, keys: KeyRange) -> bool:
+        """Return whether some of these keys are known, and none of them is known to have an object."""
+        return any(self.overlapping(keys)) and all(entry.description.etag is None for entry in self.overlapping(keys))
 
     def install(self, fact: Fact, note: Note, *, is_list: bool) -> None:
         """Replace all that is known about a range with a newer fact."""
@@ -102,9 +106,7 @@ class IndexTable:
         folder has an object.
         """
         keys = below(folder)
-        is_contradicted = any(self.overlapping(keys)) and all(
-            entry.description.etag is None for entry in self.overlapping(keys)
-        )
+        is_contradicted = self.has_only_absences(keys)
         for entry in self._isolated(keys) if is_contradicted else ():
             self._delete(entry)
         if note:
@@ -201,7 +203,7 @@ class Scanner:
         """Return the first entry that shows a folder to have an object. Replicas that know the same choose the same."""
         inside = islice(self._accepted(self._table.overlapping(below(folder))), SCANNED_MAX)
         objects = (entry for entry in inside if entry.description.etag is not None)
-        folders = islice(self._table.folders_in(folder), UNUSABLE_MAX)
+        folders = islice(self._table.folders_in(below(folder)), UNUSABLE_MAX)
         return next((each for each in folders if self._freshness.accepts(each, self._now)), None) or next(objects, None)
 
     def _accepted(self, entries: Iterable[Entry]) -> Iterator[Entry]:

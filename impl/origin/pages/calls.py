@@ -14,7 +14,7 @@ from impl.cluster import wire
 from impl.node.context import NodeContext
 from impl.origin.client.link import Traffic
 from impl.origin.disk.file import Usage
-from impl.protocol.cache import Description, Freshness, Note, Observation, PageQuery, ranked
+from impl.protocol.cache import Description, Freshness, Note, Observation, Page, PageQuery, ranked
 from impl.protocol.key_ranges import KeyRange
 
 STRAGGLER_S: Final = 0.5
@@ -225,6 +225,19 @@ class TakeNote(_Call, frozen=True):
     request: str
 
 
+class FindDoubts(_Call, frozen=True):
+    """A call for the names of an origin's page that may be outdated (index/rechecks.py). The response lists them.
+
+    The page's listing began at most `age_s` before this replica took `note`.
+    """
+
+    origin_id: str
+    note: Note
+    age_s: float
+    query: PageQuery
+    page: Page
+
+
 class Publish(_Call, frozen=True):
     """A call that gives a replica of the index a response of the origin. The response is `Published`.
 
@@ -356,7 +369,7 @@ class ListShipments(_Call, frozen=True):
 
 ProvisionalCall = PutProvisional | TakeProvisional | DropProvisional
 PagesCall = ReadPages | PeekPages | PutPages | ProvisionalCall
-CacheCall = Lookup | ReadEntry | ReadPage | TakeNote | Publish | Suspect | HasPages | PagesCall
+CacheCall = Lookup | ReadEntry | ReadPage | TakeNote | FindDoubts | Publish | Suspect | HasPages | PagesCall
 OriginCall = CacheCall | LookUpPath | Drop | Report | Barrier | ListBacklog | ListShipments
 Call = TypeVar("Call", bound=OriginCall)
 _decode_call: Final = msgspec.msgpack.Decoder(OriginCall).decode

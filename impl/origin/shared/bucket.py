@@ -110,11 +110,16 @@ class SharedBucket:
             note_miss()
         return found
 
-    async def page(self, query: PageQuery, max_age_s: float | None = None) -> tuple[Page, CacheStatus]:
-        """Return a page of the bucket's objects, and where it came from. `max_age_s` is as for `lookup`."""
+    async def page(
+        self, query: PageQuery, max_age_s: float | None = None, *, may_jump: bool = False
+    ) -> tuple[Page, CacheStatus]:
+        """Return a page of the bucket's objects, and where it came from.
+
+        `max_age_s` is as for `lookup`, and `may_jump` as for `Cursors.page`.
+        """
         if not query.limit or query.keys.start >= query.keys.stop:
             return Page({}, [], None), "hit"
-        return await self.lookups.page(self.name, self.origin.id, query, self._ages(max_age_s))
+        return await self.lookups.page(self.name, self.origin.id, query, self._ages(max_age_s), may_jump=may_jump)
 
     async def read(self, key: str, found: Found, start: int, stop: int) -> AsyncGenerator[bytes, None]:
         """Yield the bytes [start, stop) of the version of an object that `lookup` has found.

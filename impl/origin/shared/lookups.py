@@ -76,13 +76,18 @@ class Lookups:
         found, status = await self._answer(_Question(name, call.key, call.ages, partial(self._known, call), fetch))
         return replace(found, status=status)
 
-    async def page(self, bucket: str, origin_id: str, query: PageQuery, ages: MaxAges) -> tuple[Page, CacheStatus]:
-        """Return a page of a list, and where it came from."""
+    async def page(
+        self, bucket: str, origin_id: str, query: PageQuery, ages: MaxAges, *, may_jump: bool
+    ) -> tuple[Page, CacheStatus]:
+        """Return a page of a list, and where it came from. `may_jump` is as for `Cursors.page`."""
         known, prefix = partial(self._index.page, origin_id, query), Key(bucket, origin_id, query.prefix)
         if ages.ttl_s and (page := await known(Freshness(ages.ttl_s))):
             return page, "hit"
-        fetch = partial(self._fetch_page, prefix, query)
-        return await unless_client_leaves(self._answer(_Question((prefix, query, ages), prefix, ages, known, fetch)))
+        name, fetch = (
+            (prefix, query, ages, may_jump),
+            partial(self._fetch_page, prefix, query, ages.ttl_s, may_jump=may_jump),
+        )
+        return await unless_client_leaves(self._answer(_Question(name, prefix, ages, known, fetch)))
 
     async def publish(self, bucket: str, exchange: Exchange, seen: Observation) -> None:
         """Publish an observation, and repair the keys that it leaves unknown.
@@ -117,13 +122,15 @@ class Lookups:
         await self.publish(key.bucket, exchange, observation_of(key.key, found.description))
         return found
 
-    async def _fetch_page(self, prefix: Key, query: PageQuery) -> Page:
+    async def _fetch_page(self, prefix: Key, query: PageQuery, ttl_s: float = 0, *, may_jump: bool = False) -> Page:
         """Ask the origin for a page of a list, and publish the response."""
         client = await self._origins.current_client(prefix.bucket, prefix.origin_id)
         exchange = await self._index.note(prefix.origin_id, [query.keys])
-        listed = await list_page(client, query)
-        await self.publish(prefix.bucket, exchange, listed.observation(query))
-        return listed
+        ask = partial(list_page, client, max_age_s=ttl_s, may_jump=may_jump)
+        listed, seen = await self._index.observe_page(exchange, query, ask)
+        age_s = 0.0 if client.origin.lists_like_s3 else listed.age_s  # The TTL of a snapshot began with its listing.
+        await self.publish(prefix.bucket, exchange.backdated(age_s), seen)
+        return replace(listed, age_s=age_s)
 
     async def _answer(self, question: _Question[T]) -> tuple[T, CacheStatus]:
         """Return the result of a miss or, if the origin is unavailable, what the index may say in an outage."""

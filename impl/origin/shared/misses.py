@@ -9,7 +9,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from impl.base.errors import AttachmentConflict, NegativeResponse, OriginUnavailable
-from impl.base.summary import CHECKSUM_START, CHECKSUM_TYPE, STORAGE_CLASS, labels_of
+from impl.base.summary import CHECKSUM_START, CHECKSUM_TYPE, RESTORE, STORAGE_CLASS, labels_of
 from impl.origin.bucket.labels import ENCRYPTED
 from impl.origin.client.client import OriginClient
 from impl.origin.client.requests import OriginRequest
@@ -27,10 +27,11 @@ _OF_OBJECTS: Final = (
     *("cache-control", "content-disposition", "content-encoding", "content-language", "content-type", "expires"),
     *("last-modified", "x-amz-meta-", "x-amz-version-id", "x-amz-delete-marker", "x-amz-storage-class"),
     *("x-amz-website-redirect-location", "x-amz-tagging-count", "x-amz-object-lock-", "x-amz-server-side-encryption"),
-    *("x-amz-expiration", "x-amz-restore", "x-amz-replication-status", "x-amz-archive-status", CHECKSUM_START),
+    *("x-amz-expiration", RESTORE, "x-amz-replication-status", "x-amz-archive-status", CHECKSUM_START),
 )
 _LABEL: Final = re.compile(
     rf"{STORAGE_CLASS}=\w{{1,64}}|{CHECKSUM_TYPE}=(COMPOSITE|FULL_OBJECT)|{CHECKSUM_START}(?!type)\w{{1,16}}=.*"
+    rf'|{RESTORE}=ongoing-request="(true|false)"(, expiry-date="[\w ,:]{{1,40}}")?'
 )
 _WITH_CHECKSUM: Final = {"x-amz-checksum-mode": "ENABLED"}
 

@@ -22,7 +22,7 @@ from impl.origin.disk.file import CacheFile, Name
 from impl.origin.disk.store import CacheStore
 from impl.origin.index.replica import IndexReplica
 from impl.origin.index.trace import IndexTrace
-from impl.origin.pages.calls import Drop, Key, Publish, ReadEntry, ReadPage, Suspect, TakeNote
+from impl.origin.pages.calls import Drop, FindDoubts, Key, Publish, ReadEntry, ReadPage, Suspect, TakeNote
 from impl.protocol.cache import ABSENT, ANY_AGE, Description, Freshness, Observation, Page, PageQuery, agreed_page
 from impl.tracing.tracer import SharedTrace
 
@@ -211,6 +211,37 @@ def test_a_suspicion_outlasts_an_older_response_and_for_the_headers_also_a_list(
         assert (await replica.state("k", Freshness(60)), await replica.state("k")) == (None, described)
 
     asyncio.run(run(Description("etag", headers=(("content-type", "text/csv"),))))
+
+
+@pytest.mark.parametrize(("listed_as", "is_renewed"), [("true", True), ("false", False)])
+def test_a_list_renews_headers_only_if_a_restore_is_unchanged(
+    replica: Replica, listed_as: str, is_renewed: bool
+) -> None:
+    async def run(described: Description) -> None:
+        await replica.publish(await replica.noted(Observation.of_keys({"k": described})))
+        await replica.learn({"k": Description("etag", labels=f'x-amz-restore=ongoing-request="{listed_as}"\n')})
+        assert bool(await replica.state("k", Freshness(60))) == is_renewed
+
+    asyncio.run(run(Description("etag", headers=(("x-amz-restore", 'ongoing-request="true"'),))))
+
+
+@pytest.mark.parametrize(
+    ("is_grouped", "expected"), [(False, ["b", "c", "d/1", "e/1", "f"]), (True, ["b", "c", "d/", "e/", "f"])]
+)
+def test_a_snapshot_is_doubted_exactly_where_keys_have_changed_since(
+    replica: Replica, is_grouped: bool, expected: list[str]
+) -> None:
+    old, new, query = Description("old"), Description("new"), PageQuery("", "", 100, is_grouped)
+    snapshot = listed(dict.fromkeys(("a", "b", "d/1", "g"), old), query)
+
+    async def run() -> None:
+        await replica.learn({"g": Description("older")})
+        began = await replica.note(TakeNote("origin", [], 1, ""))
+        changes = {"a": old, "b": new, "c": new, "d/1": Description(None), "e/1": new, "f": None}
+        await replica.publish(await replica.noted(Observation.of_keys(changes)))
+        assert await replica.doubts(FindDoubts("origin", began, 0, query, snapshot)) == expected
+
+    asyncio.run(run())
 
 
 def test_a_suspicion_is_refused_if_a_failed_disk_keeps_the_unmarked_entry(replica: Replica) -> None:

@@ -294,7 +294,7 @@ class Attachments:
         clock, is_new = self._buckets.clock, not origin.exclusive_since_ms and not origin.is_read_only
         origin_bucket = self._caches.cache.origins.connector.open(origin, None, was_there=not is_new)
         try:
-            await origin_bucket.list("", None, 1)
+            await origin_bucket.sample("")
         except OriginError as error:
             raise InvalidArgument(f"{origin.location.url} cannot be used: {error}") from error
         finally:

@@ -150,7 +150,7 @@ async def _check_origins(
                 async with AsyncExitStack() as opened:
                     origin_bucket = open_origin(origin, _key_of(origin, checkpoint, keys))
                     opened.push_async_callback(origin_bucket.close)
-                    await origin_bucket.list(origin.location.prefix + SITE_START, None, 1)
+                    await origin_bucket.sample(origin.location.prefix + SITE_START)
                     store = SiteStore(origin_bucket, origin.location.prefix)
                     if not (origin.is_shared or origin.is_read_only):
                         await _require_no_successor(checkpoint, store)

@@ -141,6 +141,11 @@ async def uploads(call: S3Call) -> Response:
     return xml_response(result)
 
 
+def wants_restore_status(call: S3Call) -> bool:
+    """Return whether a list should show the state of restores, which only archived objects of a shared origin have."""
+    return "RestoreStatus" in call.headers.get("x-amz-optional-object-attributes", "")
+
+
 def _page_arguments(call: S3Call, size_name: str) -> tuple[str, str, int, EncodingType]:
     """Return a listing's prefix, delimiter, page size and key encoding. Raise InvalidArgument for a bad value."""
     arguments = call.arguments
@@ -162,7 +167,7 @@ async def _objects(
         delimiter=delimiter or None,
         encoding_type=encoding_type,
         is_truncated=keys.next_marker is not None,
-        contents=contents_of(keys.items, owner, encoding_type),
+        contents=contents_of(keys.items, owner, encoding_type, with_restores=wants_restore_status(call)),
         common_prefixes=list(map(CommonPrefix, keys.common_prefixes)),
     )
     return result, keys, headers

@@ -3,21 +3,22 @@
 from functools import partial
 from typing import Final
 from urllib.parse import quote
-from xml.etree.ElementTree import Element
+from xml.etree.ElementTree import Element, SubElement
 
 from msgspec.structs import replace
 
 from impl.api.http.exchange import Response
 from impl.api.s3 import cached, listing
 from impl.api.s3.call import S3Call, xml_response
-from impl.api.s3.object.lists import Keys
+from impl.api.s3.object.lists import Keys, wants_restore_status
 from impl.api.s3.shared.forwarding import query_of, rendered
 from impl.base.request_scope import parsed
 from impl.base.requester import requested_max_age_s
 from impl.base.summary import Summary
+from impl.origin.client.listing import key_decoder, listed_object
 from impl.origin.client.requests import OriginRequest, parse
 from impl.origin.definition import RESERVED, Origin
-from impl.origin.shared.lists import key_decoder, listed_object, visible_names
+from impl.origin.shared.lists import WITH_RESTORE_STATUS, description_of, visible_names
 from impl.protocol.cache import ABSENT, Observation, Page, PageQuery
 
 _KEYS: Final = ("Key", "Prefix", "KeyMarker", "NextKeyMarker")
@@ -33,7 +34,7 @@ async def keys(call: S3Call, prefix: str, delimiter: str, marker: str | None, ma
     cached.check_key(shared.origin, prefix[: prefix.rfind("/") + 1])
 
     async def read(query: PageQuery) -> listing.KeyPage[Summary]:
-        page, status = await shared.page(query, requested_max_age_s())
+        page, status = await shared.page(query, requested_max_age_s(), may_jump=True)
         ages_s.append(page.age_s)
         statuses.add(status)
         items = [
@@ -55,14 +56,20 @@ async def keys(call: S3Call, prefix: str, delimiter: str, marker: str | None, ma
 
 
 async def versions(call: S3Call) -> Response:
-    """Serve ListObjectVersions from the origin, and publish what the page shows of the current objects."""
+    """Serve ListObjectVersions from the origin, and publish what the page shows of the current objects.
+
+    A client chooses the arguments, and must not decide with them what other clients see. A marker may select a snapshot
+    or skip keys, so the keys of such a page are only marked for revalidation.
+    """
     shared, arguments = cached.shared_bucket(call), call.arguments
-    query = PageQuery(
-        arguments.get("prefix", ""), arguments.get("key-marker", ""), 0, arguments.get("delimiter") == "/"
-    )
+    query = PageQuery(arguments.get("prefix", ""), "", 0, arguments.get("delimiter") == "/")
     exchange = await shared.note([query.keys])
     document = await _from_origin(call, "versions")
-    await shared.publish(exchange, await parsed(document, partial(_current_objects, shared.origin, query)))
+    seen = await parsed(document, partial(_current_objects, shared.origin, query, _is_ordinary(call, shared.origin)))
+    if _has_marker(call):
+        await shared.suspect([fact.start for fact in seen.facts[: listing.ENTRIES_MAX]])
+    else:
+        await shared.publish(exchange, seen)
     return xml_response(await parsed(document, partial(_translated, call)))
 
 
@@ -78,22 +85,36 @@ async def _from_origin(call: S3Call, sub_resource: str) -> bytes:
     # After a page with only the folder object of the origin's prefix, the client's key marker is empty.
     if query.get("key-marker") or (prefix and not wanted and query.get("version-id-marker")):
         query["key-marker"] = prefix + query.get("key-marker", "")
-    return (await shared.call(OriginRequest("GET", None, query | {"prefix": prefix + wanted})))[1]
+    # Without this encoding, an origin replaces the characters that XML lacks, and so names other keys.
+    query |= {"prefix": prefix + wanted, "encoding-type": "url"}
+    headers = WITH_RESTORE_STATUS if sub_resource == "versions" else {}
+    return (await shared.call(OriginRequest("GET", None, query, headers)))[1]
 
 
-def _current_objects(origin: Origin, query: PageQuery, document: bytes) -> Observation:
+def _has_marker(call: S3Call) -> bool:
+    return bool(call.arguments.get("key-marker") or call.arguments.get("version-id-marker"))
+
+
+def _is_ordinary(call: S3Call, origin: Origin) -> bool:
+    """Return whether a request for versions begins a listing in the way in which the cache would begin one itself."""
+    size = listing.max_entries("max-keys", call.arguments.get("max-keys"))
+    has_usual_size = size > 1 if origin.lists_like_s3 else size == listing.ENTRIES_MAX
+    return has_usual_size and not _has_marker(call) and call.arguments.get("delimiter", "") in ("", "/")
+
+
+def _current_objects(origin: Origin, query: PageQuery, is_ordinary: bool, document: bytes) -> Observation:
     """Return what a page of versions shows of the current objects. A common prefix may have only delete markers."""
     root, start = parse(document), origin.location.prefix
     named = {item: key.removeprefix(start) for item, key in _names(root).items() if key.startswith(start)}
     named = {item: key for item, key in named.items() if visible_names(query, [key]) == [key]}
     folders = sorted({key for item, key in named.items() if item.tag == "CommonPrefixes"})
     latest = {key: item for item, key in named.items() if item.findtext("IsLatest") == "true"}
-    current = {key: listed_object(item) if item.tag == "Version" else ABSENT for key, item in latest.items()}
-    # A page of zero keys is not marked as truncated, whatever the bucket holds.
-    is_last = root.findtext("IsTruncated") == "false" and root.findtext("MaxKeys") != "0"
-    is_grouped_otherwise = root.findtext("Delimiter") and not query.is_grouped
-    is_ordered = not (origin.merges_slashes or is_grouped_otherwise) or (is_last and not query.after)
-    if not is_ordered or not (is_last or named) or {*named.values()} != {*current, *folders}:
+    current = {
+        key: description_of(listed_object(item)) if item.tag == "Version" else ABSENT for key, item in latest.items()
+    }
+    is_last = root.findtext("IsTruncated") == "false"
+    is_complete = is_ordinary and (is_last or (origin.lists_like_s3 and named))
+    if not is_complete or {*named.values()} != {*current, *folders}:
         return replace(Observation.of_keys(current), source="list")  # The page proves no key to be absent.
     return replace(Page(current, folders, None if is_last else max(named.values())).observation(query), folders=[])
 
@@ -105,11 +126,16 @@ def _translated(call: S3Call, document: bytes) -> bytes:
     for item, key in _names(root).items():
         if key == prefix or not key.startswith(prefix + wanted) or key.startswith(prefix + RESERVED):
             root.remove(item)
-    decoded, is_encoded = key_decoder(root), root.findtext("EncodingType") == "url"
-    for element in root.iter() if prefix else ():
-        if element.tag in _KEYS and element.text:
-            key = decoded(element.text).removeprefix(prefix)
-            element.text = quote(key) if is_encoded else key
+        elif not wants_restore_status(call):
+            item[:] = [each for each in item if each.tag != "RestoreStatus"]
+    decoded, is_encoded = key_decoder(root), listing.is_url_encoded(call.arguments.get("encoding-type"))
+    for element in root.iter():
+        if element.tag in (*_KEYS, "Delimiter") and element.text:
+            text = decoded(element.text).removeprefix(prefix if element.tag in _KEYS else "")
+            element.text = quote(text) if is_encoded else text
+    root[:] = [each for each in root if each.tag != "EncodingType"]
+    if is_encoded:
+        SubElement(root, "EncodingType").text = "url"
     return rendered(call, root)
 
 

@@ -1,6 +1,8 @@
 """The XML documents that only the server sends, with S3's order of elements, as `xml.py` writes them. Pure."""
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
+from email.utils import parsedate_to_datetime
 from functools import lru_cache
 from typing import Annotated, ClassVar, Literal
 
@@ -11,7 +13,7 @@ from impl.api.s3.wire.checksums import Algorithm, Checksum, ChecksumType
 from impl.api.s3.wire.requests import ETag, Owner, Tags
 from impl.api.s3.wire.text import PLAIN, iso_time, iso_times, url_encoded, xml_text
 from impl.api.s3.wire.xml import Root, element
-from impl.base.summary import Summary, attributes_in
+from impl.base.summary import RESTORE, Summary, attributes_in
 from impl.services.rules.elements import Element
 
 Key = Annotated[str, Meta(extra={"is_key": True})]
@@ -254,7 +256,13 @@ class ListTagsForResourceResult(Element, frozen=True):
     tags: Tags
 
 
-def contents_of(objects: Sequence[tuple[str, Summary]], owner: Owner | None, encoding_type: EncodingType) -> str:
+def contents_of(
+    objects: Sequence[tuple[str, Summary]],
+    owner: Owner | None,
+    encoding_type: EncodingType,
+    *,
+    with_restores: bool = False,
+) -> str:
     """Return the XML of a listing's Contents elements, given pairs of (key, summary).
 
     A page has up to a thousand entries, so each is written with as few function calls as possible.
@@ -267,7 +275,7 @@ def contents_of(objects: Sequence[tuple[str, Summary]], owner: Owner | None, enc
         f"<Contents><Key>{key}</Key><LastModified>{time}</LastModified><ETag>&quot;{etag}&quot;</ETag>{checksum}"
         f"<Size>{each.size_bytes}</Size>{owned}{storage_class}</Contents>"
         for (_, each), key, etag, time in zip(objects, keys, etags, times, strict=True)
-        for checksum, storage_class in (_label_elements(each.labels),)
+        for checksum, storage_class in (_label_elements(each.labels, with_restores),)
     ]
     return "".join(entries)
 
@@ -277,7 +285,17 @@ def _escaped(texts: list[str], encode: Callable[[str], str]) -> list[str]:
 
 
 @lru_cache
-def _label_elements(labels: str) -> tuple[str, str]:
+def _label_elements(labels: str, with_restores: bool) -> tuple[str, str]:
     storage_class, algorithm, checksum_type = metadata.as_listed(attributes_in(labels))
     checksum = element("ChecksumAlgorithm", algorithm) + element("ChecksumType", checksum_type)
-    return checksum, element("StorageClass", storage_class)
+    restore = dict(attributes_in(labels)).get(RESTORE, "") if with_restores else ""
+    return checksum, element("StorageClass", storage_class) + (restore and _restore_status(restore))
+
+
+def _restore_status(header: str) -> str:
+    """Return the element RestoreStatus for a value of the header x-amz-restore."""
+    fields = element("IsRestoreInProgress", "true" if 'ongoing-request="true"' in header else "false")
+    with suppress(ValueError, OverflowError):
+        expires = parsedate_to_datetime(header.partition("expiry-date=")[2].strip('"'))
+        fields += element("RestoreExpiryDate", iso_time(1000 * int(expires.timestamp())))
+    return f"<RestoreStatus>{fields}</RestoreStatus>"

@@ -16,7 +16,7 @@ from impl.base.model import ORIGIN_ETAG, Head, Register, attribute, is_version
 from impl.base.summary import STORAGE_CLASS
 from impl.node.context import NodeContext
 from impl.origin.bucket import labels
-from impl.origin.bucket.interface import OriginEntry
+from impl.origin.bucket.interface import PAGE_MAX, OriginEntry
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.shipper import Shipper
 from impl.origin.exclusive.tier import OriginTier
@@ -136,7 +136,7 @@ async def _listed(tier: OriginTier, heads: dict[str, Head], within_s: float) -> 
     confirmed: Confirmed = {}
     left = {tier.key_of(path): path for path in heads if not is_version(path)}
     while len(left) >= LISTED_MIN and not tier.is_directory:
-        page = await tier.origin_bucket.list(tier.prefix, next(iter(left))[:-1] or None)
+        page = await tier.origin_bucket.sample(tier.prefix, next(iter(left))[:-1] or None, PAGE_MAX)
         found = {left[each.key]: each for each in page.objects if each.key in left}
         same = {path: each for path, each in found.items() if _has_body_of(tier, heads[path], each, within_s)}
         confirmed |= same

@@ -103,7 +103,7 @@ class Transferrer:
         """Return whether lookups at the default origin would find any object of a bucket. Raises OriginError."""
         if (tier := self.resolver.default_route.lookup) is None:
             return False
-        return bool((await tier.origin_bucket.list(tier.key_of(f"{bucket}/"), None, 1)).objects)
+        return bool((await tier.origin_bucket.sample(tier.key_of(f"{bucket}/"))).objects)
 
     async def step(self, bucket: str, after: str | None, *, is_flush: bool = False) -> Step:
         """Bring the next page of a bucket's paths to where its origin's record says that they belong.

@@ -141,7 +141,7 @@ class RecordStore:
         now = await self._reader.head(path)
         if now is None or now.generation != head.generation:
             return False
-        return not (await tier.origin_bucket.list(tier.version_key("displaced", path) + "/", None, 1)).objects
+        return not (await tier.origin_bucket.sample(tier.version_key("displaced", path) + "/")).objects
 
     async def displace(self, tier: OriginTier, path: str, etag: str) -> None:
         """Copy an unexpected object at a record's key into the folder `displaced`, before it is overwritten.

@@ -2,8 +2,9 @@
 
 import hashlib
 from bisect import bisect_left, bisect_right, insort
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import islice, takewhile
 
 from impl.base.model import PART_BYTES
 from impl.origin.bucket.interface import ObjectLabel, OriginCondition, OriginEntry, OriginObject, OriginPage
@@ -11,6 +12,7 @@ from tracegen.core.cluster import OriginChange
 from tracegen.systems.amberio import foreign
 from tracegen.systems.amberio.origin.metadata import GENERATION, SHIP
 from tracegen.systems.amberio.sim.environment import EPOCH_MS
+from tracegen.systems.amberio.sim.listings import Listings
 
 
 @dataclass
@@ -47,6 +49,7 @@ class FakeBucket:
         """The keys of foreign objects that have lost their properties, although no client has replaced them."""
         self.uploads: dict[str, _Upload] = {}
         self._keys: list[str] = []
+        self.listings = Listings(self._below)
         self._uploads_made = 0
         self._now_s = now_s
         self.sent_at_s = 0.0
@@ -71,6 +74,11 @@ class FakeBucket:
         found = (self.objects[key][0] for key in keys[:limit])
         listed = tuple(OriginEntry(about.key, about.size_bytes, about.etag, about.modified_at_ms) for about in found)
         return OriginPage(listed, keys[limit - 1] if len(keys) > limit else None)
+
+    def _below(self, prefix: str, after: str) -> Iterator[OriginObject]:
+        begin = bisect_left(self._keys, prefix) if after < prefix else bisect_right(self._keys, after)
+        keys = takewhile(lambda key: key.startswith(prefix), islice(self._keys, begin, None))
+        return (self.objects[key][0] for key in keys)
 
     def create_upload(self, key: str, label: ObjectLabel) -> str:
         self._uploads_made += 1

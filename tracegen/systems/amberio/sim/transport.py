@@ -29,10 +29,9 @@ from impl.origin.client.transport import HttpRequest, HttpResponse, TransportErr
 from impl.origin.connector import Connector
 from impl.origin.definition import AccessKey, Location, Origin
 from impl.origin.environment import origin_environment
-from tracegen.backends.origin_flaws import FLAWS, StoreRequest
+from tracegen.backends.origin_flaws import FLAWS, ListStyle, StoreRequest
 from tracegen.backends.origin_responses import EndlessResponse, draw_response, padding
 from tracegen.core.cluster import OriginRoute, Response
-from tracegen.systems.amberio.model.steps import common_prefix
 from tracegen.systems.amberio.scripting import xml
 from tracegen.systems.amberio.sim.environment import SimRandom
 from tracegen.systems.amberio.sim.fake_bucket import BucketFailure, FakeBucket
@@ -183,7 +182,9 @@ def respond(bucket: FakeBucket, request: HttpRequest, body: bytes, flaw: str = "
     received = StoreRequest(request.method, request.url.removeprefix(endpoint), request.headers, body)
     for method, target, headers, content in FLAWS[flaw].attempts(received):
         try:
-            response = _Request(bucket, HttpRequest(method, endpoint + target, headers, b""), content).execute()
+            response = _Request(
+                bucket, HttpRequest(method, endpoint + target, headers, b""), content, FLAWS[flaw].lists
+            ).execute()
         except BucketFailure as failure:
             response = _refusal(failure)
         if response.status != 404:
@@ -192,8 +193,8 @@ def respond(bucket: FakeBucket, request: HttpRequest, body: bytes, flaw: str = "
 
 
 class _Request:
-    def __init__(self, bucket: FakeBucket, request: HttpRequest, body: bytes) -> None:
-        self._bucket = bucket
+    def __init__(self, bucket: FakeBucket, request: HttpRequest, body: bytes, lists: ListStyle) -> None:
+        self._bucket, self._lists = bucket, lists
         self._method, self._headers, self._body = request.method, request.headers, body
         self._key = _key_in(request.url)
         self._query = dict(parse_qsl(urlsplit(request.url).query, keep_blank_values=True))
@@ -283,25 +284,23 @@ class _Request:
     def _list(self) -> Response:
         query = self._query
         prefix, delimiter, limit = query.get("prefix", ""), query.get("delimiter", ""), int(query.get("max-keys", 1000))
-        after = unquote(query.get("continuation-token", "")) or query.get("start-after") or query.get("marker")
-        found = self._bucket.list_objects(prefix, after, len(self._bucket.objects) if delimiter else limit + 1).objects
-        names = sorted({common_prefix(each.key, prefix, delimiter) or each.key for each in found} - {after})
-        names, is_truncated = names[:limit], 0 < limit < len(names)
+        token, start = query.get("continuation-token", ""), query.get("start-after") or query.get("marker", "")
+        names, next_token = self._bucket.listings.page(self._lists, prefix, delimiter, limit, token, start)
+        is_truncated = bool(next_token)
         listed = xml(IsTruncated=str(is_truncated).lower(), KeyCount=len(names))
         is_encoded = "encoding-type" in query
         listed += xml(EncodingType="url") if is_encoded else ""
-        for name in names:
+        for name, about in names.items():
             text = quote(name) if is_encoded else escape(name)
-            if common_prefix(name, prefix, delimiter):
+            if about is None:
                 listed += xml(CommonPrefixes=xml(Prefix=text))
                 continue
-            about = self._bucket.head_object(name)
             modified = datetime.fromtimestamp(about.modified_at_ms / 1000, UTC).isoformat()
             entry = xml(Key=text, ETag=f'"{about.etag}"', Size=about.size_bytes, LastModified=modified)
             storage_class = about.headers.get("x-amz-storage-class")
             listed += xml(Contents=entry + (xml(StorageClass=storage_class) if storage_class else ""))
         if is_truncated and "list-type" in query:
-            listed += xml(NextContinuationToken=quote(names[-1]))
+            listed += xml(NextContinuationToken=next_token)
         elif is_truncated and delimiter:
             listed += xml(NextMarker=text)
         return _document(ListBucketResult=listed)

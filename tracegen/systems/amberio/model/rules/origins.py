@@ -193,6 +193,7 @@ def _shown(name: str, origin: Attachment) -> Document:
         "pins": sorted(origin.pins),
         "attached_ms": ANY,
         "has_md5_etags": ANY,
+        "lists_in_order": OneOf((None, True)),
         **{
             each: OneOf((None, value)) if value == _DEFAULTS[each] else value for each, value in origin.settings.items()
         },

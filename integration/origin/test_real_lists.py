@@ -1,0 +1,161 @@
+"""Whatever lists a real origin finds what a direct client finds by following the origin's tokens from the start."""
+
+import tempfile
+from collections.abc import Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+import pytest
+from botocore.credentials import Credentials
+from hypothesis import Phase, example, given, settings
+from hypothesis import strategies as st
+
+from integration.support import moto_server, other_stores
+from integration.support.attached import Attached, BucketClient
+from integration.support.cluster import Nodes, boto_client, running
+from integration.support.lost_site import RECOVERABLE, Successor
+from integration.support.names import unique_name
+
+pytestmark = pytest.mark.gate
+
+KEY_ID, SECRET = "GK" + "0a" * 12, "1b" * 32
+STORES = ["moto", "minio", *(pytest.param(name, marks=pytest.mark.deep) for name in ("seaweedfs", "garage"))]
+SMALL_PAGES = RECOVERABLE.plus(advanced={"job_page_rows": 8})
+
+# Folders differ in characters on both sides of the slash. No file has a folder's name, which some stores cannot hold.
+FOLDERS = st.lists(st.sampled_from(["a/", "a-b/", "a.b/", "a b/", "a+b/", "a0/", "é=1/", "%2F/"]), max_size=2).map(
+    "".join
+)
+FILES = st.sampled_from(["", "a.", "a-", "a b+", "z&"])
+TREES = st.dictionaries(st.builds(str.__add__, FOLDERS, FILES), st.integers(1, 12), min_size=3, max_size=6)
+"""Trees, as the number of keys that begin with each stem."""
+LARGE_TREE = {"a-b/": 1010, "a/": 1010, "a.": 2, "z/": 10}
+"""A tree that takes three responses even from a store that is always asked for 1,000 keys."""
+
+
+@pytest.fixture(scope="module", params=STORES)
+def store(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
+    """A boto3 client of a running store."""
+    with ExitStack() as started:
+        if request.param == "moto":
+            url = started.enter_context(moto_server.running()).url
+        else:
+            port = started.enter_context(
+                getattr(other_stores, request.param)(tmp_path_factory.mktemp("s"), KEY_ID, SECRET)
+            )
+            url = f"http://127.0.0.1:{port[0] if request.param == 'seaweedfs' else port}"
+        yield boto_client("s3", url, Credentials(KEY_ID, SECRET))
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
+    with running(Nodes(tmp_path_factory.mktemp("site"), 1, preset=RECOVERABLE)) as started:
+        yield started
+
+
+def filled(store: Any, keys: Iterable[str]) -> BucketClient:
+    """Return a new bucket of the store with objects below `site/`, whose bodies are their keys without that prefix."""
+    (origin := BucketClient(store, unique_name("cloud-"))).create_bucket()
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(lambda key: origin.put(f"site/{key}", key.encode()), keys))
+    return origin
+
+
+def keys_of(tree: dict[str, int]) -> list[str]:
+    return sorted(f"{stem}{number:04}" for stem, count in tree.items() for number in range(count))
+
+
+def attach(nodes: Nodes, origin: BucketClient, mode: str = "shared") -> Attached:
+    bucket = Attached(nodes, unique_name("edge-"), origin)
+    bucket.admin(
+        "PUT origin", **bucket.settings("site/") | {"access_key_id": KEY_ID, "secret_access_key": SECRET, "mode": mode}
+    )
+    return bucket
+
+
+def names(client: BucketClient, operation: str = "list_objects_v2", **query: object) -> list[str]:
+    found = []
+    for page in client.s3.get_paginator(operation).paginate(Bucket=client.bucket, **query):
+        folders = (each["Prefix"] for each in page.get("CommonPrefixes", ()))
+        found += sorted((*(each["Key"] for each in page.get("Contents", ())), *folders))
+    return found
+
+
+def check_lists(bucket: Attached, keys: list[str], size: int) -> None:
+    """Compare cold lists of several kinds with the keys, and read some objects after each."""
+    client, middle = bucket.clients[0], keys[len(keys) // 2]
+    of_a = [key for key in keys if key.startswith("a")]
+    for query, expected in (
+        ({}, keys),
+        ({"operation": "list_objects", "Prefix": "a"}, of_a),
+        ({"Prefix": "a", "Delimiter": "/"}, sorted({key[: key.find("/") + 1] or key for key in of_a})),
+        ({"StartAfter": middle}, [key for key in keys if key > middle]),
+    ):
+        bucket.admin("POST cache/invalidate", prefix="")
+        assert names(client, MaxKeys=size, **query) == expected, query
+        assert [client.get(key) for key in (middle, keys[-1])] == [middle.encode(), keys[-1].encode()]
+
+
+def compare(store: Any, tree: dict[str, int], size: int, home: Path) -> None:
+    origin = filled(store, keys_of(tree))
+    keys = sorted(key.removeprefix("site/") for key in names(origin, Prefix="site/"))
+    assert keys == keys_of(tree)
+    with running(Nodes(home / "old", 1, preset=SMALL_PAGES if size < 100 else RECOVERABLE)) as old:
+        for mode in ("shared", "write_back"):
+            check_lists(bucket := attach(old, origin, mode), keys, size)
+            bucket.admin("POST cache/invalidate", prefix="")
+            assert old.json("origin", "warm", f"{bucket.name}/")["objects"] == len(keys)
+            if mode == "shared":
+                old.json("origin", "detach", bucket.name)
+    place = {"origin": f"s3://{origin.bucket}/site", "endpoint": store.meta.endpoint_url}
+    key = {"AWS_ACCESS_KEY_ID": KEY_ID, "AWS_SECRET_ACCESS_KEY": SECRET}
+    with running(Successor(home / "new", 1, preset=old.preset, environment=key, **place)) as new:
+        client = Attached(new, bucket.name, origin).clients[0]
+        assert names(client, MaxKeys=size) == keys
+        new.json("origin", "detach", bucket.name, "--objects", "fetch")
+        assert names(client) == keys and [client.get(key) for key in keys] == [key.encode() for key in keys]
+
+
+def test_lists_reads_warm_recover_and_detach_find_what_a_direct_client_finds(
+    store: Any, is_small: bool, tmp_path: Path
+) -> None:
+    @settings(max_examples=2 if is_small else 8, phases=(Phase.explicit, Phase.generate))
+    @given(TREES, st.integers(1, 7))
+    @example({"a-b/": 12, "a/": 12, "a.": 2, "z/": 3}, 5)
+    def check(tree: dict[str, int], size: int) -> None:
+        compare(store, tree, size, Path(tempfile.mkdtemp(dir=tmp_path)))
+
+    check()
+
+
+@pytest.mark.deep
+def test_a_tree_of_several_full_responses_is_listed_warmed_recovered_and_detached_whole(
+    store: Any, tmp_path: Path
+) -> None:
+    compare(store, LARGE_TREE, 1000, tmp_path)
+
+
+@pytest.mark.parametrize("store", STORES[1:], indirect=True)
+def test_the_last_page_of_a_list_shows_writes_that_were_acknowledged_after_the_first(store: Any, nodes: Nodes) -> None:
+    client = attach(nodes, filled(store, keys := keys_of(LARGE_TREE))).clients[0]
+    pages = iter(client.s3.get_paginator("list_objects_v2").paginate(Bucket=client.bucket))
+    listed = [*next(pages)["Contents"], *next(pages)["Contents"]]
+    client.put("z/new", b"new")
+    client.delete_object(Key=(deleted := keys.pop()))
+    listed += (each for page in pages for each in page["Contents"])
+    assert [each["Key"] for each in listed] == [*keys, "z/new"]
+    assert (client.get("z/new"), client.get(deleted)) == (b"new", None)
+
+
+@pytest.mark.parametrize(
+    "query",
+    ["encoding-type=URL", "version-id-marker=null", "key-marker=a/1&max-keys=2", "prefix=b&max-keys=1", "max-keys=0"],
+)
+def test_the_arguments_of_a_list_of_versions_hide_no_object_from_others(query: str, store: Any, nodes: Nodes) -> None:
+    keys = ["a-b/1", "a-b/2", "a-b/3", "a-b/4", "a/1", "a/2", "b", "bc", "day=1/part", "my file"]
+    bucket = attach(nodes, filled(store, keys))
+    assert nodes.request(f"GET /{bucket.name}?{query}&versions=").status in (200, 400, 501)
+    assert names(bucket.clients[0]) == keys
+    assert [bucket.clients[0].get(key) for key in keys] == [key.encode() for key in keys]

@@ -1,0 +1,51 @@
+"""A simulated store that one node lists through its cursors."""
+
+import asyncio
+from collections.abc import Iterable, Mapping
+from urllib.parse import urlencode
+
+from impl.base.environment import RealClock
+from impl.base.errors import OriginRefused, OriginReply
+from impl.origin.bucket.interface import ALWAYS, ObjectLabel
+from impl.origin.client.cursors import Cursors, ListedPage, Scope
+from impl.origin.client.transport import HttpRequest
+from impl.origin.definition import Location, Origin
+from tracegen.systems.amberio.sim.fake_bucket import FakeBucket
+from tracegen.systems.amberio.sim.transport import respond
+
+
+class Store:
+    """A simulated store, with one node's cursors. `queries` has the requests that the store has received."""
+
+    def __init__(self, flaw: str, keys: Iterable[str], *, is_tested: bool = True) -> None:
+        order = flaw != "lists_a_tree" if is_tested else None
+        self._origin = Origin("id", Location("b", "", "http://s"), merges_slashes=flaw != "none", lists_in_order=order)
+        self._flaw, self._bucket, self._cursors = flaw, FakeBucket(lambda: 0), Cursors(RealClock())
+        self.queries: list[Mapping[str, str]] = []
+        self.refuses_next, self.max_age_s = False, 3600
+        for key in keys:
+            self.put(key)
+
+    def put(self, key: str) -> None:
+        self._bucket.put_object(key, b"", ObjectLabel("text/plain", {}), ALWAYS)
+
+    def page(
+        self, after: str, limit: int, prefix: str = "", is_grouped: bool = False, may_jump: bool = False
+    ) -> ListedPage:
+        scope = Scope(self._origin, prefix, is_grouped)
+        return asyncio.run(self._cursors.page(self._send, scope, after, limit, self.max_age_s, may_jump=may_jump))
+
+    def names(self, after: str | None, limit: int, prefix: str = "", is_grouped: bool = False) -> list[str]:
+        found: list[str] = []
+        while after is not None:
+            names, after, *_ = self.page(after, limit, prefix, is_grouped)
+            assert len(names) <= limit
+            found += names
+        return found
+
+    async def _send(self, query: Mapping[str, str]) -> bytes:
+        self.queries.append(query)
+        if self.refuses_next:
+            self.refuses_next = False
+            raise OriginRefused("the token has expired", OriginReply(status=400))
+        return respond(self._bucket, HttpRequest("GET", f"/b?{urlencode(query)}", {}, b""), b"", self._flaw).body
