@@ -97,6 +97,7 @@ nav:
           - Commands: reference/commands.md
           - Errors and exit codes: reference/errors.md
           - Status of each feature: status.md
+          - Known issues: known-issues.md
           - What stays stable: reference/stability.md
           - Changelog: changelog.md
       - The harness:

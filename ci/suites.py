@@ -8,7 +8,8 @@ The mark `deep` keeps a test out of the first two. Without --suite, pytest runs 
 that it is given, or else the suite `test`.
 
 Only its marks decide to which suite a test belongs. No test is repeated, and none is left out for lack of time. In
-`gate` and `deep`, a skipped test counts as failed.
+`gate` and `deep`, a skipped test counts as failed. So does an expected failure, unless it is strict and its reason is a
+heading of docs/known-issues.md.
 """
 
 import hashlib
@@ -95,7 +96,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Func
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     report = yield
-    _refuse_skip(item.config, report)
+    if not _is_known_issue(item, report):
+        _refuse_skip(item.config, report)
     return report
 
 
@@ -171,6 +173,13 @@ def _unit(item: pytest.Function, cases: int) -> str:
 def _keep(config: pytest.Config, items: list[pytest.Function], chosen: set[pytest.Function]) -> None:
     config.hook.pytest_deselected(items=[item for item in items if item not in chosen])
     items[:] = [item for item in items if item in chosen]
+
+
+def _is_known_issue(item: pytest.Item, report: pytest.TestReport) -> bool:
+    mark, page = item.get_closest_marker("xfail"), item.config.rootpath / "docs/known-issues.md"
+    if not (mark and mark.kwargs.get("strict") and report.when == "call" and hasattr(report, "wasxfail")):
+        return False
+    return f"### {report.wasxfail}" in page.read_text(encoding="utf-8").splitlines()
 
 
 def _refuse_skip(config: pytest.Config, report: pytest.TestReport | pytest.CollectReport) -> None:

@@ -158,6 +158,14 @@ def test_a_test_that_does_not_run_fails_the_gate(run: Run, tests: str) -> None:
     assert code in (1, 2) and "no engine" in output
 
 
+def test_the_gate_allows_only_a_strictly_expected_failure_of_a_listed_defect(run: Run, tmp_path: Path) -> None:
+    (tmp_path / "docs").mkdir()
+    (tmp_path / "docs/known-issues.md").write_text("### Listed\n")
+    test = "@pytest.mark.gate\n@pytest.mark.xfail(strict={}, reason={!r})\ndef test_{}(): assert False\n"
+    tests = test.format(True, "Listed", "a") + test.format(False, "Listed", "b") + test.format(True, "Other", "c")
+    assert "2 failed, 1 xfailed" in run(tests, "--suite=gate")[2]
+
+
 def test_the_shards_run_each_test_once(run: Run) -> None:
     first, second = (run(MANY_CASES, "--suite=deep", f"--shard={shard}/2")[1] for shard in (1, 2))
     assert first and second and list((first + second).values()) == [1] * 40
