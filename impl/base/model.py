@@ -90,6 +90,8 @@ ORIGIN_PARTS: Final = STATE_START + "origin-parts"
 """The attribute with the size and digest of each part, as JSON, of an imported version that has several parts."""
 ORIGIN_ENCRYPTION: Final = STATE_START + "origin-encryption"
 """The attribute with the origin's encryption method for an imported body, followed by a space and any KMS key."""
+HIDES: Final = STATE_START + "hides"
+"""The attribute of a tombstone with the id of the origin that was attached at the deletion, but does not receive it."""
 FOREIGN: Final = STATE_START + "foreign"
 """The attribute that marks an imported object which another writer put into an exclusive origin.
 

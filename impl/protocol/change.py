@@ -296,8 +296,10 @@ def _rearranged(change: Rearrangement, found: Head) -> Head:
 
 
 def _with_origin_fields(change: Write, found: Head | None, head: Head) -> Head:
-    head = origin_fields.with_origin(change.terms, found, head, is_import=isinstance(change, Import))
-    head = origin_fields.with_admitted(change.terms, admitted_etag(change), found, head)
+    before = origin_fields.without_former_origin(change.terms, found) if isinstance(change, Put) else found
+    head = origin_fields.with_origin(change.terms, before, head, is_import=isinstance(change, Import))
+    head = origin_fields.with_admitted(change.terms, admitted_etag(change), before, head)
+    head = origin_fields.with_hidden(change.terms, head)
     if isinstance(change, Forget):
         return origin_fields.dropped(head)
     return origin_fields.with_lineage(change.terms, found, head)

@@ -10,8 +10,9 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from impl.base.model import Head, PartRef
+from impl.base.model import HIDES, Head, PartRef
 from impl.protocol.lineage import admitting, following
+from impl.protocol.versions import is_flushed
 
 
 class OriginTerms(msgspec.Struct, frozen=True):
@@ -25,9 +26,33 @@ class OriginTerms(msgspec.Struct, frozen=True):
     """The ETag of another writer's object, which shipments of the new head may replace (spec: Admit)."""
     is_blind: bool = False
     """Whether the write is made without any client having seen the origin's object under this key."""
+    in_use: tuple[str, ...] | None = None
+    """The ids, or the beginnings of the ids, of all origins that serve the path now, or None if they are unknown."""
+    hides: str = ""
+    """The id of the bucket's own origin at which the path is looked up now, or "" for none."""
 
 
 NO_ORIGIN: Final = OriginTerms()
+
+
+def without_former_origin(terms: OriginTerms, found: Head | None) -> Head | None:
+    """Return the head `found` as a put must treat it: without its origin, if it is a deletion at a former origin.
+
+    Such a deletion says nothing about the origin that the path has now. The writer cannot decide this by a read,
+    because a collected tombstone can reappear between the read and the write. A head with versions that are still to
+    be flushed keeps its origin, which may have the only copies of their bodies.
+    """
+    if found is None or not (found.deleted and found.origin) or terms.in_use is None:
+        return found
+    is_needed = found.origin.startswith(terms.in_use) or (found.marker and not is_flushed(found))
+    return found if is_needed else replace(found, origin="", blind_since=0)
+
+
+def with_hidden(terms: OriginTerms, head: Head) -> Head:
+    """Return the newly written `head`, with the attribute HIDES if it is a tombstone that its origin will not get."""
+    if terms.hides in ("", head.origin) or head.version_ids:
+        return head
+    return replace(head, attributes=((HIDES, terms.hides),))
 
 
 def with_origin(terms: OriginTerms, found: Head | None, head: Head, *, is_import: bool) -> Head:

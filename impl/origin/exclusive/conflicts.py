@@ -186,14 +186,14 @@ class Conflicts:
 
     async def _run(self, path: str, head: Head, change: Write) -> int:
         """Apply a change on condition that `head` is still current, and return the new generation."""
-        context = self._context
+        context, route = self._context, await self._resolver.route(path)
         change = replace(
             change,
             write_id=context.random.token(),
             condition=Condition("generation_is", generation=head.generation),
             updated_at_ms=change.updated_at_ms or context.clock.now_ms(),
             clearance=Clearance(context.liveness.clocks.quorum_time().earliest_ms, False),
-            terms=replace(change.terms, origin=head.origin),
+            terms=replace(change.terms, origin=head.origin, hides=route.own_lookup_id),
         )
         result = (await self._coordinator.run(path, change)).result
         if result.is_forbidden:

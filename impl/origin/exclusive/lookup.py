@@ -23,9 +23,11 @@ from impl.base.concurrency import Waiters
 from impl.base.errors import AmberioError, LookupExpired, NotAtOrigin, OriginChanged, OriginError, OriginUnavailable
 from impl.base.model import (
     FOREIGN,
+    HIDES,
     INLINE_BODY_BYTES_MAX,
     Head,
     Register,
+    attribute,
     is_version,
     present,
     with_attribute,
@@ -63,13 +65,16 @@ def decides(route: Route, head: Head | None) -> bool:
     """Return whether a head overrides whatever the origin has under its key, so that no lookup is needed.
 
     A missing or evicted head does not. Neither does a tombstone from before the origin was attached, which can reappear
-    at any time if only some replicas have forgotten it.
+    at any time after it was collected. A later tombstone names the origin: as the one to which it is shipped or, during
+    a detachment, in its attribute HIDES.
     """
     if head is None or head.is_dropped:
         return False
-    if head.version_ids or route.lookup is None or not route.lookup.bucket:
+    if head.version_ids or not route.own_lookup_id:
         return True
-    return any(tier.id == head.origin for tier in route.tiers) or (route.transfer == "fetch" and not head.origin)
+    if route.transfer == "fetch":
+        return route.own_lookup_id in (head.origin, attribute(head.attributes, HIDES))
+    return any(tier.id == head.origin for tier in route.tiers)
 
 
 class Lookup:
@@ -164,18 +169,18 @@ class Lookup:
         for _ in range(ATTEMPTS_MAX):
             with suppress(LookupExpired):
                 if is_overwrite(change) and not adds_version(change) and not await self.importer.sources_of(path):
-                    return await self._overwrite(route, route.lookup, path, change)
+                    return await self._overwrite(route.lookup, path, change)
                 _, missing_until_s = await self._find(path, admits=not (is_overwrite(change) or change.terms.is_blind))
                 return await self._coordinator.run(path, change, absent_until_s=missing_until_s)
         raise self.too_slow(path)
 
-    async def _overwrite(self, route: Route, tier: OriginTier, path: str, change: Write) -> Chosen:
+    async def _overwrite(self, tier: OriginTier, path: str, change: Write) -> Chosen:
         """Apply an unconditional overwrite, usually without a lookup.
 
-        A lookup is needed only if the write is not shipped to this origin, as over the tombstone of a former origin.
+        A lookup is needed only if the write is not shipped to this origin, as during a move.
         """
-        head, is_for_tier = await self._reader.head(path), change.terms.origin == tier.id
-        if not is_for_tier or (head and head.origin and not decides(route, head)):
+        is_for_tier = change.terms.origin == tier.id
+        if not is_for_tier:
             await self.try_to_find(tier, path)
         return await self._coordinator.run(path, with_terms(change, is_blind=is_for_tier))
 

@@ -12,6 +12,7 @@ import dataclasses
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Final
 
 import msgspec
@@ -68,6 +69,16 @@ class Route:
     def sources(self) -> list[OriginTier]:
         """The origins in which a path without a register is looked up, in that order."""
         return [tier for tier in (self.inherited, self.lookup) if tier is not None]
+
+    @cached_property
+    def in_use(self) -> tuple[str, ...]:
+        """The value of `OriginTerms.in_use` for a write. The default origin stands in for earlier default origins."""
+        return tuple(tier.id if tier.bucket else DEFAULT_START for tier in self.tiers)
+
+    @property
+    def own_lookup_id(self) -> str:
+        """The id of `lookup` if that is the bucket's own origin, and otherwise ""."""
+        return self.lookup.id if self.lookup and self.lookup.bucket else ""
 
     def origin_for(self, path: str, current: str = "") -> str:
         """Return the id of the origin to which a path's head should be shipped, or "" for none.

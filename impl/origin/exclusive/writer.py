@@ -31,6 +31,7 @@ class OriginWriter:
             head = await self._lookup.head(path)
             if head is None or not head.version_ids:  # an object from before the attachment can still be deleted
                 require_key(route.target, path)
+        change = with_terms(change, in_use=route.in_use, hides=route.own_lookup_id)
         return await self._lookup.run(path, with_terms(change, origin=origin) if origin else change)
 
     async def writable_route(self, path: str) -> Route:

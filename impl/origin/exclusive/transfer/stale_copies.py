@@ -99,7 +99,7 @@ class StaleCopies:
     async def _supersede(self, path: str, seen: Seen) -> None:
         for _ in range(ATTEMPTS_MAX):
             head = await self._tiering.lookup.head(path)
-            if (await self._tiering.resolver.route(path)).transfer not in ("fetch", "leave"):
+            if (route := await self._tiering.resolver.route(path)).transfer not in ("fetch", "leave"):
                 return
             if head is not None and head.origin == self._tier.id:
                 if is_conflict(head, as_ours(head, seen)):
@@ -115,7 +115,9 @@ class StaleCopies:
             if change is None:
                 return
             if change.operation != "mark":  # a placeholder is not shipped, so after a crash its key is listed again
-                change = with_terms(change, origin=self._tier.id, origin_etag=seen.etag or "")
+                change = with_terms(
+                    change, origin=self._tier.id, origin_etag=seen.etag or "", hides=route.own_lookup_id
+                )
             await self._run(path, head, with_terms(change, reassigns=head.generation if head else 0))
         raise Overloaded(f"{path!r} is changing too often; slow down")
 

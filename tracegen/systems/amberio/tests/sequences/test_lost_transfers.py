@@ -69,6 +69,22 @@ def test_stale_copies_in_the_origin_are_kept_but_not_shown(is_versioned: bool, h
     follow(script)
 
 
+@pytest.mark.parametrize("is_versioned", [False, True])
+def test_an_object_that_is_deleted_during_a_detach_is_not_fetched_again(is_versioned: bool) -> None:
+    async def script(site: Site) -> None:
+        await site.fill("fetched", "stuck", "stuck and kept", is_versioned=is_versioned)
+        await site.attach()
+        with stuck_at("stuck"):
+            await site.operator.detach(BUCKET, "fetch", waits=False)
+            await asyncio.sleep(A_WHILE_S)
+            await site.erase("fetched", "stuck")
+            expect("the keys during the detach", await site.keys(), ["stuck and kept"])
+        await site.until_detached()
+        expect("the keys after the detach", await site.keys(), ["stuck and kept"])
+
+    follow(script)
+
+
 @pytest.mark.parametrize("is_forged", [False, True])
 def test_only_signed_acls_of_labels_and_records_come_back(is_forged: bool) -> None:
     async def script(site: Site) -> None:
