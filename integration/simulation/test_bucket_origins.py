@@ -8,7 +8,6 @@ import pytest
 
 from tracegen.search.seeds import run_case
 from tracegen.systems.amberio import scenario as scenarios
-from tracegen.systems.amberio.generator.extensions import INDEXED_BYTES
 from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.targets.case import Case
 
@@ -20,14 +19,10 @@ def attached(scenario: AmberioScenario) -> AmberioScenario:
 
     The audit expects that nothing is shipped in the mode `none`. For objects that the origin had before, that holds
     only with `init_scan`, which an attached origin does not have. So scenarios with such objects lose those rules.
-
-    As in generated runs, the cache has room for the index. A repair of the index could otherwise never succeed, and
-    would give up only after the run has ended.
     """
     origin = scenario.origin
     rules = tuple(rule for rule in origin.rules if rule.mode != "none" or not origin.holds)
-    cache_bytes = origin.evict_above_bytes and max(origin.evict_above_bytes, INDEXED_BYTES)
-    return replace(scenario, origin=replace(origin, scope="bucket", rules=rules, evict_above_bytes=cache_bytes))
+    return replace(scenario, origin=replace(origin, scope="bucket", rules=rules))
 
 
 @pytest.mark.parametrize(

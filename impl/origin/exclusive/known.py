@@ -166,6 +166,7 @@ class KnownKeys:
         if exchange is not None:
             with suppress(AmberioError):
                 return bool(await self._index.publish(exchange, seen))
+        self._index.repairs.note_discarded()
         return False
 
 

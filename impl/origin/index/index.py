@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
+from impl.base.environment import Random
 from impl.base.errors import NotReady
 from impl.origin.index.rechecks import RECHECKS_MAX
 from impl.origin.index.repairs import Repairs
@@ -87,11 +88,11 @@ class Index:
     raise NotReady if no majority responds.
     """
 
-    def __init__(self, terms: Terms, calls: CacheCalls, trace: IndexTrace) -> None:
+    def __init__(self, terms: Terms, calls: CacheCalls, trace: IndexTrace, random: Random) -> None:
         self._terms = terms
         self._calls = calls
         self._trace = trace
-        self.repairs = Repairs(calls)
+        self.repairs = Repairs(calls, random)
 
     async def get(
         self, key: Key, freshness: Freshness, *, with_headers: bool = False, with_body: bool = False
@@ -189,6 +190,9 @@ class Index:
                     raise NotReady(_NO_MAJORITY)
                 self._routed(request, origin_id, keys, await self._terms.end(term))
         self._trace.emit("Show", origin_id, keys, request=request)
+        is_new_term = any(note.term != term.number for note in notes.values())
+        if is_new_term or any(each.is_overtaken for each in results.values()):
+            self.repairs.note_discarded()
         return dict.fromkeys(key for node, each in results.items() if node in notes for key in each.lacking)
 
     async def suspect(self, origin_id: str, keys: Sequence[str]) -> None:

@@ -8,13 +8,14 @@ from collections.abc import Awaitable, Callable, Hashable
 from contextvars import copy_context
 from typing import Final
 
+from impl.base.environment import Random
 from impl.base.errors import AmberioError
 from impl.origin.pages.calls import CacheCalls
 
 PENDING_MAX: Final = 4096
 CONCURRENT_MAX: Final = 8
 DELAYS_S: Final = (0.0, 0.0, 0.2, 1.0, 5.0, 25.0, 125.0, 625.0)
-"""The waits before the attempts. They grow, because busy clients or a failing link can spoil one after another."""
+"""The mean waits before attempts. They grow, because busy clients or a failing link can spoil one after another."""
 
 Step = Callable[[], Awaitable[object]]
 
@@ -22,31 +23,40 @@ Step = Callable[[], Awaitable[object]]
 class Repairs:
     """A node's pending repairs. They are kept only in memory, and those beyond PENDING_MAX are dropped."""
 
-    def __init__(self, calls: CacheCalls) -> None:
+    def __init__(self, calls: CacheCalls, random: Random) -> None:
         self._calls = calls
+        self._random = random
         self._pending: set[Hashable] = set()
+        self._discarded = 0
         self._turns = asyncio.Semaphore(CONCURRENT_MAX)
         self._context = copy_context()  # That of no request, so that a repair goes on after its client has left.
 
     def start(self, name: Hashable, read_index: Step, ask_origin: Step) -> None:
         """Call `ask_origin` until `read_index` returns a result, unless a repair with this name is pending.
 
-        The repair ends early if the origin refuses the request.
+        The repair ends early if the origin refuses the request. It also ends if the index lacks the origin's response
+        although none was discarded, because the cache then has no room for the response.
         """
         if name not in self._pending and len(self._pending) < PENDING_MAX:
             self._pending.add(name)
             task = self._context.run(self._calls.spawn, self._repair(read_index, ask_origin))
             task.add_done_callback(lambda _: self._pending.remove(name))
 
+    def note_discarded(self) -> None:
+        """Record that a race or a failure has kept a response out of the index. Attempts in progress are repeated."""
+        self._discarded += 1
+
     async def _repair(self, read_index: Step, ask_origin: Step) -> None:
         for delay_s in DELAYS_S:
-            await asyncio.sleep(delay_s)
+            # Without jitter, repairs of the same range would spoil each other in every attempt.
+            await asyncio.sleep(delay_s and delay_s * (0.5 + self._random.uniform()))
             try:
                 async with self._turns:
                     if await read_index():
                         return
+                    discarded = self._discarded
                     await ask_origin()
-                    if await read_index():
+                    if await read_index() or self._discarded == discarded:
                         return
             except AmberioError as error:
                 if error.status < 500:

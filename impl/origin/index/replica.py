@@ -204,7 +204,7 @@ class IndexReplica:
         lacking = self._store.with_file(store, list[KeyRange]())
         if is_stored := not self._store.has_outdated_file:
             self._trace.emit("Store", origin_id, ranges, request=call.request)
-        return Published(is_stored, lacking)
+        return Published(is_stored, lacking, not all(installs for _, installs in pieces))
 
     def _changed_since(self, note: Note, call: Publish) -> list[KeyRange]:
         """Return the ranges in which another response may be newer than the call's observation.

@@ -92,10 +92,12 @@ class Published(msgspec.Struct, frozen=True, array_like=True):
         is_stored: False if the replica's disk has failed, so that a restart may bring back outdated entries.
         lacking: The first keys whose observed state was not installed, because another response may be newer, and
             the folders in which only absences were known, and which now have unknown objects.
+        is_overtaken: True if any part of the observation was not installed, because another response may be newer.
     """
 
     is_stored: bool
     lacking: list[KeyRange]
+    is_overtaken: bool = False
 
 
 class PagesRead(msgspec.Struct, frozen=True, array_like=True):

@@ -5,10 +5,11 @@ Cache.tla has one key. These tests cover what it leaves out: the arithmetic of r
 
 import asyncio
 import random
-from collections.abc import Iterator, Mapping
+from collections.abc import AsyncIterator, Iterator, Mapping
+from functools import partial
 from itertools import product
 from pathlib import Path
-from unittest.mock import patch
+from unittest.mock import AsyncMock, Mock, patch
 
 import apsw
 import pytest
@@ -20,10 +21,12 @@ from impl.config.limits import ADVANCED_DEFAULTS
 from impl.config.schema import GIB, KIB, MIB
 from impl.origin.disk.file import CacheFile, Name
 from impl.origin.disk.store import CacheStore
+from impl.origin.index import repairs
+from impl.origin.index.index import Exchange, Index
 from impl.origin.index.replica import IndexReplica
 from impl.origin.index.trace import IndexTrace
 from impl.origin.pages.calls import Drop, FindDoubts, Key, Publish, ReadEntry, ReadPage, Suspect, TakeNote
-from impl.protocol.cache import ABSENT, ANY_AGE, Description, Freshness, Observation, Page, PageQuery, agreed_page
+from impl.protocol.cache import ABSENT, ANY_AGE, Description, Freshness, Observation, Page, PageQuery, Term, agreed_page
 from impl.tracing.tracer import SharedTrace
 
 KEYS = ("a", "a.b", "a/", "a/1", "a/b/1", "a0", "c/1", "c/2", "\ud7ff", "\U0010ffff")
@@ -142,6 +145,33 @@ def test_a_majority_shows_nothing_outdated_and_after_one_list_everything(tmp_pat
             await each.store.close()
 
     asyncio.run(run(Cluster(tmp_path, random.Random(seed)), random.Random(f"steps {seed}")))
+
+
+@pytest.mark.parametrize("limit_bytes", [1, MIB])
+@pytest.mark.parametrize("races", [0, 3])
+def test_a_repair_asks_the_origin_again_only_after_a_race(tmp_path: Path, limit_bytes: int, races: int) -> None:
+    replica, asked = Replica(tmp_path / "cache.db", limit_bytes), list[Publish]()
+
+    async def responses(calls: Mapping[str, Publish], _: type) -> AsyncIterator[tuple[str, object]]:
+        yield "n1", await replica.publish(calls["n1"])
+
+    async def ask_origin(index: Index) -> None:
+        asked.append(call := await replica.noted(Observation.of_keys({"a": Description("ours")})))
+        if len(asked) <= races:
+            await replica.learn({"a": Description("theirs")})
+        assert call.note is not None
+        await index.publish(Exchange("", "origin", {"n1": call.note}), call.observation)
+
+    async def run() -> None:
+        async with asyncio.TaskGroup() as tasks:
+            terms = Mock(current=AsyncMock(return_value=Term(1, ("n1",))))
+            index = Index(terms, Mock(spawn=tasks.create_task, responses=responses), Mock(), RealRandom())
+            index.repairs.start("a", partial(replica.state, "a"), partial(ask_origin, index))
+        await replica.store.close()
+
+    with patch.object(repairs, "DELAYS_S", [0.0] * len(repairs.DELAYS_S)):
+        asyncio.run(run())
+    assert len(asked) == races + 1
 
 
 @pytest.mark.parametrize("is_overtaken", [False, True])
