@@ -153,7 +153,7 @@ class Inspection(NamedTuple):
     records: NodeRecords
     key: str
     timeout_s: Callable[[], float]
-    """Returns how long the origin may take to respond before it counts as unreachable."""
+    """Returns how long the origin may take to respond, except to the first read, which gets SILENT_AFTER_S."""
     may_begin: Callable[[], bool]
     """Returns False while a recovered site must leave its origins alone. It serves no clients then."""
     disk: str
@@ -343,8 +343,10 @@ class OriginFence:
             self._set_refusal(REMEMBERED)
         began_s, until_s = self._clock.monotonic_s(), self._until_s
         exchange, site = self.trace.new_exchange(), None
+        # Writes wait for the first result, so a slow origin gets its full time only in later attempts.
+        is_first = self.is_unchecked and not (self._is_unreachable or self.refusal or self.read_failure)
         try:
-            async with asyncio.timeout(inspection.timeout_s()):
+            async with asyncio.timeout(SILENT_AFTER_S if is_first else inspection.timeout_s()):
                 found, etag = await self._read(exchange)
         except (OriginError, TimeoutError) as error:
             self._note_failure(error, self._clock.monotonic_s() - began_s)
@@ -372,7 +374,7 @@ class OriginFence:
             self.read_failure = ""
             self.trace.step(events.MissFence)
             # After a quick failure, the first write can afford another attempt.
-            self._is_unreachable |= waited_s > SILENT_AFTER_S
+            self._is_unreachable |= isinstance(error, TimeoutError) or waited_s > SILENT_AFTER_S
 
     def _refusal_by(self, found: FenceRecord, site: SiteIdentity) -> str:
         may_hold = next_record(found, FenceRecord(site, "held", self._lease_s), self._may_claim)

@@ -7,10 +7,11 @@ from typing import Final
 
 from impl.base.errors import Fenced
 from impl.origin.bucket.fence import FENCE_KEY, OriginFence, SiteIdentity, read_fence
+from impl.origin.client.link import SILENT_AFTER_S
 from impl.origin.definition import ALL_BUCKETS
 from tracegen.core.cluster import RouteFaults
 from tracegen.systems.amberio.scenario import KEY_PREFIX, OriginShape
-from tracegen.systems.amberio.scripting import POLL_S, expect
+from tracegen.systems.amberio.scripting import POLL_S, expect, until
 from tracegen.systems.amberio.sim.environment import SimClock
 from tracegen.systems.amberio.sim.transport import open_bucket
 from tracegen.systems.amberio.targets.incidents.origin import ONE, THREE
@@ -66,10 +67,15 @@ async def replaced_site_restarts(site: IncidentSite) -> None:
     await _claim_origin(site)
     for outage in (RouteFaults(outage="refuses"), RouteFaults(outage="silent")):
         await restart(outage)
-        await asyncio.sleep(5 * A_WHILE_S if outage.outage == "silent" else 0)
+        began_s = site.cluster.loop.time()
         await site.put("in-an-outage", size_bytes=1)
+        waited_s = site.cluster.loop.time() - began_s
+        expect(f"whether a wait of {waited_s:.0f} s for the first write is short", waited_s < 2 * SILENT_AFTER_S, True)
         lag = await site.deployment.at("n1", site.deployment.inside("n1").server.tiering.lag_of(ALL_BUCKETS))
         expect("whether the status calls the fence unchecked", lag and lag.is_fence_unchecked, True)
+    await restart(RouteFaults(slow_s=2 * SILENT_AFTER_S))
+    tier = site.deployment.inside("n1").server.tiering.resolver.tiers()[0]
+    await until("the fence of a very slow origin is read", lambda: not tier.fence.is_unchecked)
     await restart(RouteFaults(deny=1.0))
     await asyncio.sleep(A_WHILE_S)
     refused = await site.client.ask("PUT", "while-denied", b"x", at="n1")
