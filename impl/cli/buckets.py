@@ -55,8 +55,12 @@ def usage(
         with progress(f"measuring {name}"):
             found[name] = session.admin("GET", f"/buckets/{name}/usage", fresh=True)
         used = found[name]["usage"]
-        sizes = size(used["size_bytes"]), size(used["upload_bytes"])
-        rows.append((name, used["objects"], used["versions"], *sizes, _quota(found[name]["quota"])))
+        cells: tuple[object, ...]
+        if (cached_bytes := found[name].get("cached_bytes")) is None:
+            cells = used["objects"], used["versions"], size(used["size_bytes"]), size(used["upload_bytes"])
+        else:
+            cells = None, None, f"{size(cached_bytes)} cached", None
+        rows.append((name, *cells, _quota(found[name]["quota"])))
     session.show(found, table(("bucket", "objects", "versions", "size", "in uploads", "quota"), rows))
 
 

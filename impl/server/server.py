@@ -431,7 +431,7 @@ class Server(Collector):
             self.rate_limits,
             AuditAdmin(self.audit_log, relay),
             traces,
-            BucketsAdmin(services.buckets),
+            BucketsAdmin(services.buckets, self.caches),
             self._origins_admin,
             ConfigurationAdmin(node, services.keys, self.attachments, random),
             durability,

@@ -73,6 +73,15 @@ def test_warming_pinning_evicting_and_invalidating_decide_which_reads_reach_the_
     assert "no key" in origin(nodes, f"warm {bucket.name}/none/").err
 
 
+def test_the_usage_of_a_shared_bucket_is_what_is_cached(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto)
+    for key in ("warm/k", "cold/k"):
+        bucket.origin.put(key, bytes(2**20))
+    origin(nodes, f"warm {bucket.name}/warm/")
+    row = nodes.amberio("buckets", "usage", bucket.name).out.splitlines()[-1]
+    assert row.split()[1:] == ["-", "-", "1.0", "MiB", "cached", "-", "none"]
+
+
 def test_the_status_shows_what_was_saved_and_fails_in_an_outage(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto)
     bucket.origin.put("k", bytes(1024))

@@ -6,6 +6,7 @@ import msgspec
 
 from impl.api.admin.endpoints import endpoint
 from impl.api.http import arguments
+from impl.origin.service import CacheService
 from impl.services.buckets.service import Buckets
 from impl.services.objects.quotas import Usage
 from impl.services.rules.bucket import START, Bucket, Quota, Versioning
@@ -47,10 +48,15 @@ class UsageQuery(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class BucketUsage(msgspec.Struct, frozen=True):
-    """A bucket's measured usage and its quota."""
+    """A bucket's measured usage and its quota.
+
+    The objects of a shared bucket are at its origin, so `usage` counts none. `cached_bytes` is the space that such a
+    bucket takes in the caches of the nodes that responded. It is null for all other buckets.
+    """
 
     usage: Usage
     quota: Quota
+    cached_bytes: int | None = None
 
 
 class NewQuota(Quota, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -62,8 +68,9 @@ class NewQuota(Quota, frozen=True, kw_only=True, forbid_unknown_fields=True):
 class BucketsAdmin:
     """The section of the admin API for listing buckets, and for their usage and quotas."""
 
-    def __init__(self, buckets: Buckets) -> None:
+    def __init__(self, buckets: Buckets, caches: CacheService) -> None:
         self._buckets = buckets
+        self._caches = caches
 
     @endpoint("GET", "/buckets", "ListBuckets")
     async def page(self, params: BucketsQuery) -> BucketsPage:
@@ -77,9 +84,13 @@ class BucketsAdmin:
 
     @endpoint("GET", "/buckets/{bucket}/usage", "GetBucketUsage", needs=("s3:ListBucket",))
     async def usage(self, params: UsageQuery) -> BucketUsage:
-        """Return a bucket's quota and its numbers of objects and bytes, which are counted by listing it."""
+        """Return a bucket's quota, its numbers of objects and bytes and, for a shared bucket, the cached bytes."""
         bucket = await self._buckets.get(params.bucket)
-        return BucketUsage(await self._buckets.quotas.usage(bucket, params.fresh), _of(bucket))
+        cached_bytes = None
+        if bucket.is_shared:
+            reports, _ = await self._caches.reports(bucket.name, bucket.origin_id)
+            cached_bytes = sum(report.usage.cached_bytes for report in reports.values())
+        return BucketUsage(await self._buckets.quotas.usage(bucket, params.fresh), _of(bucket), cached_bytes)
 
     @endpoint("PUT", "/buckets/{bucket}/quota", "PutBucketQuota")
     async def put_quota(self, params: NewQuota) -> Quota:

@@ -48,7 +48,8 @@ function rowOf({ Name: bucket, CreationDate: created }) {
   return [h("a.name", { href: linkTo(bucket) }, icon("buckets"), bucket), ...cells, moment(created), actions];
 }
 
-function usageCells({ usage, quota }) {
+function usageCells({ usage, quota, cached_bytes: cached }) {
+  if (cached != null) return ["at the origin", `${size(cached)} cached`, "none"];
   const limits = [
     quota.bytes_max != null && size(quota.bytes_max),
     quota.objects_max != null && counted(quota.objects_max, "object"),
