@@ -277,7 +277,8 @@ class Ledger:
         """Return the entries of these paths, whose rows are in `responses`, and the paths that change too often.
 
         A full pass may reach an object long after it has read the row, when the body has been replaced or evicted.
-        It therefore reports damage only if the row is still the same afterwards, and otherwise checks the new row.
+        A corrupt row may also have been rewritten. The pass therefore reports damage only if the row is still the same
+        afterwards, and otherwise checks the new row.
         """
         if not is_full:
             return await self._checked(paths, responses, is_full=False, repairs=repairs), []
@@ -296,18 +297,18 @@ class Ledger:
     ) -> tuple[list[str], Mapping[str, RowCopies]]:
         """Return the paths of damaged entries whose rows have changed since `before`, and the rows as they are now.
 
-        A silent replica or the corruption of all rows is not checked again, because no concurrent write can explain it.
+        A silent replica is not checked again, because no concurrent write can explain it.
         """
         damaged = (each.path for each in entries if tally({}, each, lacks_replicas=bool(before.keys() & each.missing)))
-        slots = {path: self._locate(path)[0] for path in damaged if self._copies(path, before)}
+        slots = {path: self._locate(path)[0] for path in damaged}
         now = await self._ask(CheckRows(only=tuple(slots)), set(slots.values())) if slots else {}
         return [path for path in slots if self._newest(path, now) != self._newest(path, before)], now
 
     def _newest(self, path: str, responses: Mapping[str, RowCopies]) -> dict[str, RowCopy]:
-        """Return the rows of a path that have the highest ballot, by node."""
+        """Return the rows of a path that have accepted the highest ballot, by node."""
         copies = self._copies(path, responses)
         highest = max((copy.accepted for copy in copies.values()), default=None)
-        return {node: copy for node, copy in copies.items() if copy.accepted == highest}
+        return {node: copy for node, copy in copies.items() if highest and copy.accepted == highest}
 
     async def _checked(
         self, paths: list[str], responses: Mapping[str, RowCopies], *, is_full: bool, repairs: bool
