@@ -24,6 +24,7 @@ from impl.base.errors import (
     NeverWritten,
     NoQuorum,
     NotAtOrigin,
+    NotReady,
     OriginCorrupted,
     OriginError,
     ReplacedMeanwhile,
@@ -93,6 +94,7 @@ class Uploads:
         self, context: NodeContext, stripes: StripeAccess, *, object_bytes_max: int, memory: MemoryLimits = USUAL_MEMORY
     ) -> None:
         self._advanced = context.settings.advanced
+        self._topology = context.topology
         self._node_id = context.topology.node_id
         self._parts = context.parts
         self._peers = context.peers
@@ -137,11 +139,14 @@ class Uploads:
             BodyCutShort: The body does not have its declared size.
             TooLarge: The body exceeds `limits.object_bytes_max`.
             NoQuorum: Too few replicas stored a part in time.
+            NotReady: This node has been removed or declared dead.
             DiskFull: Too few replicas stored a part, and one of them lacked space.
             Overloaded: No memory became available in time.
         """
 
         async def put(digest: str, chunks: Sequence[bytes], size_bytes: int) -> Code | None:
+            if not self._topology.is_serving:  # Such a node collects no garbage, so its own copy would stay forever.
+                raise NotReady(f"{self._node_id} is not a member of the cluster; use another node")
             code = self._stripes.code_of(path, slot) if path else None
             if code is not None and await self._stripes.try_to_store(slot, PartRef(digest, size_bytes, code), chunks):
                 return code

@@ -23,7 +23,7 @@ SETTINGS = settings_of(
 
 def seen_by(node_id: str, group: ReplicaSet, slots: int = 1) -> Topology:
     """Return a node's topology for a cluster in which every slot has the replicas `group`."""
-    return Topology(NodeIdentity(node_id, 1, "c0ffee"), group.nodes, [group] * slots)
+    return Topology(NodeIdentity(node_id, 1, "c0ffee"), [*dict.fromkeys((*group.nodes, node_id))], [group] * slots)
 
 
 def context_of(advanced: AdvancedSettings = ADVANCED_DEFAULTS, **parts: Any) -> NodeContext:
