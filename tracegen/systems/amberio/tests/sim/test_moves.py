@@ -6,11 +6,12 @@ from contextlib import suppress
 from functools import partial
 from itertools import permutations
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
 
-from impl.base.errors import InvalidArgument, MembershipConflict, NoQuorum, OutcomeUnknown
+from impl.base.errors import AmberioError, InvalidArgument, MembershipConflict, NoQuorum, OutcomeUnknown
 from impl.base.model import CONTROL_START, INLINE_BODY_BYTES_MAX, Head
 from impl.cluster import wire
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
@@ -20,6 +21,7 @@ from impl.node.membership.register import PATH
 from impl.node.runtime import NodeRuntime
 from impl.protocol.membership import Membership, finished
 from impl.protocol.operations import Condition
+from impl.storage.register_cache import RegisterCache
 from tracegen.backends.sim.loop import SimLoop
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.scenario import ClusterShape
@@ -185,6 +187,55 @@ def test_the_ledger_counts_an_object_whose_only_row_is_corrupt_as_lost(tmp_path:
         assert [await cluster.sim_node("n1").run(ledger.of_path("only"))] == ledger.latest.examples
 
     run(ClusterShape(nodes=1, factor=1, min_write_replicas=1, slots=1), tmp_path, script)
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_a_corrupt_row_that_is_rewritten_from_memory_during_a_count_is_not_lost(nodes: int, tmp_path: Path) -> None:
+    async def script(cluster: Operated) -> None:
+        await cluster.put("cached", 1)
+        await asyncio.sleep(0.5)
+        with patch.object(RegisterCache, "drop"):  # The registers stay in memory.
+            for node in cluster.nodes:
+                cluster.corrupt_paths(node, "cached")
+        ledger = cluster.running().moves.ledger
+        ledger.latest.factor = nodes
+        await cluster.sim_node("n1").run(ledger.count(()))
+        assert (ledger.latest.objects, ledger.latest.lost) == (1, 0)
+
+    run(ClusterShape(nodes=nodes, factor=nodes, min_write_replicas=nodes // 2 + 1, slots=1), tmp_path, script)
+
+
+@pytest.mark.parametrize("change", [NodeChange("n1", "dead"), NodeChange("n1", "leaving")], ids=["dead", "retired"])
+def test_a_node_that_is_no_longer_a_member_stores_no_new_parts(change: NodeChange, tmp_path: Path) -> None:
+    async def script(cluster: Operated) -> None:
+        replacement = MembershipChange((NodeChange("n4", "active", "n4:1"), change))
+        await cluster.sim_node("n2").run(cluster.running("n2").moves.changes.change(replacement))
+        await cluster.until(lambda now: "n1" not in now.serving)
+        for number in range(1, 4):
+            with pytest.raises(AmberioError):
+                await cluster.put("large", INLINE_BODY_BYTES_MAX + number)
+        assert len(cluster.sim_node("n1").parts()) == 0
+
+    run(ClusterShape(nodes=4, spares=1, slots=1), tmp_path, script)
+
+
+def test_a_node_whose_disk_fails_during_the_first_write_of_a_key_takes_the_next_write(tmp_path: Path) -> None:
+    async def script(cluster: Operated) -> None:
+        context = cluster.running().context
+        path = next(path for path in map(str, range(100)) if context.topology.locate(path)[1].preferred == "n1")
+        await cluster.head("n1", path)
+        disk = context.store.disks.of_path(path)
+        (device := cluster.numbered_disks("n1")[disk.number]).is_failing = True
+        with pytest.raises(OutcomeUnknown):
+            await cluster.put(path, 1)
+        assert disk.in_doubt == {path}
+        await cluster.put(path, 2)
+        await cluster.kill("n1")
+        device.is_failing = False
+        await cluster.start_node("n1")
+        assert [head.size_bytes for node in cluster.nodes if (head := await cluster.head(node, path))] == [2, 2, 2]
+
+    run(ClusterShape(disks_per_node=2), tmp_path, script)
 
 
 def test_a_node_that_never_starts_does_not_hold_up_the_repair_of_a_dead_one(tmp_path: Path) -> None:
