@@ -5,7 +5,7 @@ with a slash.
 """
 
 from bisect import bisect_right
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 import msgspec
@@ -49,11 +49,6 @@ def below(prefix: str) -> KeyRange:
     return KeyRange(prefix, stem[:-1] + ("\ue000" if stem[-1] == "\ud7ff" else chr(ord(stem[-1]) + 1)))
 
 
-def folders_of(key: str) -> Iterator[str]:
-    """Yield the folders that contain a key. For example, `a/b/c` is in `a/` and in `a/b/`."""
-    return (key[: at + 1] for at, character in enumerate(key) if character == "/")
-
-
 def union(ranges: Iterable[KeyRange]) -> list[KeyRange]:
     """Return the fewest ranges that contain the same keys as the given ones, in order."""
     joined: list[KeyRange] = []
@@ -68,3 +63,9 @@ def union(ranges: Iterable[KeyRange]) -> list[KeyRange]:
 def is_within(key: str, ranges: Sequence[KeyRange]) -> bool:
     """Return whether a key is in one of some ranges, which must be disjoint and in order."""
     return bool(at := bisect_right(ranges, key, key=lambda each: each.start)) and key in ranges[at - 1]
+
+
+def first_overlap(keys: KeyRange, ranges: Sequence[KeyRange]) -> KeyRange | None:
+    """Return the first of some ranges that overlaps `keys`, or None. The ranges must be disjoint and in order."""
+    at = bisect_right(ranges, keys.start, key=lambda each: each.stop)
+    return ranges[at] if at < len(ranges) and ranges[at].overlaps(keys) else None

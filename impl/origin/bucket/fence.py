@@ -112,8 +112,8 @@ async def find_owner(origin_bucket: OriginBucket, prefix: str) -> tuple[str, Sit
     Returns None if there is no such fence. A fence that the cluster's key may not read counts as absent. Raises
     OriginError if a read fails for another reason.
     """
-    above = ["", *(prefix[: at + 1] for at, character in enumerate(prefix) if character == "/")]
-    for each in reversed(above[-FOLDERS_MAX:]):
+    ends = [0, *(at + 1 for at, character in enumerate(prefix) if character == "/")]
+    for each in (prefix[:end] for end in reversed(ends[-FOLDERS_MAX:])):
         try:
             found, _ = await read_fence(origin_bucket, each)
         except OriginRefused as error:

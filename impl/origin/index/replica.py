@@ -20,7 +20,7 @@ from impl.origin.index.table import IndexTable, Scanner
 from impl.origin.index.trace import UNKNOWN, IndexTrace, Part, horizon_ms, states
 from impl.origin.pages.calls import Drop, FindDoubts, Found, Publish, Published, ReadEntry, ReadPage, Suspect, TakeNote
 from impl.protocol.cache import Entry, Fact, Generations, Note, Scan, age_s, cut
-from impl.protocol.key_ranges import KeyRange, below, is_within, next_key, only, union
+from impl.protocol.key_ranges import KeyRange, below, first_overlap, is_within, next_key, only, union
 
 ENTRY_MEMORY_BYTES: Final = 4096
 """The memory that a decoded entry is assumed to take, with its key and headers."""
@@ -113,8 +113,7 @@ class IndexReplica:
         def mark(file: CacheFile) -> None:
             self._generations.advance(call.origin_id, "suspicion", ranges, self._clock.monotonic_s())
             with file.changing_entries():
-                for key in call.keys:
-                    IndexTable(file, call.origin_id).suspect(key)
+                IndexTable(file, call.origin_id).suspect(call.keys)
 
         self._forget_recent(call.origin_id, ranges)
         marked = self._store.on_thread(partial(self._store.with_file, mark, None))
@@ -194,11 +193,10 @@ class IndexReplica:
                         lacking += map(only, table.reconcile(fact, is_list=seen.source == "list"))
                 table.forget_folders(seen.facts)
                 for folder in seen.folders:
-                    if table.add_folder(folder, None if any(map(below(folder).overlaps, changed)) else note):
+                    if table.add_folder(folder, None if first_overlap(below(folder), changed) else note):
                         lacking.append(below(folder))
                 covered = union((*ranges, *map(below, seen.folders)))
-                for key in (each.start for each in suspected if is_within(each.start, covered)):
-                    table.suspect(key)
+                table.suspect([each.start for each in suspected if is_within(each.start, covered)])
             return lacking[:LACKING_MAX]
 
         lacking = self._store.with_file(store, list[KeyRange]())
@@ -207,10 +205,11 @@ class IndexReplica:
         return Published(is_stored, lacking, not all(installs for _, installs in pieces))
 
     def _changed_since(self, note: Note, call: Publish) -> list[KeyRange]:
-        """Return the ranges in which another response may be newer than the call's observation.
+        """Return the ranges in which another response may be newer than the call's observation, in order.
 
         A folder that has been listed meanwhile counts only if the observation shows all of it to be empty.
         """
         folders, facts = self._generations.since(note, call.origin_id, "folder"), call.observation.facts
-        denied = (each for each in folders if any(each.start in fact and each.stop <= fact.stop for fact in facts))
-        return [*self._generations.since(note, call.origin_id, "fact"), *denied]
+        overlaps = ((each, first_overlap(each, facts)) for each in folders)
+        denied = (each for each, fact in overlaps if fact and each.start in fact and each.stop <= fact.stop)
+        return union((*self._generations.since(note, call.origin_id, "fact"), *denied))

@@ -5,7 +5,8 @@ which is deleted whenever any key in the folder is found to be absent, because t
 """
 
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import islice
+from itertools import islice, pairwise
+from os.path import commonprefix
 from typing import Final
 
 import msgspec
@@ -25,7 +26,7 @@ from impl.protocol.cache import (
     agreed,
     installed,
 )
-from impl.protocol.key_ranges import KeyRange, below, folders_of, next_key, only, union
+from impl.protocol.key_ranges import KeyRange, below, next_key, only, union
 
 UNUSABLE_MAX: Final = 256
 """The number of expired entries and of gaps at which a scan gives up."""
@@ -94,8 +95,9 @@ class IndexTable:
     def forget_folders(self, facts: Iterable[Fact]) -> None:
         """Delete the entries of all folders in which these facts show any key to be absent or unknown."""
         absences = union(each for each in facts if not (each.is_one_key and each.description and each.description.etag))
-        around = {folder for keys in absences for folder in folders_of(keys.start)}
-        for keys in (*absences, *map(only, sorted(around))):
+        for folder in self._folders_around(keys.start for keys in absences):
+            self._delete(folder, FOLDER)
+        for keys in absences:
             for folder in self._starting_in(keys, FOLDER):
                 self._delete(folder, FOLDER)
 
@@ -113,13 +115,13 @@ class IndexTable:
             self._put(Entry(folder, next_key(folder), ABSENT, note), FOLDER)
         return is_contradicted
 
-    def suspect(self, key: str) -> None:
-        """Mark a key, and the folders that contain it, for revalidation."""
-        for entry in self._isolated(only(key)):
-            self._mark(entry, ENTRY)
-        for folder in folders_of(key):
-            for entry in self._starting_in(only(folder), FOLDER):
-                self._mark(entry, FOLDER)
+    def suspect(self, keys: Sequence[str]) -> None:
+        """Mark some keys, and the folders that contain them, for revalidation."""
+        for key in keys:
+            for entry in self._isolated(only(key)):
+                self._mark(entry, ENTRY)
+        for folder in self._folders_around(keys):
+            self._mark(folder, FOLDER)
 
     def split(self, keys: KeyRange) -> None:
         """Split the entries that cross the borders of a range."""
@@ -127,6 +129,23 @@ class IndexTable:
             if (entry := self.get(border)) and entry.start != border:
                 self._put(entry.within(entry.start, border))
                 self._put(entry.within(border, entry.stop))
+
+    def _folders_around(self, keys: Iterable[str]) -> Iterator[Entry]:
+        """Yield the entry of each folder that contains any of these keys, once. The caller may change the entries.
+
+        A key can be in a thousand folders, so this searches the stored entries backwards instead of trying each folder.
+        The search ends at the previous key, because a folder that begins before that key contains it too. There is thus
+        at most one query for each key, and one for each stored entry.
+        """
+        for previous, key in pairwise(("", *sorted(keys))):
+            rest = key
+            while (rest := rest[: rest.rfind("/") + 1]) > previous:
+                value = self._file.entry_up_to(self._name(rest, FOLDER))
+                if not value or (folder := _decode(value)).start <= previous:
+                    break
+                if key.startswith(folder.start):
+                    yield folder
+                rest = commonprefix((rest, folder.start[:-1]))  # noqa: RUF071 (keys are not paths)
 
     def _mark(self, entry: Entry, kind: str) -> None:
         if entry.suspicion is not Suspicion.OBJECT:

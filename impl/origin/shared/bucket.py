@@ -36,6 +36,8 @@ from impl.origin.shared.misses import body_of, describe, modified_ms, observatio
 from impl.protocol.cache import ANY_AGE, Description, Observation, Page, PageQuery
 from impl.protocol.key_ranges import KeyRange, only
 
+SEARCHED_FOLDERS_MAX: Final = 16
+"""The most folders above a key that a read looks up in the index. For a deeper key, asking the origin is cheaper."""
 _ABOUT_OBJECT: Final = (404, 409, 412, 416)
 """The HTTP error statuses that reveal something about the current object to a client."""
 
@@ -223,6 +225,8 @@ class SharedBucket:
         A store that keeps keys as files, such as MinIO, does not list `a/b` if `a` is an object too.
         """
         if self.origin.merges_slashes and description.etag is None and description.headers is None:
+            if key.count("/") > SEARCHED_FOLDERS_MAX:
+                return True
             while key := key.rpartition("/")[0]:
                 if (above := await self.index.get(self._key(key), ANY_AGE)) and above.description.etag:
                     return True

@@ -19,14 +19,17 @@ from impl.base.environment import RealClock, RealDisk, RealRandom
 from impl.base.errors import NotReady
 from impl.config.limits import ADVANCED_DEFAULTS
 from impl.config.schema import GIB, KIB, MIB
+from impl.origin.definition import Location, Origin
 from impl.origin.disk.file import CacheFile, Name
 from impl.origin.disk.store import CacheStore
 from impl.origin.index import repairs
 from impl.origin.index.index import Exchange, Index
 from impl.origin.index.replica import IndexReplica
 from impl.origin.index.trace import IndexTrace
-from impl.origin.pages.calls import Drop, FindDoubts, Key, Publish, ReadEntry, ReadPage, Suspect, TakeNote
+from impl.origin.pages.calls import Drop, FindDoubts, Found, Key, Publish, ReadEntry, ReadPage, Suspect, TakeNote
+from impl.origin.shared.bucket import SharedBucket
 from impl.protocol.cache import ABSENT, ANY_AGE, Description, Freshness, Observation, Page, PageQuery, Term, agreed_page
+from impl.protocol.key_ranges import KeyRange
 from impl.tracing.tracer import SharedTrace
 
 KEYS = ("a", "a.b", "a/", "a/1", "a/b/1", "a0", "c/1", "c/2", "\ud7ff", "\U0010ffff")
@@ -330,3 +333,47 @@ def test_former_objects_below_a_pin_do_not_displace_current_ones(replica: Replic
         assert replica.store.evicted_bytes and await replica.store.read(current, 100 * KIB)
 
     asyncio.run(run())
+
+
+@pytest.mark.parametrize("depth", [100, 1000])
+@pytest.mark.parametrize("is_event", [False, True])
+def test_the_queries_for_a_batch_of_keys_do_not_grow_with_their_depth(
+    replica: Replica, depth: int, is_event: bool
+) -> None:
+    keys = [f"{'/' * 40}{number}{'/' * depth}x" for number in range(20)]
+    beside = ["/" * number + "!/" for number in range(40)]  # The search for the folders of any key meets all of these.
+    queries: list[bool] = []
+
+    def watch(file: CacheFile) -> None:
+        file._connection.trace_v2(apsw.SQLITE_TRACE_STMT, lambda event: queries.append("by entries" in event["sql"]))
+
+    async def run() -> None:
+        await replica.publish(await replica.noted(Observation([], "list", beside)))
+        await replica.store.on_thread(lambda: replica.store.with_file(watch, None))
+        deletion = await replica.noted(Observation.of_keys(dict.fromkeys(keys, ABSENT)))
+        await (replica.suspect(Suspect("origin", keys)) if is_event else replica.publish(deletion))
+
+    asyncio.run(run())
+    assert len(keys) <= sum(queries) <= 6 * len(keys) + len(beside)
+
+
+@pytest.mark.parametrize("count", [20, 80])
+def test_an_overtaken_list_is_not_compared_with_each_change_for_each_folder(replica: Replica, count: int) -> None:
+    async def run(top: PageQuery) -> None:
+        seen = listed({f"{number}/a": Description("etag") for number in range(count)}, top).observation(top)
+        slow = await replica.noted(seen)
+        await replica.publish(await replica.noted(seen))
+        with patch.object(KeyRange, "overlaps", autospec=True, side_effect=KeyRange.overlaps) as overlaps:
+            await replica.publish(slow)
+        assert overlaps.call_count <= 2 * count
+
+    asyncio.run(run(PageQuery("", "", 1000, is_grouped=True)))
+
+
+@pytest.mark.parametrize(("depth", "reads"), [(16, (16, 1)), (50, (0, 2)), (500, (0, 2))])
+def test_a_deep_key_that_a_list_may_hide_costs_one_more_lookup(depth: int, reads: tuple[int, int]) -> None:
+    get, lookup = AsyncMock(return_value=Found(ABSENT)), AsyncMock(return_value=Found(ABSENT))
+    origin = Origin("id", Location("bucket", "", "http://store"), merges_slashes=True)
+    bucket = SharedBucket("bucket", origin, Mock(), Mock(get=get), Mock(lookup=lookup), Mock())
+    asyncio.run(bucket.lookup("a/" * depth + "x", None))
+    assert (get.await_count, lookup.await_count) == reads
