@@ -23,10 +23,11 @@ from impl.origin.bucket.s3 import S3Bucket
 from impl.origin.client.client import OriginClient
 from impl.origin.client.link import OriginLink
 from impl.origin.client.probe import probe
-from impl.origin.client.requests import OriginRequest
+from impl.origin.client.requests import OriginRequest, parse
 from impl.origin.client.transport import HttpRequest, Transport
 from impl.origin.definition import Location, Origin
 from impl.services.recovery.store import SiteStore
+from impl.tests.memory import allocated_by
 from tracegen.backends.origin_flaws import FLAWS
 from tracegen.backends.origin_responses import DENIALS, GATEWAY_PAGES, MALFORMED_LISTS, MALFORMED_OBJECTS, s3_error
 from tracegen.backends.sim.loop import SimLoop
@@ -163,6 +164,44 @@ def test_a_block_of_a_log_tier_is_not_decompressed_beyond_its_limit(monkeypatch:
     monkeypatch.setattr(runs, "BLOCK_BYTES_MAX", 0)
     with pytest.raises(OriginCorrupted):
         runs.rows_of(block, "run")
+
+
+def test_a_repeated_element_is_an_error_of_the_origin() -> None:
+    tags = b"<TagSet><Tag><Key>a</Key><Key>b</Key><Value/></Tag></TagSet>"
+    rule = b"<Rule><Expiration><Days>1</Days><Days>2</Days></Expiration></Rule>"
+    store = Store(lambda _: Response(200, {}, b"<a>%b%b</a>" % (tags, rule)))
+    backend = S3Bucket(store.client.origin, partial(asyncio.sleep, 0, store.client))
+    with pytest.raises(OriginUnavailable):
+        store.run(backend.get_tags("k"))
+    with pytest.raises(OriginUnavailable):
+        store.run(backend.get_noncurrent_rules())
+
+
+EXPANDING = {
+    "entity": '<!DOCTYPE a [<!ENTITY a "{long}">]><a>' + "&a;" * 90 + "</a>",
+    "default attribute": '<!DOCTYPE a [<!ATTLIST b c CDATA "{long}">]><a>' + "<b/>" * 90 + "</a>",
+    "namespace": '<a xmlns="{long}">' + "".join(f"<b{number}/>" for number in range(90)) + "</a>",
+    "long value": "<a><b>{long}{long}</b></a>",
+}
+
+
+@pytest.mark.parametrize("size_chars", [10_000, 100_000])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16", "utf-16-be"])
+@pytest.mark.parametrize("kind", EXPANDING)
+def test_a_document_that_would_expand_is_refused_in_linear_memory(kind: str, encoding: str, size_chars: int) -> None:
+    document = EXPANDING[kind].format(long="1" * size_chars).encode(encoding)
+    store = Store(lambda _: Response(200, {}, b"<a/>"))
+    backend = S3Bucket(store.client.origin, partial(asyncio.sleep, 0, store.client))
+    store.run(backend.get_versioning())  # This loads botocore's model.
+    store.deviate = lambda _: Response(200, {}, document)
+
+    def read() -> None:
+        with pytest.raises(OriginUnavailable):
+            store.run(backend.get_versioning())
+        with pytest.raises(OriginUnavailable):
+            parse(document)
+
+    assert allocated_by(read).peak_bytes < 200_000 + 8 * len(document)
 
 
 def test_a_response_that_arrives_a_byte_at_a_time_is_given_up() -> None:

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
-from functools import cache
+from functools import cache, partial
 from typing import Any, Final, NoReturn
 from urllib.parse import parse_qsl, quote, unquote_plus
 
@@ -36,8 +36,10 @@ from impl.base.errors import (
     OriginUnavailable,
     OriginUnusable,
     OtherBytesStored,
+    Overloaded,
     RangeNotSatisfiable,
 )
+from impl.base.request_scope import parsed
 from impl.origin.bucket.interface import (
     CONTENT_TYPE,
     DIGEST_NAME,
@@ -57,8 +59,8 @@ from impl.origin.bucket.remote import INLINE_HASH_BYTES_MAX
 from impl.origin.client.client import OriginClient
 from impl.origin.client.cursors import Scope
 from impl.origin.client.listing import NAMES_MAX, REQUESTS_PER_PAGE_MAX, ListedObject, request_names
-from impl.origin.client.requests import PAYLOAD_HASH, OriginRequest, content_md5
-from impl.origin.client.responses import OriginResponse, not_from_s3
+from impl.origin.client.requests import PAYLOAD_HASH, OriginRequest, content_md5, parse
+from impl.origin.client.responses import OriginResponse, failure_of, not_from_s3
 from impl.origin.definition import REGION, Location, Origin
 from impl.origin.validation import STORAGE_CLASS_FORM
 from impl.protocol.etags import md5_etag
@@ -76,6 +78,8 @@ _FIELDS: Final = {
 """boto3's names for the headers that are text. `expires` is sent as a date, but may be any text in a response."""
 _UNREAD: Final = {"WebsiteRedirectLocation": "website redirect", "MissingMeta": "unreadable metadata"}
 
+_UNDECODABLE: Final = (ResponseParserError, ValueError, LookupError, OverflowError, RuntimeError, TypeError)
+"""The errors of botocore's parser. It takes a repeated element for a list, even where it needs a number."""
 _LISTS: Final = frozenset({"Versions", "DeleteMarkers", "TagSet"})
 
 Response = Mapping[str, Any]
@@ -176,6 +180,8 @@ class S3Bucket:
 
     async def get_tags(self, key: str) -> str:
         tags = (await self._call("get_object_tagging", {"Key": key}))["TagSet"]
+        if any(isinstance(value, list) for tag in tags for value in tag.values()):
+            raise OriginUnavailable("the origin's response has a tag with several keys or values")
         return "&".join(f"{quote(tag['Key'], safe='')}={quote(tag['Value'], safe='')}" for tag in tags)
 
     async def put_tags(self, key: str, tags: str, version: str) -> None:
@@ -316,8 +322,10 @@ class S3Bucket:
             raise missing(str(error), error.reply) from error
         body = await response.read_all(body_bytes_max) if body_bytes_max else b""
         try:
-            decoded = _decode(model, response.headers, response.document.strip())
-        except (ResponseParserError, ValueError, LookupError, OverflowError, RuntimeError) as error:
+            decoded = await parsed(response.document.strip(), partial(_decode, model, response.headers))
+        except Overloaded as error:  # A write has taken effect, so it must not look refused.
+            raise failure_of(request, str(error)) from error
+        except (OriginUnavailable, *_UNDECODABLE) as error:
             raise not_from_s3(request) from error
         return _Fields(request, {**decoded, "Body": body})
 
@@ -380,6 +388,8 @@ def _encode(model: Any, given: dict[str, Any]) -> OriginRequest:
 
 
 def _decode(model: Any, headers: Mapping[str, str], body: bytes) -> Response:
+    if body:
+        parse(body)  # botocore's own parser has no limits, and expands entities.
     parsable = HeadersDict({name: value for name, value in headers.items() if name != "expires"})  # it may be no date
     raw = {"status_code": 200, "headers": parsable, "body": body}
     decoded = create_parser("rest-xml").parse(raw, model.output_shape)

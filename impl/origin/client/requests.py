@@ -9,12 +9,12 @@ from datetime import UTC, datetime
 from html import unescape
 from typing import Final
 from urllib.parse import quote, urlsplit
-from xml.etree.ElementTree import Element, ParseError
+from xml.etree.ElementTree import Element
 
 import msgspec
-from defusedxml.ElementTree import fromstring
 
 from impl.base.errors import InvalidArgument, OriginUnavailable
+from impl.base.untrusted_xml import parse_xml
 from impl.origin.client.exchange import EXCHANGE, HEADER
 from impl.origin.client.transport import HttpRequest
 from impl.origin.definition import AccessKey, Location, Origin
@@ -25,6 +25,10 @@ FIRST_BYTE: Final = "bytes=0-0"
 """The range of a GET that is sent in place of a HEAD, because only a response with a body explains a 404."""
 SSE: Final = "x-amz-server-side-encryption"
 SSE_KEY_ID: Final = f"{SSE}-aws-kms-key-id"
+ELEMENTS_MAX: Final = 100_000
+"""The maximum number of elements in an origin's document. A list of 10,000 parts has about 60,000."""
+TEXT_CHARS_MAX: Final = 16 * 1024
+"""The maximum length of a value in an origin's document. The parsers of numbers and dates are not linear."""
 _TOO_DEEP: Final = "/".join("*" * 16)
 _ROOT: Final = re.compile(rb"<(\w+)")
 
@@ -127,16 +131,17 @@ def content_md5(body: bytes) -> dict[str, str]:
 def parse(document: bytes) -> Element:
     """Parse an origin's XML document, and return its root element with the namespaces removed from all tags.
 
-    Raises OriginUnavailable if the document is invalid, or is nested more deeply than any of S3.
+    Raises OriginUnavailable if `parse_xml` refuses the document, or if it has deeper nesting or longer values than
+    any of S3.
     """
     try:
-        root = fromstring(document.strip())
-    except (ParseError, ValueError, LookupError) as error:
+        root = parse_xml(document.strip(), ELEMENTS_MAX)
+    except ValueError as error:
         raise OriginUnavailable(f"the origin's response is no valid XML: {error}") from None
     if root.find(_TOO_DEEP) is not None:
         raise OriginUnavailable("the origin's response is nested more deeply than any of S3")
-    for element in root.iter():
-        element.tag = element.tag.rpartition("}")[2]
+    if any(len(text.strip()) > TEXT_CHARS_MAX for text in root.itertext()):
+        raise OriginUnavailable("the origin's response has a longer value than any of S3")
     return root
 
 

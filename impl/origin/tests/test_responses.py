@@ -23,7 +23,7 @@ from impl.base.errors import (
     RangeNotAtOrigin,
 )
 from impl.origin.client.link import OriginLink
-from impl.origin.client.requests import OriginRequest
+from impl.origin.client.requests import OriginRequest, parse
 from impl.origin.client.responses import DOCUMENT_BYTES_MAX, OriginResponse, receive
 
 RESPONSES = (
@@ -129,3 +129,7 @@ def test_a_503_to_a_head_is_throttling_with_the_delay_that_it_names(header: str,
 def test_a_denial_does_not_disclose_the_access_key_id_of_the_origin() -> None:
     error = error_of(OriginRequest("GET", "k"), refusal(403, "AccessDenied"))
     assert "AKIAOURS" not in f"{error} {error.reply}"
+
+
+def test_the_spaces_that_s3_sends_during_a_long_copy_exceed_no_limit() -> None:
+    assert parse(b'<?xml version="1.0"?>' + b" " * 100_000 + b'<a xmlns="s3"><b>c</b></a>').findtext("b") == "c"

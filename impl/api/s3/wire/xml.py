@@ -13,29 +13,19 @@ from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime
 from functools import cache
 from typing import Any, Final, NamedTuple, TypeVar
-from xml.etree.ElementTree import Element, TreeBuilder
+from xml.etree.ElementTree import Element
 
 import msgspec
-from defusedxml.common import DefusedXmlException
-from defusedxml.ElementTree import DefusedXMLParser, ParseError
 from msgspec import inspect
 
 from impl.api.s3.wire.text import epoch_ms, iso_time, moment_of, url_encoded, xml_text
 from impl.base.s3_errors import MalformedXML, MaxMessageLengthExceeded, NotImplementedByS3, S3Error
+from impl.base.untrusted_xml import parse_xml
 
 NAMESPACE: Final = "http://s3.amazonaws.com/doc/2006-03-01/"
 XSI_TYPE: Final = "xsi:type"
 """The name of the only struct field that is an XML attribute rather than an element."""
 _XSI: Final = "http://www.w3.org/2001/XMLSchema-instance"
-TAG_BYTES_MAX: Final = 16 * 1024
-ATTRIBUTES_MAX: Final = 4
-"""The maximum number of attributes of an XML element. The elements in S3's documents have at most one."""
-NAMESPACE_CHARS_MAX: Final = 200
-NAMES_MAX: Final = 200
-"""The maximum number of distinct element and attribute names in a document.
-
-The parser keeps each name in memory, with a copy of its namespace.
-"""
 
 T = TypeVar("T", bound=msgspec.Struct)
 
@@ -87,15 +77,17 @@ def read(body: bytes, kind: type[T], refused: Mapping[str, str] | None = None) -
         NotImplementedByS3: The document has a refused element.
     """
     options: Root = getattr(kind, "root", Root())
+    if len(body) > options.bytes_max:
+        raise MaxMessageLengthExceeded(MaxMessageLengthBytes=options.bytes_max)
     try:
-        root = _parse(body, options.bytes_max, options.elements_max)
-        if _name_of(root) != kind.__name__:
-            raise ValueError(f"its root is {_name_of(root)[:80]}; {kind.__name__} was expected")
+        root = parse_xml(body, options.elements_max)
+        if root.tag != kind.__name__:
+            raise ValueError(f"its root is {root.tag[:80]}; {kind.__name__} was expected")
         for path, why in (refused or {}).items():
-            if root.find("/".join(f"{{*}}{name}" for name in path.split("/"))) is not None:
+            if root.find(path) is not None:
                 raise NotImplementedByS3(f"{path} is not offered here: {why}.")
         return msgspec.convert(_read_fields(root, _fields(kind)), kind, strict=False)
-    except (ValueError, ParseError, msgspec.ValidationError) as error:
+    except (ValueError, msgspec.ValidationError) as error:
         raise options.error(f"{MalformedXML.message}: {str(error)[:300]}") from None
 
 
@@ -191,14 +183,14 @@ def _read_fields(parent: Element, fields: Mapping[str, _Field]) -> dict[str, Any
     if XSI_TYPE in fields:
         values[XSI_TYPE] = parent.get(f"{{{_XSI}}}type")
     if any(text and text.strip() for text in (parent.text, *(child.tail for child in parent))):
-        raise ValueError(f"{_name_of(parent)} has text between its elements")
+        raise ValueError(f"{parent.tag} has text between its elements")
     for child in parent:
-        if (field := fields.get(name := _name_of(child))) is None:
-            raise ValueError(f"{_name_of(parent)} has an element {name[:80]}, which is not known here")
+        if (field := fields.get(name := child.tag)) is None:
+            raise ValueError(f"{parent.tag} has an element {name[:80]}, which is not known here")
         if field.is_repeated and not field.item:
             values.setdefault(name, []).append(_read_value(field, child))
         elif name in values:
-            raise ValueError(f"{_name_of(parent)} has more than one {name}")
+            raise ValueError(f"{parent.tag} has more than one {name}")
         else:
             values[name] = _read_value(field, child)
     return values
@@ -241,53 +233,3 @@ _SCALARS: Final[dict[type, tuple[Callable[[str], object], Callable[[Any], str]]]
     inspect.BoolType: (_read_word, lambda flag: "true" if flag else "false"),
     inspect.DateTimeType: (_read_time, lambda moment: iso_time(epoch_ms(moment))),
 }
-
-
-class _Builder(TreeBuilder):
-    """A tree builder that stops early at input which would need far more memory than its size."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self._names: set[str] = set()
-
-    def start_ns(self, prefix: str, uri: str) -> None:
-        if len(uri) > NAMESPACE_CHARS_MAX:
-            raise ValueError(f"a namespace has {len(uri)} characters; up to {NAMESPACE_CHARS_MAX} are read")
-        self._count(prefix)
-
-    def _count(self, *names: str) -> None:
-        self._names.update(names)
-        if len(self._names) > NAMES_MAX:
-            raise ValueError(f"it has more than {NAMES_MAX} distinct names")
-
-    def start(self, tag: str, attrs: dict[str, str], /) -> Element:
-        if len(attrs) > ATTRIBUTES_MAX:
-            raise ValueError(f"an element has {len(attrs)} attributes; up to {ATTRIBUTES_MAX} are read")
-        self._count(tag, *attrs)
-        return super().start(tag, attrs)
-
-
-def _parse(body: bytes, bytes_max: int, elements_max: int) -> Element:
-    """Parse untrusted XML within the given limits, and return its root element.
-
-    The body is read as UTF-8 whatever it declares, so that `<` can be counted before parsing.
-    """
-    if len(body) > bytes_max:
-        raise MaxMessageLengthExceeded(MaxMessageLengthBytes=bytes_max)
-    if body.count(b"<") > elements_max * 2 + 10:
-        raise ValueError(f"it has more than {elements_max} elements")
-    parser = DefusedXMLParser(target=_Builder(), encoding="utf-8", forbid_dtd=True)
-    try:
-        for start in range(0, len(body), TAG_BYTES_MAX):
-            parser.feed(body[start : start + TAG_BYTES_MAX])
-            if start - parser.parser.CurrentByteIndex > TAG_BYTES_MAX:
-                raise ValueError(f"it has a tag of more than {TAG_BYTES_MAX} bytes")
-        root: Element = parser.close()
-    except DefusedXmlException:
-        raise ValueError("document types and entities are not allowed") from None
-    return root
-
-
-def _name_of(element: Element) -> str:
-    """Return an element's name without its namespace. Clients send S3's namespace, an older one, or none."""
-    return element.tag.rpartition("}")[2]
