@@ -155,10 +155,10 @@ class InvalidBucketState(S3Error, status=409):
 
 
 class InvalidChunkSizeError(S3Error, status=403):
-    """A signed chunk of the upload is too large to be buffered until its signature is verified."""
+    """A chunk of the upload is below 8 KiB and is not the last, or a signed chunk is above 16 MiB."""
 
-    message = "The chunk is larger than is allowed here."
-    remedy = "Use smaller chunks."
+    message = "The chunk has a size that is not allowed."
+    remedy = "Send chunks of between 8 KiB and 16 MiB."
 
 
 class InvalidDigest(S3Error, status=400):

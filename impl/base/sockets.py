@@ -9,18 +9,24 @@ import socket
 import ssl
 import struct
 import threading
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Final
 
 from impl.base.file_writes import BUFFERS_MAX
+from impl.base.framing import FrameAllowance
 
 TLS_RECORD_BYTES: Final = 16 * 1024
 """The maximum size of the plaintext in one TLS record (RFC 8446 section 5.1)."""
 TLS_STEP_BYTES: Final = 4 * TLS_RECORD_BYTES
 """The maximum number of bytes that are passed to OpenSSL in one call, because its buffers never shrink."""
+TLS_STEP_RECORDS: Final = 64
+EMPTY_RECORDS_MAX: Final = 256
+BYTES_PER_EMPTY_RECORD: Final = 1024
+"""The plaintext that a peer must send for each record without any, such as a KeyUpdate, beyond EMPTY_RECORDS_MAX."""
 TLS_CLOSE_S: Final = 30.0
 """The longest time for which a closing TLS connection waits for the peer to close too."""
+_RECORD_HEADER: Final = struct.Struct("!3xH")
 _SO_MEMINFO: Final = 55
 _MEMINFO: Final = struct.Struct("12xI4xI")
 """The fields SK_MEMINFO_SNDBUF and SK_MEMINFO_WMEM_QUEUED of Linux's socket option SO_MEMINFO."""
@@ -127,6 +133,8 @@ class TlsSocket(PlainSocket):
         self.session = context.wrap_bio(self._incoming, self._outgoing, server_name is None, server_name)
         self._session_lock = threading.Lock()
         self._unsent = b""  # This ciphertext belongs to the first step of the next `send`.
+        self._records = _RecordCounter()
+        self._empty_records = FrameAllowance(EMPTY_RECORDS_MAX, BYTES_PER_EMPTY_RECORD)
 
     async def handshake(self) -> None:
         await super().handshake()
@@ -135,15 +143,20 @@ class TlsSocket(PlainSocket):
             ciphertext, is_last = super().receive(TLS_RECORD_BYTES)
             if is_last:
                 raise ConnectionResetError("the peer has closed the connection during the TLS handshake")
-            self._incoming.write(ciphertext)
+            for step, _ in self._records.steps(ciphertext):
+                self._incoming.write(step)
 
     def receive(self, bytes_max: int) -> Received:
         """Read up to `bytes_max` of ciphertext, and return the plaintext of the records that it completes."""
         ciphertext, is_last = super().receive(bytes_max)
         records: list[bytes] = []
-        for start in range(0, len(ciphertext) or 1, TLS_STEP_BYTES):  # The handshake may have left a record.
+        for step, begun in self._records.steps(ciphertext):
+            decrypted: list[bytes] = []
             with self._session_lock:
-                is_last |= self._decrypt(memoryview(ciphertext)[start : start + TLS_STEP_BYTES], records)
+                is_last |= self._decrypt(step, decrypted)
+            if not self._empty_records.take(begun - len(decrypted), sum(map(len, decrypted))):
+                raise ConnectionAbortedError("the peer keeps sending TLS records without application data")
+            records += decrypted
         return b"".join(records), is_last
 
     def send(self, pieces: Sequence[bytes | memoryview]) -> int:
@@ -206,3 +219,31 @@ class TlsSocket(PlainSocket):
         """Send as much of `_unsent` as the kernel takes, and return whether that was all."""
         self._unsent = self._unsent[super().send((self._unsent,)) :]
         return not self._unsent
+
+
+class _RecordCounter:
+    """A reader of the headers of incoming TLS records. OpenSSL does not report the records that have no plaintext."""
+
+    def __init__(self) -> None:
+        self._header = b""
+        self._missing_bytes = 0  # of the record whose header was read last
+
+    def steps(self, ciphertext: bytes) -> Iterator[tuple[memoryview, int]]:
+        """Cut the next input into steps for OpenSSL, and yield each with the number of records that begin in it.
+
+        Empty input is one empty step, because the handshake may have left a record with OpenSSL.
+        """
+        rest = memoryview(ciphertext)
+        while True:
+            step, at, begun = rest[:TLS_STEP_BYTES], self._missing_bytes, 0
+            while at < len(step) and begun < TLS_STEP_RECORDS:
+                piece = step[at : at + _RECORD_HEADER.size - len(self._header)]
+                self._header, at = self._header + piece, at + len(piece)
+                if len(self._header) == _RECORD_HEADER.size:
+                    at += _RECORD_HEADER.unpack(self._header)[0]
+                    self._header, begun = b"", begun + 1
+            step = step[:at]
+            self._missing_bytes, rest = at - len(step), rest[len(step) :]
+            yield step, begun
+            if not rest:
+                return

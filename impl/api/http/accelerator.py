@@ -25,10 +25,11 @@ from tornado.httputil import (
     ResponseStartLine,
 )
 
-from impl.api.http.connection import HEADERS_MAX, Connection, HttpServer
+from impl.api.http.connection import BYTES_PER_CHUNK, HEADERS_MAX, SMALL_CHUNKS_MAX, TINY_CHUNKS, Connection, HttpServer
 from impl.api.http.headers import BODILESS, ParsedHeaders, head_bytes
 from impl.api.http.router import LENGTH_DIGITS_MAX
 from impl.base.errors import AmberioError, MalformedRequest
+from impl.base.framing import FrameAllowance
 
 FEED_BYTES: Final = 8 * 1024
 CHUNKED_FEED_BYTES: Final = 64 * 1024
@@ -241,6 +242,8 @@ class _Parser:
         self._header_bytes = 0
         self._overhead_bytes = 0  # fed in the current state, except for the body itself
         self._has_changed_state = False
+        self._chunks: FrameAllowance | None = None
+        self._counted_bytes = 0  # of the current body, at the header of its last chunk
 
     def feed(self, piece: bytes | memoryview) -> int:
         """Parse bytes, and return how many were consumed. Invalid input sets `error`.
@@ -328,9 +331,16 @@ class _Parser:
             start_line = RequestStartLine(method, self.target.decode("latin-1"), version)
             self.message = _Message(self._stream, start_line, self.headers, parser.should_keep_alive())
             self.messages.append(self.message)
+            self._chunks, self._counted_bytes = None, 0
 
     def on_chunk_header(self) -> None:
         self._overhead_bytes -= CHUNK_FRAMING_BYTES
+        if self.message is not None:
+            self._chunks = self._chunks or FrameAllowance(SMALL_CHUNKS_MAX, BYTES_PER_CHUNK)
+            if not self._chunks.take(1, self.message.body_bytes - self._counted_bytes):
+                self.error = MalformedRequest(TINY_CHUNKS)
+                raise ValueError(TINY_CHUNKS)  # This stops httptools, which raises HttpParserError.
+            self._counted_bytes = self.message.body_bytes
 
     def on_body(self, piece: bytes) -> None:
         self._overhead_bytes -= len(piece)

@@ -27,6 +27,10 @@ HTTP2_METHOD: Final = b"PRI "
 """The first bytes of every HTTP/2 connection (RFC 9113 section 3.4)."""
 HEADERS_MAX: Final = 1000
 """The maximum number of headers in a request. The shortest headers take twenty times their size in memory."""
+SMALL_CHUNKS_MAX: Final = 8192
+BYTES_PER_CHUNK: Final = 128
+"""The average size that the HTTP chunks of a body must have, apart from SMALL_CHUNKS_MAX of them."""
+TINY_CHUNKS: Final = f"the body has too many chunks of fewer than {BYTES_PER_CHUNK} bytes; send larger chunks"
 LINGER_S: Final = 2.0
 LINGER_MAX_S: Final = 15.0
 """The longest time that a client may keep sending after its last response. A pause of LINGER_S ends it sooner."""

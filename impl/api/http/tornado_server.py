@@ -16,8 +16,9 @@ from tornado.httputil import HTTPServerConnectionDelegate
 from tornado.ioloop import IOLoop
 from tornado.iostream import IOStream, StreamClosedError
 
-from impl.api.http.connection import Connection, HttpServer
+from impl.api.http.connection import BYTES_PER_CHUNK, SMALL_CHUNKS_MAX, TINY_CHUNKS, Connection, HttpServer
 from impl.base.errors import MalformedRequest
+from impl.base.framing import FrameAllowance
 from impl.base.transport import BLOCK_BYTES
 
 BUFFER_BYTES: Final = 64 * 1024
@@ -57,6 +58,7 @@ class _Stream:
         self._reading: tuple[asyncio.Future[bytes], Callable[[], int]] | None = None
         self._on_close: Callable[[], None] | None = None
         self._in_request = False
+        self._chunks = FrameAllowance(SMALL_CHUNKS_MAX, BYTES_PER_CHUNK)
         self._stopped: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     # -- HttpStream
@@ -119,15 +121,20 @@ class _Stream:
             return end if found and not error else 0
 
         self._in_request = False
+        self._chunks = FrameAllowance(SMALL_CHUNKS_MAX, BYTES_PER_CHUNK)
         return self._read(head_bytes)
 
     def read_until(self, delimiter: bytes, max_bytes: int) -> "asyncio.Future[bytes]":
         """Return a future for the input up to and including `delimiter`. Tornado reads chunk sizes this way.
 
-        The request is refused if the delimiter does not come within `max_bytes`.
+        The request is refused if the delimiter does not come within `max_bytes`, or if its chunks are too small.
         """
+        is_allowed = self._chunks.take(1, 0)
 
         def line_bytes() -> int:
+            if not is_allowed:
+                self._connection.refuse(MalformedRequest(TINY_CHUNKS))
+                self._buffer.clear()
             found = self._buffer.find(delimiter, 0, max_bytes)
             if found < 0 and len(self._buffer) >= max_bytes:
                 self._connection.refuse(MalformedRequest(f"the size of a chunk has more than {max_bytes} bytes"))
@@ -137,7 +144,11 @@ class _Stream:
         return self._read(line_bytes)
 
     def read_bytes(self, num_bytes: int, partial: bool = False) -> "asyncio.Future[bytes]":
-        return self._read(lambda: min(num_bytes, len(self._buffer)) if partial or len(self._buffer) >= num_bytes else 0)
+        def content_bytes() -> int:
+            self._chunks.take(0, size_bytes := min(num_bytes, len(self._buffer)))
+            return size_bytes
+
+        return self._read(content_bytes if partial else lambda: num_bytes if len(self._buffer) >= num_bytes else 0)
 
     def write(self, data: bytes) -> "asyncio.Future[None]":
         if not self._in_request or data != _BARE_400 or self.closed():

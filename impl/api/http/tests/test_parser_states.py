@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from impl.api.http.body import BodyStream
 from impl.api.http.connection import Connection
 from impl.api.http.exchange import Operation, Request, Response
 from impl.api.http.listener import SERVERS
@@ -265,6 +266,36 @@ def test_a_connection_ends_after_a_chunked_body_that_is_shorter_than_announced(a
             connection.data_received(head + b"1\r\nx\r\n0\r\n\r\n")
             await until(lambda: bool(socket.written))
             assert socket.is_closed == (announced_bytes > 1)
+            connection.connection_lost(None)
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("http_server", SERVERS)
+@pytest.mark.parametrize(
+    ("chunk_bytes", "count", "status"), [(1, 8000, 204), (128, 10_000, 204), (1, 10_000, 400), (1, 40_000, 400)]
+)
+def test_a_body_may_have_only_a_fixed_number_of_tiny_chunks(
+    http_server: str, chunk_bytes: int, count: int, status: int
+) -> None:
+    async def scenario() -> None:
+        streams: list[BodyStream] = []
+
+        async def handle(request: Request) -> Response:
+            assert isinstance(request.body, BodyStream)
+            streams.append(request.body)
+            await request.body.read_all(BLOCK_BYTES)
+            return Response(204)
+
+        async with serving(http_server, operation=Operation("seen", handle)) as rig:
+            connection, socket = connected(rig, http_server)
+            connection.data_received(
+                CHUNKED + b"%x\r\n%b\r\n" % (chunk_bytes, bytes(chunk_bytes)) * count + b"0\r\n\r\n"
+            )
+            await until(lambda: bool(socket.written))
+            assert socket.written.startswith(b"HTTP/1.1 %d" % status)
+            assert streams[0].received_bytes == (chunk_bytes * count if status == 204 else 8256)
             connection.connection_lost(None)
 
     asyncio.run(scenario())

@@ -31,6 +31,8 @@ from impl.base.s3_errors import (
     S3Error,
 )
 
+CHUNK_BYTES_MIN: Final = 8 * 1024
+"""The minimum size of every chunk but the last, as in S3. It bounds the number of chunks in a block."""
 SIGNED_CHUNK_BYTES_MAX: Final = 16 * 1024 * 1024
 LINE_BYTES_MAX: Final = 256
 TRAILER_BYTES_MAX: Final = 8 * 1024
@@ -94,6 +96,7 @@ class ChunkDecoder:
         self._left_bytes = size_bytes
         """The number of decoded bytes that the remaining chunks must supply."""
         self._chunk_left_bytes = 0
+        self._was_short = False
         self._signature = ""
         self._held = bytearray()
         self._digest = hashlib.sha256()
@@ -106,7 +109,7 @@ class ChunkDecoder:
         Raises:
             InvalidRequest: The body is not aws-chunked.
             SignatureDoesNotMatch: A chunk is forged.
-            InvalidChunkSizeError: A signed chunk exceeds SIGNED_CHUNK_BYTES_MAX.
+            InvalidChunkSizeError: A chunk other than the last is too small, or a signed chunk is too large.
             IncompleteBody: The body is longer or shorter than `size_bytes`.
             MalformedTrailerError: The trailer is too long.
         """
@@ -182,7 +185,9 @@ class ChunkDecoder:
             raise InvalidChunkSizeError(
                 f"a signed chunk has {size_bytes} bytes; send chunks of at most {SIGNED_CHUNK_BYTES_MAX}"
             )
-        self._chunk_left_bytes = size_bytes
+        if size_bytes and self._was_short:
+            raise InvalidChunkSizeError(f"only the last chunk may have fewer than {CHUNK_BYTES_MIN} bytes")
+        self._chunk_left_bytes, self._was_short = size_bytes, size_bytes < CHUNK_BYTES_MIN
         if size_bytes:
             self._state = _State.CHUNK
             return

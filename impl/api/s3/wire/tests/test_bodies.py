@@ -29,6 +29,7 @@ from impl.base.errors import BodyCutShort
 from impl.base.s3_errors import (
     BadDigest,
     EntityTooLarge,
+    InvalidChunkSizeError,
     MaxMessageLengthExceeded,
     MissingContentLength,
     S3Error,
@@ -135,14 +136,16 @@ def test_a_body_comes_out_as_it_came_in_with_its_digests(
 
 
 @without_deadline()
-@given(wholes, st.sampled_from(list(PAYLOADS.values())), st.lists(st.integers(0, 400), max_size=8), cuts, algorithms)
+@given(wholes, st.sampled_from(list(PAYLOADS.values())), st.lists(st.integers(0, 70_000), max_size=8), cuts, algorithms)
 def test_a_chunked_body_comes_out_decoded_with_its_trailer_checked(
     whole: bytes, payload: Payload, places: list[int], chunk_places: list[int], algorithm: Algorithm
 ) -> None:
+    chunks = cut(whole, chunk_places)
+    chunks[:-1] = [bytes(8191) + chunk for chunk in chunks[:-1]]
+    whole = b"".join(chunks)
     has_trailer = payload.kind is not PayloadKind.SIGNED_CHUNKS
     checksum = oracle(algorithm, whole)
     trailer = {algorithm.header: checksum.value} if has_trailer else {}
-    chunks = [chunk for chunk in cut(whole, chunk_places) if chunk]
     wire = encode(chunks, trailer, payload)
     headers = {b"x-amz-decoded-content-length": str(len(whole)).encode(), b"x-amz-trailer": algorithm.header.encode()}
     if not has_trailer:
@@ -213,3 +216,14 @@ def test_a_body_without_a_declared_length_is_refused_before_it_is_read() -> None
     with pytest.raises(MissingContentLength):
         CheckedBody(arriving, UNSIGNED, {}, Declared())
     assert arriving.reads == 0
+
+
+@pytest.mark.parametrize("payload", PAYLOADS.values())
+@pytest.mark.parametrize(("chunk_bytes", "count"), [(8191, 2), (1, 10), (1, 100)])
+def test_a_body_is_refused_at_the_chunk_that_follows_one_below_8_kib(
+    payload: Payload, chunk_bytes: int, count: int
+) -> None:
+    wire = encode([bytes(chunk_bytes)] * count, {}, payload)
+    lines = Arriving(wire.splitlines(keepends=True), len(wire))
+    body = CheckedBody(lines, payload, {b"x-amz-decoded-content-length": b"%d" % (chunk_bytes * count)}, Declared())
+    assert refused_twice(body, InvalidChunkSizeError) and lines.reads == 3

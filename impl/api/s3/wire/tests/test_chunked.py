@@ -82,6 +82,12 @@ def decode(decoder: ChunkDecoder, body: bytes, cuts: Sequence[int] = ()) -> tupl
     return b"".join(decoded), decoder.finish()
 
 
+@pytest.fixture(autouse=True)
+def small_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Allow chunks of any size, so that the tests can afford to alter or cut a body at each of its bytes."""
+    monkeypatch.setattr("impl.api.s3.wire.chunked.CHUNK_BYTES_MIN", 1)
+
+
 chunk_lists = st.lists(st.binary(min_size=1, max_size=40), max_size=5)
 payloads = st.sampled_from([SIGNED, SIGNED_TRAILER, UNSIGNED])
 trailers = st.dictionaries(
