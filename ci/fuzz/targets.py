@@ -6,10 +6,11 @@ A parser may refuse its input with an error that clients get as a status below 5
 import json
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
+from unittest.mock import patch
 
 import msgspec
 
-from ci.fuzz import encryption_and_queries, rules, shards, storage
+from ci.fuzz import encryption_and_queries, origins, rules, shards, storage
 from impl.access import policy
 from impl.access.auth import Payload, PayloadKind
 from impl.access.iam.account import Account
@@ -111,7 +112,8 @@ def _chunked(fuzzed: bytes) -> None:
     size, _, rest = fuzzed[1:].partition(b"\n")
     trailer, _, body = rest.partition(b"\n")
     decoder = decoder_for(payload, {b"x-amz-decoded-content-length": size, b"x-amz-trailer": trailer})
-    decoded_bytes = sum(len(decoder.feed(piece)) for piece in _pieces(body))
+    with patch("impl.api.s3.wire.chunked.CHUNK_BYTES_MIN", 4):  # No input has space for a chunk of the real minimum.
+        decoded_bytes = sum(len(decoder.feed(piece)) for piece in _pieces(body))
     decoder.finish()
     assert decoded_bytes == decoder.size_bytes, "what was decoded is not what was announced"
 
@@ -354,5 +356,7 @@ TARGETS: Final = (
     FuzzTarget("policy", _policy, _of_policies()),
     FuzzTarget("iam", _iam_call, _of_iam_calls()),
     FuzzTarget("origin-events", _origin_event, tuple(events.FORMATS.values())),
+    FuzzTarget("origin-responses", origins.response, origins.OF_RESPONSES),
+    FuzzTarget("index", origins.index, origins.OF_INDEX),
     FuzzTarget("storage", storage.run, storage.SEEDS),
 )

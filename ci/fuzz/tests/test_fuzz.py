@@ -12,7 +12,7 @@ from impl.base.errors import DiskFull, InvalidArgument
 pytestmark = pytest.mark.gate
 
 INPUTS = 3000
-SLOW = ("select", "storage")
+SLOW = ("select", "storage", "origin-responses", "index")
 EACH = [pytest.param(each, id=each.name, marks=pytest.mark.deep if each.name in SLOW else ()) for each in TARGETS]
 
 
