@@ -4,7 +4,7 @@ A message states what was wrong, the value seen, and what to do. The APIs (`impl
 class attributes; nothing else maps status codes.
 """
 
-from typing import ClassVar, Literal, NamedTuple
+from typing import ClassVar, Literal, NamedTuple, Self
 
 
 class AmberioError(Exception):
@@ -27,6 +27,12 @@ class AmberioError(Exception):
     outcome: ClassVar[str | None] = None
     retry_after_s: ClassVar[int | None] = None
     remedy: ClassVar[str] = ""
+
+    def __copy__(self) -> Self:
+        """Return an equal error without a traceback or cause, whatever arguments the subclass's constructor takes."""
+        copied = type(self).__new__(type(self), *self.args)
+        vars(copied).update(vars(self))
+        return copied
 
 
 class InvalidArgument(AmberioError):
@@ -626,3 +632,18 @@ def drop_tracebacks(error: BaseException | None) -> None:
     """
     while error is not None:
         error = error.with_traceback(None).__context__
+
+
+class WithoutTracebacks:
+    """A context whose expected errors and cancellations leave it without their tracebacks. Bugs keep theirs.
+
+    Use it around work that holds a body, if a task or an attribute will keep the error. The frames of such work usually
+    refer to that task or attribute, if only through an `asyncio.timeout`; see `drop_tracebacks`.
+    """
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        if isinstance(error, AmberioError) or not isinstance(error, Exception):
+            drop_tracebacks(error)

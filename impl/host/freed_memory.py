@@ -60,8 +60,8 @@ class FreedMemory(Job):
     async def free_cycles(self) -> None:
         """Run Python's garbage collector if resident memory has grown by PEAK_BYTES since the last such collection.
 
-        Python schedules collections by the number of objects, regardless of their size. But an exception easily forms
-        a reference cycle with a frame that holds a body, so a few failed requests could keep much memory for hours.
+        Python schedules collections by the number of objects, regardless of their size. Known cycles that hold a body
+        are broken where they arise (`WithoutTracebacks`). This rule bounds all others, including those of libraries.
         """
         now_bytes = resident_bytes()
         self._least_since_collection_bytes = min(self._least_since_collection_bytes, now_bytes)

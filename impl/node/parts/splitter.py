@@ -11,6 +11,7 @@ from functools import partial
 from typing import Final
 
 from impl.base.budget import Budget, Loan
+from impl.base.errors import WithoutTracebacks
 from impl.base.model import Code, PartRef, Stored
 from impl.base.threads import in_thread
 from impl.config.limits import AdvancedSettings
@@ -136,6 +137,7 @@ class PartSplitter:
         self._loan.give_back()
         for task in self._sending:
             task.cancel()
+        self._sending = []  # A task that is cancelled before it has begun keeps its chunks, and refers to this object.
 
     def _append(self, piece: bytes) -> None:
         self.size_bytes += len(piece)
@@ -171,8 +173,9 @@ class PartSplitter:
         self._sending.append(task)
 
     async def _store(self, block: _Block, chunks: Sequence[bytes], size_bytes: int) -> PartRef:
-        digest = await block.part_digest(chunks)
-        return PartRef(digest, size_bytes, await self._put(digest, chunks, size_bytes))
+        with WithoutTracebacks():
+            digest = await block.part_digest(chunks)
+            return PartRef(digest, size_bytes, await self._put(digest, chunks, size_bytes))
 
     def _is_stored(self, loan: Loan, task: asyncio.Task[PartRef]) -> None:
         if not task.cancelled():

@@ -29,6 +29,7 @@ from impl.base.errors import (
     OriginError,
     ReplacedMeanwhile,
     TooLarge,
+    WithoutTracebacks,
 )
 from impl.base.model import INLINE_BODY_BYTES_MAX, Code, Head, PartRef, ReplicaSet, Stored
 from impl.node.context import NodeContext
@@ -384,7 +385,8 @@ async def _hedged(
 
     async def ask(node: str) -> tuple[str, list[bytes] | AmberioError]:
         try:
-            return node, await fetch(node)
+            with WithoutTracebacks():
+                return node, await fetch(node)
         except AmberioError as error:
             return node, error
 
@@ -487,7 +489,8 @@ class LentPart:
 
     async def _read(self) -> Fetched:
         try:
-            self._part = part = await self._fetch()
+            with WithoutTracebacks():
+                self._part = part = await self._fetch()
         except AmberioError:
             self._loan.give_back()  # nobody could recall it, and the reader may need it for an earlier part
             raise

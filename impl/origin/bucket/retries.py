@@ -7,6 +7,7 @@ Whatever later attempts return, only a success is conclusive.
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from copy import copy
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
@@ -19,6 +20,7 @@ from impl.base.errors import (
     OriginOutcomeUnknown,
     OriginThrottled,
     OriginUnavailable,
+    WithoutTracebacks,
 )
 from impl.origin.bucket.interface import Guard
 from impl.origin.client.link import OriginLink
@@ -121,7 +123,7 @@ class RetriedRequests:
                 subclass InDoubt if the origin has rejected a later attempt.
             AmberioError: In all other cases, the error of the last attempt.
         """
-        in_doubt: OriginUnavailable | None = None
+        in_doubt: OriginUnavailable | None = None  # Only copies are kept and raised, or this frame would be in a cycle.
         attempt = 0
         while True:
             attempt += 1
@@ -129,15 +131,15 @@ class RetriedRequests:
             try:
                 response = await self._in_turn(operation, request, guard)
             except _NotSent as why:
-                raise (in_doubt or why.error) from None
+                raise copy(in_doubt or why.error) from None
             except (OriginUnavailable, OriginThrottled, OriginCorrupted) as error:
                 if operation in WRITES and isinstance(error, OriginUnavailable):
-                    in_doubt = error
+                    in_doubt = copy(error)
                 wait_s = None if was_open and self._link.breaker.is_open else self._wait_s(attempt, error)
                 if wait_s is None:
-                    if in_doubt is None or in_doubt is error:
+                    if in_doubt is None:
                         raise
-                    raise in_doubt from error
+                    raise copy(in_doubt) from error
             except AmberioError as error:
                 if in_doubt is not None:
                     raise InDoubt(f"{operation} may have been done, and now: {error}") from error
@@ -166,7 +168,8 @@ class RetriedRequests:
                 raise _NotSent(error) from None
         await self._take_slot()
         try:
-            return await self._once(operation, request)
+            with WithoutTracebacks():
+                return await self._once(operation, request)
         finally:
             self._limit.release()
 

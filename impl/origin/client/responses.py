@@ -19,6 +19,7 @@ import asyncio
 from base64 import b64encode
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import aclosing, suppress
+from copy import copy
 from typing import Final
 
 from impl.base.errors import (
@@ -173,7 +174,7 @@ class OriginResponse:
                 raise TransportError("a body does not have the size of its Content-Range", was_sent=True)
         except TransportError as error:
             link.note_error(failure := failure_of(self._request, "the origin does not answer", str(error)))
-            raise failure from None
+            raise copy(failure) from None  # The original would form a cycle with this frame.
         finally:
             self.close()
 

@@ -7,6 +7,7 @@ These are whole parts, which their replicas store again. Clients read evicted bo
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
 from contextlib import suppress
+from copy import copy
 from functools import partial
 from typing import Any, ParamSpec
 
@@ -81,7 +82,7 @@ class Fetcher(Collector):
         tiers = filter(None, (*(await self._resolver.route(body.path)).tiers, self._resolver.default))
         replaced = ReplacedMeanwhile(f"{body.path!r} was replaced at the origin while it was read; try again")
         if (tier := next((each for each in tiers if each.id == body.origin_id), None)) is None:
-            raise replaced
+            raise copy(replaced)
         try:
             fetched = await _open(tier, body, start, stop)
             self._parts += 1
@@ -89,7 +90,7 @@ class Fetcher(Collector):
                 self._size_bytes += len(chunk)
                 yield chunk
         except (OriginChanged, NotAtOrigin, RangeNotSatisfiable):
-            raise replaced from None
+            raise copy(replaced) from None
         except (OriginUnavailable, OriginRefused) as error:
             tier.monitor.failed(error)
             raise

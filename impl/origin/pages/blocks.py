@@ -11,6 +11,7 @@ import asyncio
 import math
 from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
 from contextlib import aclosing
+from copy import copy
 from itertools import groupby
 from typing import Final
 
@@ -70,10 +71,10 @@ async def fetch_range(origins: Origins, body: Body, start: int, stop: int) -> Pi
     try:
         response = await client.open(OriginRequest("GET", body.key, headers=headers))
     except NegativeResponse as refusal:
-        raise (replaced if refusal.reply.status in (404, 412, 416) else refusal) from None
+        raise (copy(replaced) if refusal.reply.status in (404, 412, 416) else refusal) from None
     if response.etag != body.etag or response.extent() != (range(start, stop), body.size_bytes):  # it ignores a header
         response.close()
-        raise replaced
+        raise copy(replaced)
     async with aclosing(response.pieces()) as pieces:
         async for piece in pieces:
             yield piece
@@ -135,7 +136,7 @@ class Blocks:
                 return PagesRead(b"", is_hit=False, is_queued=True)
         for name, page in reversed(pending.items()):  # the last one first, to wake up only once
             if isinstance(result := await asyncio.shield(page), AmberioError):
-                raise result
+                raise copy(result)  # The original would form a cycle with this frame, which holds pages.
             if result is None:
                 return await self.read(call)
             pages[name] = result
@@ -204,7 +205,7 @@ class Blocks:
                         received.append(page)
                         pending[name].set_result(page)
                 except AmberioError as error:
-                    failure = error
+                    failure = copy(error)
                     if isinstance(error, OriginError) and (lacking := names[len(received) :]):
                         for name, page in await self._from_fallbacks(body, lacking):
                             self._trace.fetched(body, name.start, page)

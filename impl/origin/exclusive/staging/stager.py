@@ -21,6 +21,7 @@ from impl.base.errors import (
     OriginRefused,
     OriginUnavailable,
     ReplacedMeanwhile,
+    WithoutTracebacks,
 )
 from impl.base.model import Head, is_version, object_of, part_sizes, version_path
 from impl.node.context import NodeContext
@@ -251,8 +252,9 @@ class Stager:
     async def _send_part(
         self, tier: OriginTier, upload: StagedUpload, head: Head, number: int, span: range
     ) -> UploadedPart:
-        body = await self.read(upload.path, head, span)
-        return await tier.origin_bucket.upload_part(_key_of(tier, upload), upload.id, number, body)
+        with WithoutTracebacks():
+            body = await self.read(upload.path, head, span)
+            return await tier.origin_bucket.upload_part(_key_of(tier, upload), upload.id, number, body)
 
     async def read(self, path: str, head: Head, span: range) -> bytes:
         """Return a range of the bytes that are shipped for a head: its stored body, followed by any envelope.
