@@ -352,10 +352,13 @@ class BadSeal(ChecksumMismatch):
 
 
 class BadEnvelope(BadSeal):
-    """An object at the origin is labelled as encrypted by Amberio, but lacks valid metadata for decrypting it."""
+    """An object is labelled as encrypted by Amberio, but lacks valid metadata for decrypting it under this name."""
 
     code, status = "BadEnvelope", 502
-    remedy = "Write the object again. If it is not encrypted, remove its metadata `amberio-encrypted` at the origin."
+    remedy = (
+        "Read the object under [its original name](../operate/encryption.md#encrypted-objects-at-an-origin), or write "
+        "it again. If it is not encrypted, remove its metadata `amberio-encrypted` at the origin."
+    )
 
 
 class MembershipConflict(AmberioError):

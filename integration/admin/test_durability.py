@@ -202,6 +202,13 @@ def test_an_object_whose_master_key_is_gone_is_reported(nodes: Everything) -> No
         nodes.wait_for("degraded" if expected[0] else "healthy")
 
 
+def test_the_key_of_an_unfinished_upload_is_not_reported_as_damaged(nodes: Everything) -> None:
+    s3, at = nodes.client(), {"Bucket": "plain", "Key": "unfinished/upload"}
+    upload = s3.create_multipart_upload(**at, ServerSideEncryption="AES256")
+    assert nodes.report() == (0, set())
+    s3.abort_multipart_upload(**at, UploadId=upload["UploadId"])
+
+
 def test_a_prefix_is_no_object_and_is_not_called_safe(nodes: Everything) -> None:
     assert {nodes.amberio("durability", path).code for path in ("plain/", "nothing/", "logged/nothing", "")} == {2}
 

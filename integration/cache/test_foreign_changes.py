@@ -89,6 +89,25 @@ def test_an_object_that_only_claims_to_be_encrypted_is_the_origins_error(nodes: 
     assert [nodes.request(f"{method} /{bucket.name}/k").status for method in ("GET", "DELETE")] == [502, 204]
 
 
+def test_ciphertext_that_is_copied_at_the_origin_is_not_decrypted_under_another_name(nodes: Nodes, moto: Moto) -> None:
+    ours, theirs = (attached(nodes, moto, mode="write_through") for _ in range(2))
+    ours.clients[0].put("secret", b"salaries", ServerSideEncryption="AES256")
+    stored = ours.origin.get_object(Key="secret")
+    ciphertext = stored["Body"].read()
+    for bucket, key in ((ours, "public"), (theirs, "secret")):
+        bucket.origin.put(key, ciphertext, Metadata=stored["Metadata"])
+        path = f"{bucket.name}/{key}"
+        for reply in (
+            nodes.request(f"GET /{path}"),
+            nodes.request(f"GET /_/api/v1/blobs/{path}"),
+            nodes.request(f"PUT /{bucket.name}/copy", x_amz_copy_source=path),
+        ):
+            assert (reply.status, b"not encrypted for this bucket and key" in reply.body) == (502, True)
+        assert nodes.request(f"DELETE /{path}").status == 204
+    theirs.clients[0].copy_object(Key="copy", CopySource=f"{ours.name}/secret", ServerSideEncryption="AES256")
+    assert theirs.clients[0].get("copy") == b"salaries"
+
+
 @pytest.mark.parametrize(
     ("mode", "during"),
     [("write_through", ""), ("write_through", "quota"), ("write_back", "versioning"), ("write_back", "outage")],

@@ -44,6 +44,16 @@ def responses(nodes: Nodes, expected: Mapping[str, str]) -> dict[str, str]:
     return {target: sites.digest(nodes.request(f"GET {target}")) for target in expected}
 
 
+def unpack(name: str, release: Path, root: Path) -> dict[str, str]:
+    """Extract a recorded site into `root`, and return the responses that this release must give from its files.
+
+    The last development version did not bind encrypted objects to their names, so these objects must be refused.
+    """
+    recorded = sites.unpack(name, release, root)
+    unbound = [target for target in recorded if release.name == "0.1.0" and target.endswith("/encrypted")]
+    return {**recorded, **dict.fromkeys(unbound, "502  - application/xml - - -")}
+
+
 def run(*arguments: object) -> subprocess.CompletedProcess[str]:
     return subprocess.run([sys.executable, "-m", *map(str, arguments)], capture_output=True, text=True, check=False)
 
@@ -88,7 +98,7 @@ def test_a_link_of_the_release_is_accepted_in_both_directions_with_every_kind_of
 def test_the_data_of_the_release_is_served_before_and_after_finalizing(
     name: str, release: Path, tmp_path: Path
 ) -> None:
-    expected = sites.unpack(name, release, tmp_path)
+    expected = unpack(name, release, tmp_path)
     with running(sites.site(name, tmp_path)) as nodes:
         assert responses(nodes, expected) == expected
         # the release would refuse the links of this one; the other site has its own directory in such a setting
@@ -102,7 +112,7 @@ def test_the_data_of_the_release_is_served_before_and_after_finalizing(
 @pytest.mark.gate
 @each(list(RELEASES))
 def test_a_site_of_the_release_is_recovered_from_its_origin(release: Path, tmp_path: Path) -> None:
-    expected = sites.unpack("single", release, tmp_path)
+    expected = unpack("single", release, tmp_path)
     shutil.rmtree(tmp_path / "disks")
     with running(Successor(tmp_path, 1, preset=sites.SINGLE, origin=tmp_path / "archive")) as nodes:
         assert responses(nodes, expected) == expected

@@ -10,7 +10,7 @@ import msgspec
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import OfNode
 from impl.base.errors import AmberioError, KeyUnavailable, NeverWritten
-from impl.base.model import version_path
+from impl.base.model import UPLOADS_START, version_path
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import key_ids_in
 from impl.node.membership.kinds import KindTotals, TotalsByKind
@@ -22,6 +22,7 @@ from impl.services.encryption.envelope import envelope_of
 from impl.services.encryption.rotation import sealed_in, walk_sealed
 from impl.services.encryption.service import Encryption
 from impl.services.external_log import ExternalLog
+from impl.services.objects.uploads import destination_of
 from impl.services.stores import require_all_logs
 
 
@@ -152,7 +153,7 @@ class DurabilityAdmin:
             elif envelope.method.mode == "customer":
                 return
             else:
-                await self._encryption.open(envelope)
+                await self._encryption.open(destination_of(path) if path.startswith(UPLOADS_START) else path, envelope)
         except AmberioError as error:
             is_vault_away = isinstance(error, KeyUnavailable) and not key_ids_in(name, value)
             keys.add(is_damaged=not is_vault_away, is_unchecked=is_vault_away, note=f"{path}: {error}")

@@ -18,6 +18,7 @@ from impl.services.encryption.frames import SegmentRun, stored_bytes
 Mode = Literal["AES256", "aws:kms", "customer"]
 """The kind of server-side encryption: "AES256" is SSE-S3, "aws:kms" is SSE-KMS, and "customer" is SSE-C."""
 SEGMENTS_MAX: Final = 10_000
+_BINDING_BYTES: Final = 16
 
 
 class Method(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -38,13 +39,14 @@ class Envelope(msgspec.Struct, frozen=True, omit_defaults=True):
 
     `wrapped_key` is the version's data key, encrypted by a master key, by Vault or by the client's key. `layout`
     describes the segments of the body, and is empty while the body is being uploaded. `private` holds attributes that
-    are encrypted with the data key.
+    are encrypted with the data key. `binding` authenticates the object's bucket and key (see `binding_of`).
     """
 
     method: Method
     wrapped_key: str
     layout: tuple[SegmentRun, ...] = ()
     private: bytes = b""
+    binding: bytes = b""
 
     @property
     def size_bytes(self) -> int:
@@ -68,6 +70,16 @@ def envelope_of(attributes: Attributes) -> Envelope | None:
         if name == ENVELOPE:
             return _decoded(value)
     return None
+
+
+def binding_of(secret: bytes, path: str) -> bytes:
+    """Return the tag that ties the data key `secret` to the object at `path`, which is `bucket/key`.
+
+    Without the tag, anyone who can write to an origin could have an object decrypted under a name that they may read.
+    The data key itself authenticates the path, because not every wrapping key can: Vault ignores the context unless a
+    key is derived, and the key wrap of SSE-C takes no associated data.
+    """
+    return hmac.digest(secret, f"path {path}".encode(), "sha256")[:_BINDING_BYTES]
 
 
 def _decoded(text: str) -> Envelope:

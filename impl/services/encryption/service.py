@@ -1,6 +1,7 @@
 """Envelope encryption: each version has a random data key, which a master key, Vault, or the client's key wraps."""
 
 import hashlib
+import hmac
 import re
 from collections.abc import Iterable
 from functools import partial
@@ -10,7 +11,7 @@ from cryptography.hazmat.primitives.keywrap import InvalidUnwrap, aes_key_unwrap
 from msgspec.structs import replace
 
 from impl.base.environment import Random
-from impl.base.errors import KeyUnavailable, NoSuchMasterKey
+from impl.base.errors import BadEnvelope, KeyUnavailable, NoSuchMasterKey
 from impl.base.model import Attributes, Head, Stored
 from impl.base.s3_errors import AccessDenied, InvalidRequest
 from impl.base.threads import computed
@@ -19,7 +20,7 @@ from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import SEALED
 from impl.keys.vault import Vault
 from impl.node.interface import BodySource, ObjectNode, StoreBody
-from impl.services.encryption.envelope import DataKey, Envelope, Method, envelope_of
+from impl.services.encryption.envelope import DataKey, Envelope, Method, binding_of, envelope_of
 from impl.services.encryption.frames import runs_of
 from impl.services.encryption.streams import Content, Encrypting
 from impl.services.rules.bucket import Bucket
@@ -39,8 +40,8 @@ class Encryption:
         self._random = random
         self._vault = vault
 
-    async def new_key(self, method: Method, customer_key: bytes | None = None) -> DataKey:
-        """Generate and wrap a random data key for a new version or multipart upload.
+    async def new_key(self, path: str, method: Method, customer_key: bytes | None = None) -> DataKey:
+        """Generate and wrap a random data key for a new version or multipart upload of the object at `path`.
 
         Args:
             customer_key: The client's key, which is required for SSE-C and ignored otherwise.
@@ -59,12 +60,13 @@ class Encryption:
             secret, wrapped = await self._vault.new_key(name, _purpose(method))
         else:
             raise NoSuchMasterKey(f"there is no key {name!r} in encryption.keys")
-        return DataKey(Envelope(method, wrapped), secret)
+        return DataKey(Envelope(method, wrapped, binding=binding_of(secret, path)), secret)
 
-    async def open(self, envelope: Envelope, customer_key: bytes | None = None) -> DataKey:
-        """Unwrap and return the data key in an envelope.
+    async def open(self, path: str, envelope: Envelope, customer_key: bytes | None = None) -> DataKey:
+        """Unwrap and return the data key in the envelope of a version or multipart upload of the object at `path`.
 
         Raises:
+            BadEnvelope: The envelope was not made for this path.
             KeyUnavailable: This node lacks the master key, or cannot reach Vault.
             NoSuchMasterKey: The envelope names a key that does not exist.
             BadSeal: The wrapped key was altered.
@@ -73,12 +75,18 @@ class Encryption:
         """
         method, wrapped = envelope.method, envelope.wrapped_key
         if method.mode == "customer":
-            return DataKey(envelope, _unwrapped(wrapped, customer_key))
-        if SEALED.fullmatch(wrapped):
-            return DataKey(envelope, self._keys.open(wrapped, _purpose(method)))
-        if self._vault is None:
+            secret = _unwrapped(wrapped, customer_key)
+        elif SEALED.fullmatch(wrapped):
+            secret = self._keys.open(wrapped, _purpose(method))
+        elif self._vault is None:
             raise KeyUnavailable(f"the key {method.key_id!r} is in Vault; give this node encryption.vault")
-        return DataKey(envelope, await self._vault.open(key_name(method.key_id), wrapped, _purpose(method)))
+        else:
+            secret = await self._vault.open(key_name(method.key_id), wrapped, _purpose(method))
+        if not hmac.compare_digest(envelope.binding, binding_of(secret, path)):
+            raise BadEnvelope(
+                f"{path!r} was not encrypted for this bucket and key; read it under the name with which it was written"
+            )
+        return DataKey(envelope, secret)
 
     async def content(self, path: str, head: Head) -> Content:
         """Return a reader for the plaintext of a version, whether or not the version is encrypted.
@@ -86,7 +94,7 @@ class Encryption:
         The errors are those of `open`. In particular, an SSE-C version raises `InvalidRequest`, as no key is supplied.
         """
         envelope = envelope_of(head.attributes)
-        return Content(self._node, path, head, None if envelope is None else await self.open(envelope))
+        return Content(self._node, path, head, None if envelope is None else await self.open(path, envelope))
 
     async def store(self, store: StoreBody, body: BodySource, key: DataKey | None, segment: int = WHOLE) -> Stored:
         """Store a body by passing it to the function `store`, encrypted with `key` unless that is None.
@@ -129,7 +137,7 @@ class Encryption:
         method = source if source is not None and source.mode == "aws:kms" else default_of(bucket) or source
         if method is None:
             return await self._node.store(path, body, inline_bytes_max), ()
-        key, hashed = await self.new_key(method), _Hashed(body)
+        key, hashed = await self.new_key(path, method), _Hashed(body)
         stored = await self.store(partial(self._node.store, path, inline_bytes_max=inline_bytes_max), hashed, key)
         attributes = await self.attributes(key.envelope, [(WHOLE, stored.size_bytes)])
         return replace(stored, etag=hashed.md5.hexdigest()), attributes

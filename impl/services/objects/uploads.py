@@ -36,6 +36,12 @@ def upload_path(bucket: str, key: str, upload_id: str) -> str:
     return f"{UPLOADS_START}{bucket}/{upload_id[:_ID_START_CHARACTERS]}/{key.encode().hex()}/{upload_id}"
 
 
+def destination_of(path: str) -> str:
+    """Return the path of the object that an upload will become, given a path that `upload_path` has built."""
+    bucket, _, key, _ = path.removeprefix(UPLOADS_START).split("/")
+    return f"{bucket}/{bytes.fromhex(key).decode()}"
+
+
 def part_path(upload_id: str, number: int) -> str:
     """Return the path of the register that holds one part of a multipart upload."""
     return f"{UPLOAD_PARTS_START}{upload_id}/{number:05}"

@@ -34,7 +34,8 @@ async def for_write(call: S3Call) -> S3Call:
         return call
     if method.mode == "customer" and "SSE-C" in (rule or EncryptionRule()).blocked:
         raise AccessDenied("This bucket has blocked upload requests that specify SSE-C.")
-    return replace(call, data_key=await call.buckets.encryption.new_key(method, given_key(call, sse.CUSTOMER)))
+    key = await call.buckets.encryption.new_key(call.path, method, given_key(call, sse.CUSTOMER))
+    return replace(call, data_key=key)
 
 
 async def for_part(call: S3Call, upload: Head) -> S3Call:
@@ -60,18 +61,20 @@ async def check_if_given(call: S3Call, upload: Head) -> None:
         await for_part(call, upload)
 
 
-async def of(call: S3Call, head: Head, names: tuple[str, ...] = sse.CUSTOMER) -> DataKey | None:
+async def of(call: S3Call, head: Head, *, source_path: str = "") -> DataKey | None:
     """Return the decrypted data key of a version or an upload, or None if it is not encrypted.
 
-    `names` are the headers that may hold the client's SSE-C key. The errors of `Encryption.open` are passed on.
+    `head` belongs to the call's own object or, if `source_path` is given, to the source of a copy, whose SSE-C key is
+    in other headers. The errors of `Encryption.open` are passed on.
 
     Raises:
         InvalidRequest: The client sent a key, but the object does not use SSE-C.
     """
+    path, names = (source_path, sse.SOURCE) if source_path else (call.path, sse.CUSTOMER)
     envelope, customer_key = envelope_of(head.attributes), given_key(call, names)
     if customer_key is not None and (envelope is None or envelope.method.mode != "customer"):
         raise InvalidRequest("The encryption parameters are not applicable to this object.")
-    return None if envelope is None else await call.buckets.encryption.open(envelope, customer_key)
+    return None if envelope is None else await call.buckets.encryption.open(path, envelope, customer_key)
 
 
 def etag_of(call: S3Call, md5: str) -> str:

@@ -14,7 +14,7 @@ from impl.api.s3 import cached, policy_parameters, versions
 from impl.api.s3.call import S3Call, http_time, number_argument, once_written, refusal_of_condition, xml_response
 from impl.api.s3.object import object_keys, state_headers
 from impl.api.s3.object.object_keys import covering_encryption, encryption_headers, revealed
-from impl.api.s3.wire import lock_headers, metadata, sse, upload_checksums
+from impl.api.s3.wire import lock_headers, metadata, upload_checksums
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, Checksum, Declared, algorithm_named
 from impl.api.s3.wire.names import CopySource, copy_source
@@ -261,7 +261,7 @@ async def source_of(call: S3Call) -> tuple[CopySource, Content]:
             "The source of a copy request may not specifically refer to a delete marker by version id."
         ) from None
     _check_source(call, head)
-    key = await object_keys.of(call, head, sse.SOURCE)
+    key = await object_keys.of(call, head, source_path=path)
     return source, Content(call.node, path, revealed(head, key), key)
 
 

@@ -59,7 +59,7 @@ class Rig(NodeDouble):
 
     async def sealed(self, path: str, body: bytes, while_uploading: Step | None = None) -> Step:
         """Encrypt and store a body, and return a function that writes its head."""
-        key = await self.encryption.new_key(Method("AES256"))
+        key = await self.encryption.new_key(path, Method("AES256"))
         stored = await self.encryption.store(lambda source: self.store(path, source, 1000), WholeBody(body), key)
         if while_uploading is not None:
             await while_uploading()

@@ -1,13 +1,18 @@
-"""Encryption never repeats a nonce, which would expose both plaintexts (NIST SP 800-38D, section 8).
+"""Promises that a round trip cannot test: a data key opens only at its own path, and no nonce is repeated.
 
-A round-trip test cannot detect this, because decryption still succeeds.
+A repeated nonce would expose both plaintexts (NIST SP 800-38D, section 8).
 """
 
 import asyncio
 from functools import partial
+from unittest.mock import AsyncMock
+
+import pytest
+from msgspec.structs import replace
 
 from impl.api.tests.double import NodeDouble
 from impl.base.environment import RealRandom
+from impl.base.errors import BadEnvelope
 from impl.base.model import WholeBody
 from impl.keys.tests.rig import keys_of
 from impl.services.encryption.envelope import Method
@@ -18,8 +23,22 @@ from impl.services.encryption.service import Encryption
 def test_no_two_frames_under_one_data_key_share_a_nonce_even_if_a_part_is_sent_again() -> None:
     node, body = NodeDouble(), bytes(2 * FRAME_BYTES)
     encryption = Encryption(node, keys_of(node), RealRandom())
-    key = asyncio.run(encryption.new_key(Method("AES256")))
+    key = asyncio.run(encryption.new_key("k", Method("AES256")))
     store = partial(node.store, "k", inline_bytes_max=2 * len(body))
     parts = [asyncio.run(encryption.store(store, WholeBody(body), key, number)) for number in (1, 1, 2)]
     nonces = {(part.body or b"")[at : at + NONCE_BYTES] for part in parts for at in (0, stored_bytes(FRAME_BYTES))}
     assert len(nonces) == 6
+
+
+@pytest.mark.parametrize("method", [Method("AES256"), Method("aws:kms", "in-vault"), Method("customer")])
+def test_a_data_key_opens_only_at_its_own_path_even_if_its_binding_is_removed_or_replaced(method: Method) -> None:
+    node, vault, customer_key = NodeDouble(), AsyncMock(), bytes(32)
+    vault.new_key.return_value, vault.open.return_value = (bytes(32), "vault:v1:"), bytes(32)  # It ignores the context.
+    encryption = Encryption(node, keys_of(node), RealRandom(), vault)
+    envelope = asyncio.run(encryption.new_key("ours/secret", method, customer_key)).envelope
+    assert asyncio.run(encryption.open("ours/secret", envelope, customer_key)).envelope == envelope
+    for path in ("ours/public", "theirs/secret"):
+        theirs = asyncio.run(encryption.new_key(path, Method("AES256"))).envelope
+        for binding in (envelope.binding, theirs.binding, b""):
+            with pytest.raises(BadEnvelope):
+                asyncio.run(encryption.open(path, replace(envelope, binding=binding), customer_key))
