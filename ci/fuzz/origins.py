@@ -21,15 +21,21 @@ from impl.origin.definition import Location, Origin
 from impl.origin.disk.extents import ExtentFiles
 from impl.origin.disk.file import CacheFile
 from impl.origin.index.table import IndexTable
+from impl.origin.shared.lists import list_page
 from impl.origin.shared.misses import describe
 from impl.origin.tests.test_responses import Arriving
-from impl.protocol.cache import ABSENT, Description, Fact, Note, Observation, Suspicion
+from impl.protocol.cache import ABSENT, Description, Fact, Note, Observation, PageQuery, Suspicion
 from impl.protocol.key_ranges import below
 
 _ORIGIN: Final = Origin("id", Location("bucket", "", "http://store"))
 _NOTE: Final = Note(1, "process", 0, 0.0, 0)
 _STEPS_MAX: Final = 24
 _OBJECT: Final = b'\netag:"e"\nlast-modified:Wed, 01 Jan 2025 00:00:00 GMT\ncontent-length:4\nx-amz-meta-a:b'
+_LIST: Final = (
+    b"200\n\n<L><IsTruncated>false</IsTruncated><EncodingType>url</EncodingType><Contents><Key>a%20b</Key><Size>1</Size>"
+    b"<ETag>e</ETag><LastModified>2025-01-01T00:00:00Z</LastModified><RestoreStatus><RestoreExpiryDate>2030-01-01"
+    b"</RestoreExpiryDate></RestoreStatus></Contents><CommonPrefixes><Prefix>b/</Prefix></CommonPrefixes></L>"
+)
 
 _Read = Callable[[OriginClient, S3Bucket], Awaitable[object]]
 
@@ -44,6 +50,8 @@ def _document(read: Callable[[bytes], object]) -> _Read:
 _READS: Final[Sequence[tuple[_Read, bytes]]] = (
     (_document(parse), b'200\n\n<DeleteResult xmlns="s3"><Deleted><Key>a&amp;</Key></Deleted></DeleteResult>'),
     (_document(parse), b"503\nretry-after:1\n\n<Error><Code>SlowDown</Code><Message>&#65;</Message></Error>"),
+    (lambda client, _: list_page(client, PageQuery("", "", 9, is_grouped=True), max_age_s=0), _LIST),
+    (lambda _, s3: s3.list_objects("a", "a", 9, may_jump=False), _LIST),
     (lambda client, _: describe(client, "k"), b"200%b\n\n" % _OBJECT),
     (lambda _, s3: s3.head_object("k"), b"200%b\nx-amz-object-lock-retain-until-date:2030-01-01T00:00:00Z" % _OBJECT),
     (lambda _, s3: s3.get_object("k", 0, 4, None), b"206%b\ncontent-range:bytes 0-3/9\n\nbody" % _OBJECT),
@@ -110,7 +118,7 @@ def index(fuzzed: bytes) -> None:
         for line in fuzzed.decode("latin-1").split("\n")[:_STEPS_MAX]:
             _step(table, line[:1], line[1:].split()[:_STEPS_MAX], objects, folders)
             assert {each.start for each in table.overlapping(below("")) if each.description.etag} == objects
-            assert {each.start: each.suspicion is Suspicion.OBJECT for each in table.folders_in("")} == folders
+            assert {each.start: each.suspicion is Suspicion.OBJECT for each in table.folders_in(below(""))} == folders
 
 
 def _step(table: IndexTable, letter: str, keys: list[str], objects: set[str], folders: dict[str, bool]) -> None:

@@ -11,7 +11,7 @@ from typing import Final
 
 from impl.origin.index.table import IndexTable
 from impl.protocol.cache import Page, PageQuery, Suspicion, cut
-from impl.protocol.key_ranges import KeyRange, below, is_within, union
+from impl.protocol.key_ranges import KeyRange, below, first_overlap, is_within, union
 
 RECHECKS_MAX: Final = 32
 """The number of names that are asked for again for one page. If that many are in doubt, the page ends at the last."""
@@ -40,4 +40,5 @@ def _doubtful_keys(table: IndexTable, query: PageQuery, page: Page, changed: Seq
     for keys in changed:
         if keys.is_one_key and is_within(keys.start, covered) and not table.get(keys.start):
             yield keys.start
-    yield from (keys.start for keys in folders if table.has_only_absences(keys) and any(map(keys.overlaps, changed)))
+    joined = union(changed)
+    yield from (keys.start for keys in folders if first_overlap(keys, joined) and table.has_only_absences(keys))
