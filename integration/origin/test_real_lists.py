@@ -1,7 +1,7 @@
 """Whatever lists a real origin finds what a direct client finds by following the origin's tokens from the start."""
 
 import tempfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
@@ -55,9 +55,10 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
         yield started
 
 
-def filled(store: Any, keys: Iterable[str]) -> BucketClient:
+def filled(store: Any, keys: list[str]) -> BucketClient:
     """Return a new bucket of the store with objects below `site/`, whose bodies are their keys without that prefix."""
     (origin := BucketClient(store, unique_name("cloud-"))).create_bucket()
+    origin.put(f"site/{keys[0]}")  # A new SeaweedFS fails some of its first writes if they are concurrent.
     with ThreadPoolExecutor(4) as pool:
         list(pool.map(lambda key: origin.put(f"site/{key}", key.encode()), keys))
     return origin
