@@ -204,14 +204,13 @@ class Registers(Collector):
             return UNPROMISED
 
     def refuse_if_in_doubt(self, path: str) -> None:
-        """Raise DiskFailed if a failed disk may have a Claim or Rejoin of this path that the trace still lacks.
+        """Raise DiskFailed if a failed disk may have a Claim or Rejoin of this path that was never published.
 
-        A later ballot is safe: the step has happened before that ballot, or never. But if the next start finds the
-        step, it appends the event to the trace, and the spec allows both steps only with the node's newest ballot.
-        So the node uses no other ballot for a traced path until it restarts or the disk is replaced.
+        Such a step takes effect if the next start finds it. The spec allows both steps only with the node's newest
+        ballot, so the node must not use another ballot for the path until it restarts or the disk is replaced.
         """
         disk = self._disks.of_path(path)
-        if disk.is_failed and self._tracer.traces(path) and (path in disk.in_doubt or path in self._in_flight):
+        if disk.is_failed and (path in disk.in_doubt or path in self._in_flight):
             raise DiskFailed(f"a disk of this node failed while {path!r} was written to it; ask another node")
 
     def used(self, path: str) -> AbstractAsyncContextManager[None]:

@@ -62,8 +62,8 @@ def test_a_deleted_object_does_not_appear_at_the_origin_after_a_flush(tmp_path: 
     assert simulated(script, tmp_path, ONE, OriginShape("s3", "write_back", request_lifetime_s=900)) == ["kept"]
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="With tracing, a failed disk can block a key at one node")
-def test_a_traced_node_whose_disk_fails_during_the_first_write_of_a_key_takes_the_next_write(tmp_path: Path) -> None:
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="A failed disk can block a key at one node")
+def test_a_node_whose_disk_fails_during_the_first_write_of_a_key_takes_the_next_write(tmp_path: Path) -> None:
     async def script(site: IncidentSite) -> int:
         context = site.deployment.runtime("n1").context
         path = next(path for path in map(str, range(100)) if context.topology.locate(path)[1].preferred == "n1")

@@ -16,7 +16,7 @@ from impl.tests.waiting import run_in_idle_time, until
 
 
 @pytest.mark.parametrize(("path", "is_refused"), [("claimed", True), ("another", False)])
-def test_a_node_stops_coordinating_a_traced_path_whose_claim_may_be_on_its_failed_disk(
+def test_a_node_stops_coordinating_a_path_whose_claim_may_be_on_its_failed_disk(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, path: str, is_refused: bool
 ) -> None:
     async def scenario() -> None:

@@ -219,25 +219,6 @@ def test_a_node_that_is_no_longer_a_member_stores_no_new_parts(change: NodeChang
     run(ClusterShape(nodes=4, spares=1, slots=1), tmp_path, script)
 
 
-def test_a_node_whose_disk_fails_during_the_first_write_of_a_key_takes_the_next_write(tmp_path: Path) -> None:
-    async def script(cluster: Operated) -> None:
-        context = cluster.running().context
-        path = next(path for path in map(str, range(100)) if context.topology.locate(path)[1].preferred == "n1")
-        await cluster.head("n1", path)
-        disk = context.store.disks.of_path(path)
-        (device := cluster.numbered_disks("n1")[disk.number]).is_failing = True
-        with pytest.raises(OutcomeUnknown):
-            await cluster.put(path, 1)
-        assert disk.in_doubt == {path}
-        await cluster.put(path, 2)
-        await cluster.kill("n1")
-        device.is_failing = False
-        await cluster.start_node("n1")
-        assert [head.size_bytes for node in cluster.nodes if (head := await cluster.head(node, path))] == [2, 2, 2]
-
-    run(ClusterShape(disks_per_node=2), tmp_path, script)
-
-
 def test_a_node_that_never_starts_does_not_hold_up_the_repair_of_a_dead_one(tmp_path: Path) -> None:
 
     async def script(cluster: Operated) -> None:
