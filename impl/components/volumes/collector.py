@@ -14,6 +14,7 @@ from typing import Final
 import msgspec
 
 from impl.base.concurrency import each
+from impl.base.errors import ChecksumMismatch
 from impl.base.model import JOURNALS_START, VOLUME_OBJECTS_START
 from impl.components.volumes.catalog import Volume, VolumeCatalog, Volumes
 from impl.components.volumes.log.journal import Journal
@@ -49,16 +50,21 @@ class VolumeCollector:
     async def collect(self) -> Collected:
         """Delete all objects and journals that no volume or snapshot needs, and return how much was deleted.
 
-        Raises ChecksumMismatch if an extent map cannot be read, because the objects that it needs are then unknown.
+        Raises:
+            ChecksumMismatch: An extent map cannot be read, so the objects that it needs are unknown. All objects of
+                that volume's family of clones are kept. The garbage of other volumes has been deleted.
         """
-        collected = Collected()
+        collected, damage = Collected(), ""
         async for paths in self._candidates():
-            garbage = await self._garbage(paths)
+            garbage, found = await self._garbage(paths)
+            damage = damage or found
             await each(self._store.delete, garbage)
             collected.registers += len(garbage)
             objects = (path.rpartition("/")[2] for path in garbage if path.startswith(VOLUME_OBJECTS_START))
             collected.size_bytes += sum(origin_of(name).size_bytes for name in objects)
         self.collected_bytes += collected.size_bytes
+        if damage:
+            raise ChecksumMismatch(damage)
         return collected
 
     async def _candidates(self) -> AsyncIterator[list[str]]:
@@ -72,23 +78,33 @@ class VolumeCollector:
         if paths:
             yield paths
 
-    async def _garbage(self, paths: list[str]) -> list[str]:
+    async def _garbage(self, paths: list[str]) -> tuple[list[str], str]:
+        """Return the paths that are garbage, and a description of a damaged volume, or "" if there is none."""
         by_folder = groupby((path.rpartition("/") for path in paths), key=lambda parts: parts[0])
         unmarked = {folder: {name for _, _, name in group} for folder, group in by_folder}
         seen: set[str] = set()
 
-        async def mark(volumes: Volumes) -> None:
-            """Mark what the volumes need. Marks are kept between attempts, so a retry reads only new pages."""
-            nonlocal seen
-            visited = set(seen)  # a walk that fails has seen pages, but not all below them
-            for volume in volumes.values():
-                unmarked.pop(JOURNALS_START + volume.home.journal, None)
-                if names := unmarked.get(VOLUME_OBJECTS_START + volume.home.family):
-                    await self._mark(volume, names, visited)
-            seen = visited
+        async def mark(volumes: Volumes) -> dict[str, str]:
+            """Mark what the volumes need, and return the error of each folder that could not be marked completely.
 
-        await self._catalog.change(mark)
-        return [f"{folder}/{name}" for folder, names in unmarked.items() for name in sorted(names)]
+            Marks are kept between attempts, so a retry reads only new pages.
+            """
+            nonlocal seen
+            visited, damaged = set(seen), {}
+            for name, volume in volumes.items():
+                unmarked.pop(JOURNALS_START + volume.home.journal, None)
+                if names := unmarked.get(folder := VOLUME_OBJECTS_START + volume.home.family):
+                    try:
+                        await self._mark(volume, names, visited)
+                    except ChecksumMismatch as error:
+                        damaged[folder] = f"the garbage of the volume {name} and its clones is kept: {error}"
+            if not damaged:  # a walk that fails has seen pages, but not all below them
+                seen = visited
+            return damaged
+
+        damaged = await self._catalog.change(mark)
+        garbage = [f"{at}/{name}" for at, names in unmarked.items() if at not in damaged for name in sorted(names)]
+        return garbage, next(iter(damaged.values()), "")
 
     async def _mark(self, volume: Volume, names: set[str], seen: set[str]) -> None:
         """Remove from `names` all that a volume or its snapshots need."""

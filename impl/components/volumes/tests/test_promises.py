@@ -11,6 +11,7 @@ from impl.components.volumes.catalog import Qos
 from impl.components.volumes.disk import VolumeDevice
 from impl.components.volumes.errors import VolumeConflict, VolumeDenied, VolumeLost
 from impl.components.volumes.gateway import LINGER_S
+from impl.components.volumes.log.journal import Journal
 from impl.components.volumes.log.objects import MIB
 from impl.components.volumes.tests.rig import SECTOR, SIZE, TINY, Rig, filled
 
@@ -187,6 +188,20 @@ async def test_the_collector_notices_a_snapshot_that_is_taken_while_it_marks(rig
     before_first(rig, ("get", "/v/j/"), snapshot_and_replace)
     await rig.collector.collect()
     assert await rig.read("v@s") == filled(1)
+
+
+@scenario
+async def test_a_damaged_volume_keeps_its_objects_while_others_are_collected(rig: Rig, disk: VolumeDevice) -> None:
+    home = (await rig.catalog.read())["v"].home
+    root = (await Journal(rig.catalog.backing, home).last()).root
+    assert root is not None
+    del rig.registers[f"{VOLUME_OBJECTS_START}{home.family}/{root.name}"]
+    kept = set(rig.registers)
+    await rig.operations.create("deleted", SIZE, TINY)
+    await rig.operations.delete("deleted")
+    with pytest.raises(ChecksumMismatch):
+        await rig.collector.collect()
+    assert set(rig.registers) == kept
 
 
 @scenario
