@@ -77,6 +77,17 @@ def test_a_node_whose_disk_fails_during_the_first_write_of_a_key_takes_the_next_
     assert simulated(script, tmp_path, ClusterShape(disks_per_node=2)) == 201
 
 
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="A node with a failed disk does not list its shipments")
+def test_a_node_with_a_failed_disk_lists_the_shipments_of_its_other_disk(tmp_path: Path) -> None:
+    async def script(site: IncidentSite) -> int:
+        site.cluster.numbered_disks("n1")[2].is_failing = True
+        await site.put(*"abcdefgh", size_bytes=1, at="n2")
+        await until("the disk has failed", lambda: not site.deployment.runtime("n1").context.store.disks.health[2])
+        return (await site.client.ask("GET", "/_/api/v1/archive/index", at="n1")).status
+
+    assert simulated(script, tmp_path, ClusterShape(disks_per_node=2), OriginShape("s3", "write_back")) == 200
+
+
 @pytest.mark.xfail(strict=True, raises=AssertionError, reason="A cached list can lack an object's checksum algorithm")
 def test_a_cached_list_has_the_checksum_algorithm_of_an_object_that_was_read_by_range(tmp_path: Path) -> None:
     with moto_server.running() as moto, running(Nodes(tmp_path, 1, preset=ADMINISTERED)) as nodes:
@@ -86,3 +97,13 @@ def test_a_cached_list_has_the_checksum_algorithm_of_an_object_that_was_read_by_
         nodes.request(f"GET /{bucket.name}/k", range="bytes=0-0", cache_control="no-cache")
         (listed,) = bucket.clients[0].list_objects_v2()["Contents"]
     assert listed.get("ChecksumAlgorithm") == ["SHA1"]
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="Copying a foreign object onto itself can be a conflict")
+def test_an_unread_foreign_object_can_be_copied_onto_itself(tmp_path: Path) -> None:
+    with moto_server.running() as moto, running(Nodes(tmp_path, 1, preset=ADMINISTERED)) as nodes:
+        bucket = attached(nodes, moto, mode="write_through")
+        bucket.origin.put("k", b"theirs")
+        path = f"/{bucket.name}/k"
+        reply = nodes.request(f"PUT {path}", b"", x_amz_copy_source=path, x_amz_metadata_directive="REPLACE")
+    assert reply.status == 200, reply
