@@ -51,7 +51,7 @@ _READS: Final[Sequence[tuple[_Read, bytes]]] = (
     (_document(parse), b'200\n\n<DeleteResult xmlns="s3"><Deleted><Key>a&amp;</Key></Deleted></DeleteResult>'),
     (_document(parse), b"503\nretry-after:1\n\n<Error><Code>SlowDown</Code><Message>&#65;</Message></Error>"),
     (lambda client, _: list_page(client, PageQuery("", "", 9, is_grouped=True), max_age_s=0), _LIST),
-    (lambda _, s3: s3.list_objects("a", "a", 9, may_jump=False), _LIST),
+    (lambda _, s3: s3.list_objects("a", "a", 9, 0, may_jump=False), _LIST),
     (lambda client, _: describe(client, "k"), b"200%b\n\n" % _OBJECT),
     (lambda _, s3: s3.head_object("k"), b"200%b\nx-amz-object-lock-retain-until-date:2030-01-01T00:00:00Z" % _OBJECT),
     (lambda _, s3: s3.get_object("k", 0, 4, None), b"206%b\ncontent-range:bytes 0-3/9\n\nbody" % _OBJECT),

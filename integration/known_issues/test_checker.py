@@ -6,6 +6,8 @@ import pytest
 
 from checker.history.formats.events import Malformed, parse_log
 
+pytestmark = pytest.mark.gate
+
 
 @pytest.mark.xfail(
     strict=True, raises=AssertionError, reason="A Jepsen log that is cut inside its last number is read as complete"

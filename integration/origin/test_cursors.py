@@ -6,7 +6,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from impl.base.errors import OriginUnavailable
 from impl.origin.client import cursors
+from impl.origin.client.listing import read_listing
 from integration.support.listed_store import Store
 
 FLAWS = ("none", "lists_snapshots", "lists_a_tree")
@@ -74,6 +76,18 @@ def test_a_list_that_is_repeated_after_its_end_shows_new_keys(flaw: str, after: 
     store.names(after, 2)
     store.put("i")
     assert store.names(after, 2)[-1] == "i"
+
+
+@pytest.mark.parametrize("flaw", FLAWS[1:])
+def test_small_pages_do_not_read_a_response_again(flaw: str) -> None:
+    store = Store(flaw, "abcdefghi")
+    assert store.names("", 1) == [*"abcdefghi"] and len(store.queries) == 3
+
+
+def test_a_token_that_has_lost_a_character_is_not_followed() -> None:
+    document = "<L><IsTruncated>true</IsTruncated><NextContinuationToken>a\ufffd</NextContinuationToken></L>"
+    with pytest.raises(OriginUnavailable, match="rename that key"):
+        read_listing(document.encode())
 
 
 def test_a_snapshot_is_continued_only_while_it_is_young_enough() -> None:

@@ -3,18 +3,19 @@
 import tempfile
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
 import pytest
 from botocore.credentials import Credentials
+from botocore.exceptions import ClientError
 from hypothesis import Phase, example, given, settings
 from hypothesis import strategies as st
 
 from integration.support import moto_server, other_stores
 from integration.support.attached import Attached, BucketClient
-from integration.support.cluster import Nodes, boto_client, running
+from integration.support.cluster import Nodes, boto_client, running, wait_until
 from integration.support.lost_site import RECOVERABLE, Successor
 from integration.support.names import unique_name
 
@@ -58,9 +59,14 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
 def filled(store: Any, keys: list[str]) -> BucketClient:
     """Return a new bucket of the store with objects below `site/`, whose bodies are their keys without that prefix."""
     (origin := BucketClient(store, unique_name("cloud-"))).create_bucket()
-    origin.put(f"site/{keys[0]}")  # A new SeaweedFS fails some of its first writes if they are concurrent.
+
+    def is_written(key: str) -> bool:
+        with suppress(ClientError):  # SeaweedFS answers 500 until it has created the bucket's volumes.
+            return bool(origin.put(f"site/{key}", key.encode()))
+        return False
+
     with ThreadPoolExecutor(4) as pool:
-        list(pool.map(lambda key: origin.put(f"site/{key}", key.encode()), keys))
+        list(pool.map(lambda key: wait_until(lambda: is_written(key)), keys))
     return origin
 
 
@@ -155,8 +161,8 @@ def test_the_last_page_of_a_list_shows_writes_that_were_acknowledged_after_the_f
     ["encoding-type=URL", "version-id-marker=null", "key-marker=a/1&max-keys=2", "prefix=b&max-keys=1", "max-keys=0"],
 )
 def test_the_arguments_of_a_list_of_versions_hide_no_object_from_others(query: str, store: Any, nodes: Nodes) -> None:
-    keys = ["a-b/1", "a-b/2", "a-b/3", "a-b/4", "a/1", "a/2", "b", "bc", "day=1/part", "my file"]
+    keys = ["a-b/1", "a-b/2", "a-b/3", "a-b/4", "a/1", "a/2", "b", "bc", "c\x01", "day=1/part", "my file"]
     bucket = attach(nodes, filled(store, keys))
-    assert nodes.request(f"GET /{bucket.name}?{query}&versions=").status in (200, 400, 501)
+    assert nodes.request(f"GET /{bucket.name}?{query}&versions=").status in (200, 400, 501, 503)
     assert names(bucket.clients[0]) == keys
     assert [bucket.clients[0].get(key) for key in keys] == [key.encode() for key in keys]

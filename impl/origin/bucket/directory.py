@@ -67,7 +67,9 @@ class DirectoryBucket:
     async def delete_object(self, key: str, if_match: str | None) -> None:
         await self._run(partial(self._tree.delete, key, if_match), key)
 
-    async def list_objects(self, prefix: str, after: str | None, limit: int, may_jump: bool) -> OriginPage:
+    async def list_objects(
+        self, prefix: str, after: str | None, limit: int, max_age_s: float, may_jump: bool
+    ) -> OriginPage:
         return await self.sample_objects(prefix, after, limit)  # A directory omits nothing.
 
     async def list_folders(self, prefix: str) -> Sequence[str]:

@@ -265,7 +265,13 @@ class OriginBucket(Protocol):
         ...
 
     async def list(
-        self, prefix: str = "", token: str | None = None, limit: int = PAGE_MAX, *, may_jump: bool = False
+        self,
+        prefix: str = "",
+        token: str | None = None,
+        limit: int = PAGE_MAX,
+        *,
+        max_age_s: float = 0,
+        may_jump: bool = False,
     ) -> OriginPage:
         """Return a page of up to `limit` objects whose keys begin with `prefix`.
 
@@ -273,7 +279,8 @@ class OriginBucket(Protocol):
         of the previous page. Objects that are written during a list may or may not appear in it.
 
         A page far from all earlier ones costs a listing of the keys before it. `may_jump` avoids that where possible
-        (`Cursors.page`), and must be false if a decision rests on the absence of a key.
+        (`Cursors.page`), and must be false if a decision rests on the absence of a key. The page may come from a
+        listing that began up to `max_age_s` ago, as that method explains.
         """
         ...
 
@@ -433,7 +440,9 @@ class BucketBackend(Protocol):
         """
         ...
 
-    async def list_objects(self, prefix: str, after: str | None, limit: int, may_jump: bool) -> OriginPage:
+    async def list_objects(
+        self, prefix: str, after: str | None, limit: int, max_age_s: float, may_jump: bool
+    ) -> OriginPage:
         """Return a page of the objects whose keys sort after `after`. The page's token is its last key."""
         ...
 

@@ -171,11 +171,17 @@ class RemoteBucket:
         await self._requests.ask("delete_object", partial(self._bucket.delete_object, key, if_match))
 
     async def list(
-        self, prefix: str = "", token: str | None = None, limit: int = PAGE_MAX, *, may_jump: bool = False
+        self,
+        prefix: str = "",
+        token: str | None = None,
+        limit: int = PAGE_MAX,
+        *,
+        max_age_s: float = 0,
+        may_jump: bool = False,
     ) -> OriginPage:
         check_page(token, limit)
         return await self._requests.ask(
-            "list_objects", partial(self._bucket.list_objects, prefix, token, limit, may_jump)
+            "list_objects", partial(self._bucket.list_objects, prefix, token, limit, max_age_s, may_jump)
         )
 
     async def sample(self, prefix: str, after: str | None = None, limit: int = 1) -> OriginPage:

@@ -148,12 +148,12 @@ class S3Bucket:
         given = {"Key": key, **_conditions(OriginCondition(if_match))}
         await self._call("delete_object", given, missing=OriginChanged)
 
-    async def list_objects(self, prefix: str, after: str | None, limit: int, may_jump: bool) -> OriginPage:
+    async def list_objects(
+        self, prefix: str, after: str | None, limit: int, max_age_s: float, may_jump: bool
+    ) -> OriginPage:
         client = await self._client()
         scope = Scope(client.origin, prefix)
-        page = await client.link.cursors.page(
-            self._list, scope, after or "", limit, client.origin.ttl_s, may_jump=may_jump
-        )
+        page = await client.link.cursors.page(self._list, scope, after or "", limit, max_age_s, may_jump=may_jump)
         return OriginPage(_entries(page.names), page.next_after, page.age_s, page.proves_absence)
 
     async def sample_objects(self, prefix: str, after: str | None, limit: int) -> OriginPage:

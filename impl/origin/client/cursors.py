@@ -207,8 +207,8 @@ class Cursors:
         is_last = cursor.complete_to == END and len(names) <= limit
         if is_last and not scope.origin.lists_like_s3:
             self._forget(scope, cursor)  # A client that polls the end of a list must not get the same snapshot again.
-        elif len(names) > limit + NAMES_MAX:
-            self._keep(scope, cursor, cursor.after)  # These names have taken several requests.
+        elif not scope.origin.lists_like_s3:
+            self._keep(scope, cursor, cursor.after)  # The store was asked for more names than this page takes.
         age_s = self._clock.monotonic_s() - cursor.began_s
         return ListedPage(dict(names[:limit]), None if is_last else names[:limit][-1][0], age_s, proves_absence=True)
 
@@ -233,8 +233,9 @@ class Cursors:
         self._kept = [(of, each) for of, each in self._kept if not (is_overtaken(each) and of == scope)]
         if cursor.token is not None or cursor.waiting:
             self._kept.append((scope, cursor))
-        while len(self._kept) > CURSORS_MAX or sum(len(each.waiting) for _, each in self._kept) > WAITING_MAX:
-            del self._kept[0]
+        del self._kept[:-CURSORS_MAX]
+        while sum(len(each.waiting) for _, each in self._kept) > WAITING_MAX:
+            del self._kept[next(at for at, (_, each) in enumerate(self._kept) if each.waiting)]
 
     def _forget(self, scope: Scope, cursor: _Cursor) -> None:
         self._kept = [(of, each) for of, each in self._kept if each.began_s != cursor.began_s or of != scope]

@@ -18,6 +18,8 @@ NAMES_MAX: Final = 1000
 REQUESTS_PER_PAGE_MAX: Final = 2048
 TOKEN_CHARACTERS_MAX: Final = 8192
 NO_PROGRESS: Final = "the origin returns a page that does not advance its list; try again"
+REPLACEMENT: Final = "\ufffd"
+"""The character that some stores write in place of one that XML cannot represent."""
 _LABEL_CHARACTERS_MAX: Final = 65
 
 SendList = Callable[[Mapping[str, str]], Awaitable[bytes]]
@@ -89,6 +91,8 @@ def read_listing(document: bytes) -> ListResponse:
         raise OriginUnavailable("the origin lists a key that S3 does not allow")
     if len(token := root.findtext("NextContinuationToken", "")) > TOKEN_CHARACTERS_MAX:
         raise OriginUnavailable(f"the origin's continuation token has more than {TOKEN_CHARACTERS_MAX} characters")
+    if is_truncated == "true" and REPLACEMENT in token and token not in objects:  # Such a token would skip keys.
+        raise OriginUnavailable(f"the origin cannot continue its list after {token[:200]!r}; rename that key there")
     is_sorted = [*objects] == sorted(objects) and [*folders] == sorted(folders)
     return ListResponse(folders | objects, token if is_truncated == "true" else None, is_sorted)
 

@@ -120,7 +120,7 @@ class KnownKeys:
         if (exchange := await self._try_note(tier, query.keys)) is None:
             return _range_of(tier, (await _page_of(tier, ask, query)).page)
         page, seen = await self._index.observe_page(exchange, query, partial(_page_of, tier, ask))
-        if await self._try_publish(exchange, seen):
+        if await self._try_publish(exchange.backdated(0 if tier.origin.lists_like_s3 else page.age_s), seen):
             read_page = partial(self._index.page, tier.id, query, ANY_AGE)
             self._index.repairs.start((tier.id, query), read_page, partial(self.record_page, tier, query, ask))
         return _range_of(tier, page)

@@ -37,7 +37,7 @@ from impl.node.interface import Listing
 from impl.origin.bucket.interface import PAGE_MAX, OriginEntry
 from impl.origin.client.listing import REQUESTS_PER_PAGE_MAX
 from impl.origin.definition import origin_of
-from impl.origin.exclusive.known import EvictedEntry, OriginRange
+from impl.origin.exclusive.known import EvictedEntry, OriginRange, ttl_s
 from impl.origin.exclusive.lookup import Lookup, decides
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.tier import OriginTier
@@ -175,7 +175,8 @@ class Overlay:
         for tier in sources:
             if ends and f"{tier.bucket}/" > min(ends):
                 continue
-            ask = partial(_list, tier, may_jump=may_jump)
+            # Only the index can correct a page from an earlier listing.
+            ask = partial(_list, tier, max_age_s=ttl_s(tier) if query else 0, may_jump=may_jump)
             found = await (self._lookup.known.record_page(tier, query, ask) if query else ask(prefix, rows, after))
             entries |= await self._visible(tier, found)
             ends += filter(None, (found.end,))
@@ -258,7 +259,9 @@ async def unaddressable_paths(tier: OriginTier, after: str | None, until: str | 
             return paths
 
 
-async def _list(tier: OriginTier, prefix: str, rows: int, after: str | None, *, may_jump: bool = False) -> OriginRange:
+async def _list(
+    tier: OriginTier, prefix: str, rows: int, after: str | None, *, max_age_s: float = 0, may_jump: bool = False
+) -> OriginRange:
     """Ask an origin for a page of its entries."""
     start = f"{tier.bucket}/" if tier.bucket else ""
     prefix = max(prefix, start, key=len)
@@ -273,7 +276,9 @@ async def _list(tier: OriginTier, prefix: str, rows: int, after: str | None, *, 
     for _ in range(REQUESTS_PER_PAGE_MAX):
         try:
             async with asyncio.timeout(LIST_S):
-                request = tier.origin_bucket.list(tier.key_of(prefix), token, rows, may_jump=may_jump)
+                request = tier.origin_bucket.list(
+                    tier.key_of(prefix), token, rows, max_age_s=max_age_s, may_jump=may_jump
+                )
                 page = await unless_client_leaves(request)
         except TimeoutError:
             tier.monitor.failed(failure := OriginUnavailable(f"no response to a list within {LIST_S:g} s"))

@@ -15,7 +15,7 @@ from impl.api.s3.shared.forwarding import query_of, rendered
 from impl.base.request_scope import parsed
 from impl.base.requester import requested_max_age_s
 from impl.base.summary import Summary
-from impl.origin.client.listing import key_decoder, listed_object
+from impl.origin.client.listing import REPLACEMENT, key_decoder, listed_object
 from impl.origin.client.requests import OriginRequest, parse
 from impl.origin.definition import RESERVED, Origin
 from impl.origin.shared.lists import WITH_RESTORE_STATUS, description_of, visible_names
@@ -107,6 +107,8 @@ def _current_objects(origin: Origin, query: PageQuery, is_ordinary: bool, docume
     root, start = parse(document), origin.location.prefix
     named = {item: key.removeprefix(start) for item, key in _names(root).items() if key.startswith(start)}
     named = {item: key for item, key in named.items() if visible_names(query, [key]) == [key]}
+    if any(REPLACEMENT in key for key in named.values()):  # The origin may have ignored the encoding.
+        named, is_ordinary = {item: key for item, key in named.items() if REPLACEMENT not in key}, False
     folders = sorted({key for item, key in named.items() if item.tag == "CommonPrefixes"})
     latest = {key: item for item, key in named.items() if item.findtext("IsLatest") == "true"}
     current = {

@@ -95,7 +95,9 @@ class StubBucket:
         self.objects.pop(key, None)
         await self.after("delete_object")
 
-    async def list_objects(self, prefix: str, after: str | None, limit: int, may_jump: bool) -> OriginPage:
+    async def list_objects(
+        self, prefix: str, after: str | None, limit: int, max_age_s: float, may_jump: bool
+    ) -> OriginPage:
         return await self.sample_objects(prefix, after, limit)
 
     async def list_folders(self, prefix: str) -> Sequence[str]:
