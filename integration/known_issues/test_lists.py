@@ -5,7 +5,7 @@ from unittest.mock import patch
 import pytest
 
 from impl.origin.client import cursors
-from integration.support.listed_store import Store
+from integration.origin.listed_store import Store
 
 pytestmark = pytest.mark.gate
 

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from impl.base.errors import OriginUnavailable
 from impl.origin.client import cursors
 from impl.origin.client.listing import read_listing
-from integration.support.listed_store import Store
+from integration.origin.listed_store import Store
 
 FLAWS = ("none", "lists_snapshots", "lists_a_tree")
 TEXT = st.text("a-/b", max_size=5)
