@@ -4,11 +4,15 @@ import ast
 import re
 from pathlib import Path
 
+import pytest
+
 from impl.base import metrics
 from impl.base.metrics import FAMILIES
 from integration.support import presets
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.packages import ROOT
+
+pytestmark = pytest.mark.gate
 
 SECTIONS = {
     "archive": presets.DIRECTORY_ARCHIVE,

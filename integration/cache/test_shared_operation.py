@@ -11,6 +11,8 @@ from integration.support.cluster import Nodes, read_files, running, wait_until
 from integration.support.moto_server import Moto
 from integration.support.presets import ADMINISTERED
 
+pytestmark = pytest.mark.gate
+
 
 def test_only_operators_attach_and_nothing_shows_the_secret(nodes: Nodes, moto: Moto) -> None:
     bucket = unattached(nodes, moto)
@@ -113,7 +115,6 @@ def test_warmed_objects_are_served_from_the_cache_and_pinned_ones_survive_evicti
     assert bucket.clients[1].get("w/01 +") and len(moto.seen) == 1
 
 
-@pytest.mark.gate
 def test_the_file_shrinks_to_a_lower_limit_without_further_traffic(moto: Moto, tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 1, preset=ADMINISTERED)) as node:
         client = attached(node, moto).clients[0]

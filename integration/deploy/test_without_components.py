@@ -11,6 +11,8 @@ from integration.support import presets
 from integration.support.cluster import Nodes, running
 from integration.support.packages import ROOT
 
+pytestmark = pytest.mark.gate
+
 
 @pytest.fixture
 def without_components(tmp_path: Path) -> dict[str, str]:
@@ -45,7 +47,6 @@ def test_a_missing_component_cannot_be_configured(tmp_path: Path, without_compon
     assert "nbd_bind_addr is set but the component volumes is not installed" in nodes.log("n1")
 
 
-@pytest.mark.gate
 def test_a_node_without_volumes_keeps_them_in_the_checkpoint(
     tmp_path: Path, without_components: dict[str, str]
 ) -> None:

@@ -6,6 +6,7 @@ from itertools import pairwise, product
 from typing import Any
 from urllib.parse import urlencode
 
+import pytest
 from msgspec.structs import replace
 
 from impl.access.credentials import ANONYMOUS
@@ -15,6 +16,8 @@ from impl.base import metrics
 from impl.components.lakehouse.iceberg.api import OPERATIONS
 from impl.tests.moved import assert_moved
 from integration.lakehouse.iceberg_rig import BOB, TABLES, Lake, T, named, new, setting, with_lake
+
+pytestmark = pytest.mark.gate
 
 TO_BOB: Statement = {"Principal": {"AWS": "bob"}}
 VENDED = {"x-iceberg-access-delegation": "vended-credentials"}

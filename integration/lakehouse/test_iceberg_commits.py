@@ -5,6 +5,8 @@ from itertools import count, product
 from typing import Any
 from unittest.mock import patch
 
+import pytest
+
 from impl.base import metrics
 from impl.base.errors import NoQuorum, OutcomeUnknown
 from impl.base.model import TRANSACTIONS_START
@@ -14,6 +16,8 @@ from impl.components.lakehouse.catalog.formats.properties import expired_snapsho
 from impl.tests.moved import assert_moved
 from integration.lakehouse.appends import REBASING, SCHEMA, chain, idempotency_key, manifests
 from integration.lakehouse.iceberg_rig import DOCUMENTS, KEEPING_TWO, TABLES, Lake, T, named, new, setting, with_lake
+
+pytestmark = pytest.mark.gate
 
 
 @with_lake

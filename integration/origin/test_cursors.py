@@ -11,6 +11,8 @@ from impl.origin.client import cursors
 from impl.origin.client.listing import read_listing
 from integration.origin.listed_store import Store
 
+pytestmark = pytest.mark.gate
+
 FLAWS = ("none", "lists_snapshots", "lists_a_tree")
 TEXT = st.text("a-/b", max_size=5)
 

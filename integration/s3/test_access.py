@@ -4,8 +4,12 @@
 
 from typing import Any
 
+import pytest
+
 from integration.support.cluster import Nodes
 from integration.support.s3_fixtures import bucket, everywhere, nodes, outcome, policy_of, refused, s3, who  # noqa: F401
+
+pytestmark = pytest.mark.gate
 
 
 def test_a_new_bucket_is_accessible_only_to_its_owner(nodes: Nodes, s3: Any, bucket: str) -> None:

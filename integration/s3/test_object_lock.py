@@ -11,6 +11,8 @@ from integration.support.cluster import Nodes, blob, running, wait_until
 from integration.support.names import unique_name
 from integration.support.s3_fixtures import outcome, policy_of, refused, who
 
+pytestmark = pytest.mark.gate
+
 NOW = datetime.now(UTC).replace(microsecond=0)
 
 

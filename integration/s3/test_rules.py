@@ -18,6 +18,8 @@ from integration.support.presets import KEYS
 from integration.support.s3_fixtures import LARGE, outcome, refused, who
 from integration.support.webhook import Webhook, webhook
 
+pytestmark = pytest.mark.gate
+
 EVERYTHING = ["s3:ObjectCreated:*", "s3:ObjectRemoved:*", "s3:ObjectTagging:*", "s3:LifecycleExpiration:*"]
 FIELD = re.compile(r'"[^"]*"|\[[^]]*\]|\S+')
 
@@ -81,7 +83,6 @@ def test_a_rule_removes_what_explain_predicted(nodes: Nodes, s3: Any, bucket: st
     assert outcome(s3.get_bucket_lifecycle_configuration, Bucket=bucket) == "NoSuchLifecycleConfiguration"
 
 
-@pytest.mark.gate
 def test_a_transitioned_body_leaves_the_disk_and_a_restore_brings_it_back(nodes: Nodes, s3: Any, bucket: str) -> None:
     body, old = LARGE[:200_000], {"Bucket": bucket, "Key": "old"}
     s3.put_object(**old, Body=body)

@@ -25,6 +25,8 @@ from checker.tests.history.reference import (
     weak_database,
 )
 
+pytestmark = pytest.mark.gate
+
 Oracle = Callable[[Sequence[Operation]], bool]
 EXACT = [name for name in SYSTEMS if "register" in name and "rw" not in name] + [
     "kv",

@@ -8,6 +8,8 @@ from checker.errors import CannotCheck
 from checker.modelcheck import model, results
 from checker.tests.modelcheck.test_model import CONFIG, COUNTER, Write, counter, run_command
 
+pytestmark = pytest.mark.gate
+
 __all__ = ["counter"]
 
 HELD = model.ModelResult("deep", "", distinct_states=4, seconds=1)
@@ -39,7 +41,6 @@ def is_current(specs: Path) -> bool:
     return results.current_run(results.read_runs(specs), "counter", deep) is not None
 
 
-@pytest.mark.gate
 def test_only_a_long_model_leaves_a_row_and_the_page_shows_it(specs: Path) -> None:
     assert run_command(specs, "--deep", "--record")[0] == 0
     (run,) = results.read_runs(specs)

@@ -2,7 +2,11 @@
 
 from pathlib import Path
 
+import pytest
+
 from checker.tla import tlc
+
+pytestmark = pytest.mark.gate
 
 
 def search(folder: Path, invariant: str) -> tlc.TlcResult:

@@ -10,6 +10,7 @@ from typing import cast
 from unittest.mock import Mock, patch
 
 import msgspec
+import pytest
 
 from impl.base.environment import RealClock, RealDisk
 from impl.base.errors import ChecksumMismatch, DiskFull
@@ -29,6 +30,8 @@ from impl.storage.slot_files import SlotFiles
 from impl.storage.store import Store
 from impl.storage.tests.rig import Remembering, disk_stalled, head, opened
 from impl.tests.waiting import until
+
+pytestmark = pytest.mark.gate
 
 PATH = "a/large"
 SLOT = 3

@@ -19,6 +19,8 @@ from impl.node.parts.uploads import LentPart, Uploads
 from impl.node.tests.rig import context_of, seen_by
 from impl.tests.waiting import run_in_idle_time
 
+pytestmark = pytest.mark.gate
+
 GROUP = ReplicaSet(("n1", "n2", "n3"), 2)
 CHUNK_BYTES = 32 * 1024
 WAIT_S = 20.0

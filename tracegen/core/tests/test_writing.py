@@ -24,6 +24,8 @@ from tracegen.systems.amberio.scenario import (
     SizeRange,
 )
 
+pytestmark = pytest.mark.gate
+
 PATH = Path("x.toml")
 NODES = ("n1", "n2", "n3", "n4", "n5")
 
@@ -99,7 +101,6 @@ def scenarios_in(api: str, versioning: str) -> st.SearchStrategy[AmberioScenario
 SCENARIOS = st.one_of(scenarios_in("native", "off"), *(scenarios_in("s3", versioning) for versioning in VERSIONING))
 
 
-@pytest.mark.gate
 @given(SCENARIOS)
 def test_generated_scenarios_survive_a_round_trip_through_a_file(scenario: AmberioScenario) -> None:
     assert read_again(scenario) == scenario

@@ -22,6 +22,8 @@ from impl.storage.sqlite.tests.old import make_old, old_row
 from impl.storage.store import Store
 from impl.storage.tests.rig import accepting, head, only_disk, opened, preparing, view_of
 
+pytestmark = pytest.mark.gate
+
 NAMES = [f"{number:02}" + "/long" * 40 for number in range(24)]
 
 

@@ -14,6 +14,8 @@ from tracegen.systems.amberio.operations import COPIES, KINDS_OF, LISTS, OF_VERS
 from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.simulator import simulate
 
+pytestmark = pytest.mark.gate
+
 BEGIN = 'name = "story"\ndescription = "Somebody writes, somebody reads."\nduration_s = 2.0\n'
 
 

@@ -6,6 +6,7 @@ from collections import Counter
 from contextlib import ExitStack, closing
 from pathlib import Path
 
+import pytest
 from hypothesis import HealthCheck, note, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule, run_state_machine_as_test
@@ -19,6 +20,8 @@ from tracegen.systems.amberio.sequences.generator import Generator
 from tracegen.systems.amberio.sequences.system import simulated_deployment
 from tracegen.systems.amberio.sequences.workload import as_test
 from tracegen.systems.amberio.sim.simulation import simulation
+
+pytestmark = pytest.mark.gate
 
 
 class OneNode(RuleBasedStateMachine):

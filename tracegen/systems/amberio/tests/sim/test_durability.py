@@ -20,6 +20,8 @@ from tracegen.systems.amberio.targets.incidents.evictions import EVICTING
 from tracegen.systems.amberio.targets.incidents.origin import ONE, THREE
 from tracegen.systems.amberio.targets.incidents.site import Incident, IncidentSite
 
+pytestmark = pytest.mark.gate
+
 
 @pytest.mark.parametrize("overwrites", [2, CHECKS_MAX])
 def test_an_object_that_is_replaced_and_evicted_during_a_count_is_not_lost(
@@ -56,7 +58,6 @@ def test_an_object_that_is_replaced_and_evicted_during_a_count_is_not_lost(
     assert run_case(Case(1, "incidents", "replaced"), tmp_path).found == ()
 
 
-@pytest.mark.gate
 def test_a_corrupt_row_is_no_lost_object_if_the_other_replicas_know_of_none(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
