@@ -54,6 +54,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Everything]:
     with log_in_etcd(root) as log, ExitStack() as stack:
         log |= {"low_water_mark": "manual", "fanout": 64}
         made = Everything(root, 3, replication={"total_slots": 16}, healing={"enabled": False}, settings=log)
+        made.limits = {"cache_bytes": 1}  # A corrupt row that is still in memory is rewritten, and so is not lost.
         stack.enter_context(running(made))
         for bucket in ("plain", "versioned", "logged"):
             wait_until(lambda bucket=bucket: made.request(f"PUT /{bucket}").status == 200)  # type: ignore[misc]
@@ -144,7 +145,7 @@ class Case(NamedTuple):
 ROWS, PARTS, SHARDS = "disks/*/files/records/**/*", "disks/*/slots/*/parts/*", "disks/*/slots/*/shards/*.[01]"
 ARCHIVE = "archive/**/*"
 CASES = (
-    # rows first: once the cache is over its limit, eviction reads them, and so has corrupt ones written again
+    # rows first: once the cache is over its limit, eviction reads them into memory
     Case({"system"}, tagged, "plain", ROWS, 3, zeros),
     Case({"objects"}, small, "plain/inline", ROWS, 3, zeros),
     Case({"objects"}, large, "plain/zeroed", PARTS, 3, zeros),
@@ -171,11 +172,19 @@ def test_destroyed_data_is_reported(nodes: Everything, case: Case) -> None:
     marker = random.randbytes(16).hex().encode()
     case.store(nodes, case.name, marker)
     wait_until(lambda: len(nodes.holding(case.files, marker)) >= case.copies and nodes.report() == (0, set()))
+    if case.files == ROWS:  # A node always keeps its latest row in memory.
+        nodes.write("plain/latest", other := marker[::-1])
+        wait_until(lambda: len(nodes.holding(ROWS, other)) == len(nodes.names))
     with replaced(nodes.holding(case.files, marker), case.damage):
         code, kinds = nodes.report()
         assert code == 1 and kinds - {"keys"} == case.kinds  # the keys of what cannot be listed are not checked
-        if case.files != ROWS and case.store not in (uploading, volume):  # a row is written again from memory
+        if case.files != ROWS and case.store not in (uploading, volume):
             assert nodes.report(case.name)[0] == 1
+        for node in nodes.names if case.files == ROWS else ():  # The nodes must forget that the row is lost.
+            nodes.kill(node)
+    if case.files == ROWS:
+        nodes.start()
+        nodes.json("cluster", "heal")
 
 
 def test_an_entry_that_the_log_has_lost_is_reported(nodes: Everything) -> None:
