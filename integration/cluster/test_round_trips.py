@@ -21,8 +21,12 @@ class Tapped:
         self.nodes = nodes
         self._taps = taps
 
-    def frames(self) -> Counter[str]:
-        """Wait until the links are quiet, and count the frames of each kind since the last call, in both directions."""
+    def frames(self, responses_min: int = 0) -> Counter[str]:
+        """Wait until the links are quiet, and count the frames of each kind since the last call, in both directions.
+
+        A link also looks quiet before a request has reached it, so first wait for `responses_min` responses.
+        """
+        wait_until(lambda: sum(tap.frames["response"] for tap in self._taps.values()) >= responses_min)
         # a quorum does not wait for the third replica's answer
         wait_until(lambda: all(tap.is_quiet() for tap in self._taps.values()))
         total: Counter[str] = Counter()
@@ -87,7 +91,7 @@ def test_a_list_is_one_round_trip(tapped: Tapped) -> None:
         tapped.nodes.wait_until_replicated(f"listed/{number:02}")
     tapped.frames()
     assert len(tapped.nodes.page("n1", prefix="listed/", limit="100")["items"]) == 20
-    assert tapped.frames() == {"scan": 2, "response": 2}
+    assert tapped.frames(responses_min=2) == {"scan": 2, "response": 2}
 
 
 REPEATS = 20
@@ -115,7 +119,7 @@ def test_an_s3_request_is_one_round_trip(tapped: Tapped, operation: str, argumen
     before = tapped.system_requests()
     for _ in range(REPEATS):
         getattr(s3, operation)(**arguments)
-    frames, renewals = tapped.frames(), tapped.system_requests() - before
+    frames, renewals = tapped.frames(responses_min=2 * REPEATS), tapped.system_requests() - before
     assert Counter(ask=frames["ask"], scan=frames["scan"]) == Counter({frame: 2 * REPEATS})
     assert renewals < 2 * REPEATS, "each request has read its bucket"
 
