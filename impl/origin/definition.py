@@ -151,7 +151,7 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     event_token_sha256: str = ""
     """In shared mode, the hexadecimal digest of the token that the webhook for events accepts, or "" to accept none."""
     is_tested: bool = True
-    """Whether a test (client/probe.py) has set `ignored_conditions` and the three fields after it.
+    """Whether a test (client/probe.py) has examined the origin's conditions, slashes, order of lists and ETags.
 
     Otherwise those properties are unknown.
     """

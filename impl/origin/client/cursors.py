@@ -37,7 +37,11 @@ CURSORS_MAX: Final = 256
 WAITING_MAX: Final = 50_000
 """The number of names that all cursors of an origin may hold. Larger names are dropped, and listed again later."""
 PASSED_MAX: Final = 4000
-"""The number of names that a page reads on the way to its position, before it may jump there with `start-after`."""
+"""The number of names from which a listing counts as long.
+
+A long listing is not restarted because of its age. If a node reads this many names without reaching the requested page,
+it may ask for that page with `start-after` instead.
+"""
 LONG_WALKS_MAX: Final = 2
 """The number of pages of one origin that may read more than PASSED_MAX names at the same time."""
 TOKEN_S: Final = 3600.0

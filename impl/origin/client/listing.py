@@ -1,4 +1,4 @@
-"""One request of a listing at an S3 origin, and the checks of its response. cursors.py puts these together."""
+"""Sends ListObjectsV2 to an origin, and validates the response. cursors.py combines responses into pages."""
 
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
