@@ -343,6 +343,17 @@ class Claim(Change, frozen=True, tag="Claim", kw_only=True):
     write_quorum: Positive
     was_promised: Ballot | None
     was_accepted: Ballot | None
+    is_unsent: Annotated[bool, Meta(description="only the next start traced it, so no replica was asked")] = False
+
+
+class PromiseNext(Event, frozen=True, tag="PromiseNext", kw_only=True):
+    """A replica has promised the `next` ballot of its own claim, which it never sent.
+
+    This event directly follows a `Claim` whose `is_unsent` is true. If the claim's sync failed, the node may have used
+    higher ballots before the claim turned up on its disk. The claim and its promise are then two steps of the spec.
+    """
+
+    ballot: Ballot
 
 
 class Acknowledge(Event, frozen=True, tag="Acknowledge", kw_only=True):
@@ -574,6 +585,7 @@ TraceEvent = (
     | Promise
     | Propose
     | Claim
+    | PromiseNext
     | Accept
     | Refuse
     | Acknowledge

@@ -113,7 +113,7 @@ class DataDisk:
         self.failure = engine.reason if isinstance(engine, AbsentEngine) else ""
         self.is_failed = bool(self.failure)
         self.in_doubt: set[str] = set()
-        """The paths whose Claim or Rejoin was in the commit queue when the disk failed, and may be on the disk."""
+        """The paths whose Rejoin was in the commit queue when the disk failed, and may be on the disk."""
         self._users = InProgress()
         self._deadlines: dict[asyncio.Timeout, None] = {}
         self.is_being_replaced = False

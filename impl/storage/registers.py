@@ -204,9 +204,9 @@ class Registers(Collector):
             return UNPROMISED
 
     def refuse_if_in_doubt(self, path: str) -> None:
-        """Raise DiskFailed if a failed disk may have a Claim or Rejoin of this path that was never published.
+        """Raise DiskFailed if a failed disk may have a Rejoin of this path that was never published.
 
-        Such a step takes effect if the next start finds it. The spec allows both steps only with the node's newest
+        Such a step takes effect if the next start finds it. The spec allows that step only with the node's newest
         ballot, so the node must not use another ballot for the path until it restarts or the disk is replaced.
         """
         disk = self._disks.of_path(path)
@@ -463,7 +463,7 @@ class Registers(Collector):
         for flight in self._flights(disk).values():
             flight.newest = None
         if disk.is_failed:
-            disk.in_doubt.update(job.path for job in lost if isinstance(job.step.event, events.Claim | events.Rejoin))
+            disk.in_doubt.update(job.path for job in lost if isinstance(job.step.event, events.Rejoin))
         refused = []
         again: dict[str, list[Callable[[], None]]] = {}
         for job in lost:

@@ -407,12 +407,22 @@ def complete(
     has_stop = bool(missing) and _cut_stop(file)
     lines = _Lines(file, node_id, incarnation, seq - has_stop, RealDisk(), TAIL_BYTES)
     for number, encoded in missing:
-        lines.add(encoded, time_ms, number, disk)
+        _add_unsent(lines, encoded, time_ms, number, disk)
     if has_stop:
         lines.add(_encode(events.Stop()), time_ms)
     lines.flush()
     lines.close()
     return len(missing)
+
+
+def _add_unsent(lines: _Lines, encoded: bytes, time_ms: int, commit: int, disk: int) -> None:
+    """Add a durable event that its incarnation never flushed, and on which no message therefore depends."""
+    claim = msgspec.json.decode(encoded, type=events.Claim) if encoded.startswith(b'{"event":"Claim"') else None
+    if claim is None or claim.next is None:
+        lines.add(encoded, time_ms, commit, disk)
+        return
+    cause = lines.add(_encode(msgspec.structs.replace(claim, is_unsent=True)), time_ms, commit, disk)
+    lines.add(_encode(events.PromiseNext(path=claim.path, cause=(cause,), ballot=claim.next)), time_ms)
 
 
 def _cut_stop(file: Path) -> bool:

@@ -4,9 +4,11 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import TypeVar
+from unittest.mock import Mock
 
 import pytest
 
+from impl.base.errors import InternalError
 from integration.support import moto_server
 from integration.support.attached import attached
 from integration.support.cluster import Nodes, running
@@ -62,14 +64,18 @@ def test_a_deleted_object_does_not_appear_at_the_origin_after_a_flush(tmp_path: 
     assert simulated(script, tmp_path, ONE, OriginShape("s3", "write_back", request_lifetime_s=900)) == ["kept"]
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="A failed disk can block a key at one node")
-def test_a_node_whose_disk_fails_during_the_first_write_of_a_key_takes_the_next_write(tmp_path: Path) -> None:
+@pytest.mark.xfail(
+    strict=True, raises=AssertionError, reason="A disk that fails during a recovery can block a key at one node"
+)
+def test_a_node_whose_disk_fails_during_the_recovery_of_a_key_takes_the_next_write(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async def script(site: IncidentSite) -> int:
-        context = site.deployment.runtime("n1").context
-        path = next(path for path in map(str, range(100)) if context.topology.locate(path)[1].preferred == "n1")
-        await site.client.must(404, "GET", path, at="n1")
+        context, path = site.deployment.runtime("n1").context, "lost"
         disk = context.store.disks.of_path(path)
-        site.cluster.numbered_disks("n1")[disk.number].is_failing = True
+        await site.put(path, size_bytes=1, at="n1")
+        site.deployment.corrupt_rows("n1", path)
+        monkeypatch.setattr(disk.engine, "commit", Mock(side_effect=InternalError("the sync failed")))
         await site.client.ask("PUT", path, b"first", at="n1")
         expect("the paths that the failed disk may have", disk.in_doubt, {path})
         return (await site.client.ask("PUT", path, b"second", at="n1")).status

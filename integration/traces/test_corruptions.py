@@ -51,7 +51,8 @@ CORRUPTIONS_MIN = 200
 # a lost disk concerns all paths of a run, and these corruptions one path each: see test_lost_traces.py
 # what is admitted or staged is contradicted only by a later Ship: see tiering_forgeries.py
 # a restart without a disk states nothing about the register
-FORGED_ELSEWHERE = OF_A_LOST_DISK | OF_LEASES | {"Admit", "Stage", "RestartWithoutDisk"}
+# the promise of an unsent claim has no field that its cause does not determine
+FORGED_ELSEWHERE = OF_A_LOST_DISK | OF_LEASES | {"Admit", "Stage", "RestartWithoutDisk", "PromiseNext"}
 OF_ONE_PATH = {kind: about for kind, about in MANIFEST.kinds.items() if kind not in FORGED_ELSEWHERE}
 ALL_CARRIED = {"Shipped", "Respond"}  # their causes determine all their fields; test_handwritten.py alters the rest
 
@@ -111,7 +112,7 @@ def test_the_corpus_has_every_field_of_every_event_and_every_event_dropped_doubl
     assert len(checked.corruptions) >= CORRUPTIONS_MIN
     made = {(each.kind, each.field) for each in checked.corruptions}
     fields = {(kind, field) for kind, about in OF_ONE_PATH.items() for field in (*about.fields, "cause", "path")}
-    assert fields - made == set()
+    assert fields - made == {("Claim", "is_unsent")}, "integration/storage/test_claim_in_doubt.py alters that one"
     lost = {(kind, "dropped") for kind in OF_ONE_PATH.keys() - HARMLESS_WITHOUT}
     twice = {(kind, "doubled") for kind in OF_ONE_PATH.keys() - HARMLESS_TWICE}
     early = {(kind, "swapped") for kind in ("Promise", "Accept", "Refuse", "Report")}

@@ -69,7 +69,8 @@ InItsEpoch(e) ==
        /\ MovingPropose(Propose_node(e), Propose_ballot(e), Propose_next(e), Propose_counted(e), ProposeChange(e))
     \/ Kind(e) = K_Promise /\ MovingPromise(Promise_node(e), Promise_ballot(e))
     \/ Kind(e) = K_Prepare /\ MovingPrepare(Prepare_node(e), Prepare_ballot(e))
-    \/ Kind(e) = K_Claim /\ MovingClaim(Claim_node(e), Claim_ballot(e), Claim_next(e), ClaimChange(e))
+    \/ Kind(e) = K_Claim /\ MovingClaim(Claim_node(e), Claim_ballot(e), ClaimNext(e), ClaimChange(e))
+    \/ Kind(e) = K_PromiseNext /\ MovingPromise(PromiseNext_node(e), PromiseNext_ballot(e))
     \/ Kind(e) = K_Adopt /\ MovingAdopt(Adopt_node(e), Adopt_ballot(e))
     \/ Kind(e) = K_Floor /\ MovingFloor(Floor_node(e), Floor_ballot(e), Floor_generation(e))
     \/ /\ Kind(e) = K_Collect
@@ -84,7 +85,7 @@ InItsEpoch(e) ==
 
 ActionKinds ==
     { K_Accept, K_Report, K_Read, K_Acknowledge, K_Propose, K_Promise, K_Prepare, K_Claim, K_Adopt, K_Floor,
-      K_Collect, K_Restart, K_RestartWithoutDisk, K_Lose, K_FenceDisk, K_Notify, K_Rejoin, K_Back }
+      K_Collect, K_Restart, K_RestartWithoutDisk, K_Lose, K_FenceDisk, K_Notify, K_Rejoin, K_Back, K_PromiseNext }
 
 PathStep(e) ==
     /\ TraceNext

@@ -64,6 +64,15 @@ ClaimRequest(e) ==
 
 ClaimChange(e) == WithSupplied(ClaimRequest(e), NoHead, Claim_outcome(e), Claim_deleted(e))
 
+(* A claim whose sync failed takes effect if the next start finds it, and its node may have used  *)
+(* higher ballots by then.  No request was sent, so it is a Claim that asks for no `next`, and    *)
+(* then a late Promise of `next` by the claimant's own acceptor.  PromiseNext is that second step. *)
+ClaimNext(e) ==
+    IF Claim_is_unsent(e) /\ Claim_next(e) <= used[Claim_node(e)] THEN None ELSE Claim_next(e)
+
+ReplayPromiseNext(e) ==
+    /\ Promise(PromiseNext_node(e), PromiseNext_ballot(e))
+
 ReplayClaim(e) ==
     /\ Claim_replicas(e) = group.replicas
     /\ Claim_preferred(e) = group.preferred
@@ -85,7 +94,7 @@ ReplayClaim(e) ==
     /\ Claim_deleted(e) = Deleted(TracedApply(ClaimChange(e), NoHead))
     /\ Claim_versions(e) = Held(TracedApply(ClaimChange(e), NoHead))
     /\ MayChange(Claim_node(e))
-    /\ Claim(Claim_node(e), Claim_ballot(e), Claim_next(e), ClaimChange(e))
+    /\ Claim(Claim_node(e), Claim_ballot(e), ClaimNext(e), ClaimChange(e))
 
 ProposeRequest(e) ==
     [operation |-> Propose_operation(e), condition |-> Propose_condition(e),
@@ -194,7 +203,9 @@ ReplayBack(e) ==
 
 (* An event about a lost disk concerns all of the node's paths.  For *)
 (* those that the node has already recovered, it changes nothing.    *)
+(* Nor does PromiseNext, if its Claim has made the promise.          *)
 SaysNothingNew(e) ==
+    \/ Kind(e) = K_PromiseNext /\ promised[PromiseNext_node(e)] = PromiseNext_ballot(e)
     \/ Kind(e) = K_FenceDisk /\ ~disk[FenceDisk_of(e)].behind
     \/ Kind(e) = K_Gather /\ ~disk[Gather_node(e)].behind
     \/ Kind(e) = K_Notify /\ ~(MayVote(Notify_node(e)) /\ Notify_read(e) \in DOMAIN reads)
@@ -224,6 +235,7 @@ RegisterStep(e) ==
     \/ Kind(e) = K_Promise /\ ReplayPromise(e)
     \/ Kind(e) = K_Prepare /\ ReplayPrepare(e)
     \/ Kind(e) = K_Claim /\ ReplayClaim(e)
+    \/ Kind(e) = K_PromiseNext /\ ReplayPromiseNext(e)
     \/ Kind(e) = K_Refuse /\ ReplayRefuse(e)
     \/ Kind(e) = K_Adopt /\ ReplayAdopt(e)
     \/ Kind(e) = K_Floor /\ ReplayFloor(e)

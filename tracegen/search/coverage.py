@@ -29,6 +29,7 @@ UNREACHABLE: Final[dict[Branch, str]] = {
         "operation=read",
     ): "replicas disagree on a path, and the preferred one, which reads, does not know it",
     ("RestartWithoutDisk", ""): "it takes a restart and then a failed disk, as integration/storage has them",
+    ("PromiseNext", ""): "it takes a crash or a failed sync between a claim's commit and its line in the trace",
     ("Claim", "operation=amend"): "what is amended was read first, so somebody wrote it without a claim just before",
 }
 """The branches of the spec that clients cannot cause, or only by a very rare coincidence, each with the reason."""
