@@ -51,6 +51,7 @@ def answer_with(moto: Moto, head: str, body: str) -> None:
         ("PUT /k", "200 OK", "", 503),
         ("PUT /k", '304 Not Modified\r\nETag: "e"', "", 503),
         ("DELETE /k", "200 OK", PORTAL, 503),
+        ("DELETE /k?tagging", "200 OK", "<Unclosed>", 503),
         ("POST /k?uploadId=u", "200 OK", "  ", 503),
         ("POST /k?uploadId=u", "200 OK", '<Error xmlns="s3"><Code>InternalError</Code></Error>', 503),
     ],
@@ -63,6 +64,25 @@ def test_garbage_is_neither_a_success_nor_a_500(
     reply = nodes.request(line.replace(" ", f" /{name}"), b"body" if line.startswith("P") else None)
     assert reply.status == status
     assert line.startswith("GET") or reply.headers["x-amberio-outcome"] == "unknown"
+
+
+def test_a_batch_delete_with_too_many_results_fails_and_its_keys_are_looked_up_again(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto)
+    bucket.clients[0].put("k", b"body")
+    bucket.origin.delete_object(Key="k")
+    answer_with(moto, "200 OK", f"<DeleteResult>{'<Deleted/>' * 2000}</DeleteResult>")
+    assert refusal(bucket.clients[0].delete_objects, Delete={"Objects": [{"Key": "k"}]})[0] == 503
+    moto.reset()
+    assert bucket.clients[0].get("k") is None
+
+
+def test_an_object_with_thousands_of_tags_is_not_copied(nodes: Nodes, moto: Moto) -> None:
+    bucket, local = attached(nodes, moto), unattached(nodes, moto)
+    local.clients[0].create_bucket()
+    bucket.clients[0].put("k", b"body", Tagging="a=b")
+    answer_with(moto, "200 OK", f"<Tagging>{'<Tag/>' * 2000}</Tagging>")
+    reply = nodes.request(f"PUT /{local.name}/k", b"", x_amz_copy_source=f"/{bucket.name}/k")
+    assert reply.status == 503 and b"2000 tags" in reply.body
 
 
 @pytest.mark.parametrize("mode", ["shared", "write_through"])

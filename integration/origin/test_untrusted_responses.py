@@ -14,7 +14,8 @@ from awscrt.checksums import crc32c
 from msgspec.structs import replace
 
 from impl.base.environment import RealRandom
-from impl.base.errors import OriginCorrupted, OriginUnavailable, OriginUnusable
+from impl.base.errors import OriginCorrupted, OriginOutcomeUnknown, OriginUnavailable, OriginUnusable, Overloaded
+from impl.base.request_scope import DocumentBudget, request_scope
 from impl.components.logtier.cold import runs
 from impl.origin.bucket import labels
 from impl.origin.bucket.remote import RemoteBucket
@@ -268,3 +269,19 @@ def test_an_object_is_stored_without_tags_that_the_origin_denies() -> None:
     store = Store(lambda request: s3_error(403, "AccessDenied") if "x-amz-tagging" in request.headers else request)
     store.run(store.bucket.put("k", b"body", tags="a=b"))
     assert not store.run(store.bucket.head("k")).has_tags
+
+
+@pytest.mark.parametrize(("method", "error"), [("GET", Overloaded), ("POST", OriginOutcomeUnknown)])
+def test_a_large_response_waits_for_the_parser_and_a_write_never_looks_refused(
+    method: str, error: type[Exception]
+) -> None:
+    store = Store(lambda _: Response(200, {}, b"<a>%b</a>" % (b"<b/>" * 10_000)))
+
+    async def read_while_parser_is_busy() -> None:
+        response, _ = await store.client.call(OriginRequest(method))
+        with request_scope(budget := DocumentBudget(2**20, wait_s=1)):
+            await budget.parsing.loan(lambda: False).take(1, 1)
+            await response.parsed(parse)
+
+    with pytest.raises(error):
+        store.run(read_while_parser_is_busy())

@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 from impl.api.s3 import versions
 from impl.api.s3.call import S3Call
 from impl.api.s3.wire import metadata
-from impl.base.errors import KeyTooLong, NegativeResponse, OriginUnusable
+from impl.base.errors import KeyTooLong, NegativeResponse, OriginUnavailable, OriginUnusable
 from impl.base.model import Attributes, Head
 from impl.base.s3_errors import InvalidArgument, NoSuchKey, NotImplementedByS3
 from impl.config.tiers import KEY_BYTES_MAX
@@ -23,6 +23,8 @@ from impl.services.rules.bucket import Bucket, Tag, object_path
 STATUS: Final = "x-amberio-cache"
 """The response header that says how the cache found an object's metadata or a list: hit, miss, stale, or bypass."""
 COPIED: Final = ("cache-control", "content-", "expires", "x-amz-meta-")
+ORIGIN_TAGS_MAX: Final = 1000
+"""The maximum number of tags that an origin may report for an object. S3 allows 10, but other stores may differ."""
 
 
 def shared_bucket(call: S3Call, bucket: Bucket | None = None) -> SharedBucket:
@@ -96,12 +98,18 @@ async def tags_of(shared: SharedBucket, key: str, query: Mapping[str, str]) -> t
     Return () if the origin does not support tags, or denies the cache access to them.
     """
     try:
-        _, document = await shared.call(OriginRequest("GET", key, {"tagging": "", **query}))
+        response, _ = await shared.call(OriginRequest("GET", key, {"tagging": "", **query}))
     except NegativeResponse as refusal:
         if isinstance(refusal, OriginUnusable) or refusal.reply.status not in (403, 501):
             raise
         return ()
-    return tuple(Tag(tag.findtext("Key", ""), tag.findtext("Value", "")) for tag in parse(document).iter("Tag"))
+    return await response.parsed(_tags_in)
+
+
+def _tags_in(document: bytes) -> tuple[Tag, ...]:
+    if len(tags := [*parse(document).iter("Tag")]) > ORIGIN_TAGS_MAX:
+        raise OriginUnavailable(f"the origin reports {len(tags)} tags for one object; the limit is {ORIGIN_TAGS_MAX}")
+    return tuple(Tag(tag.findtext("Key", ""), tag.findtext("Value", "")) for tag in tags)
 
 
 class _Reader(NamedTuple):

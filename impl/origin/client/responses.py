@@ -17,10 +17,10 @@ The codes are from the list of error responses in the S3 API reference, and from
 
 import asyncio
 from base64 import b64encode
-from collections.abc import AsyncGenerator, Mapping
+from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing, suppress
 from copy import copy
-from typing import Final
+from typing import Final, TypeVar
 
 from impl.base.errors import (
     NotAtOrigin,
@@ -36,8 +36,10 @@ from impl.base.errors import (
     OriginUnavailable,
     OriginUnusable,
     OtherBytesStored,
+    Overloaded,
     RangeNotAtOrigin,
 )
+from impl.base.request_scope import parsed
 from impl.origin.client.link import KEY_CODES, OriginLink, bursts
 from impl.origin.client.requests import OBJECT_BYTES_MAX, SSE, OriginRequest, root_of, text_of
 from impl.origin.client.transport import HttpResponse, TransportError
@@ -116,6 +118,8 @@ _OF_ERRORS: Final = (
     "date",
 )
 
+T = TypeVar("T")
+
 
 class OriginResponse:
     """An origin's response whose headers have arrived, and whose body may still have to be read.
@@ -187,6 +191,21 @@ class OriginResponse:
                 if len(body) > bytes_max:
                     raise failure_of(self._request, "the origin's response is too large")
         return bytes(body)
+
+    async def parsed(self, parse: Callable[[bytes], T]) -> T:
+        """Return `parse(self.document)`, computed in a thread if the document is too large for the event loop.
+
+        Raises:
+            Overloaded, OriginUnavailable: The thread is busy, or `parse` has refused the document of a read.
+            OriginOutcomeUnknown: Either has happened after a write, which the origin has already executed.
+        """
+        try:
+            return await parsed(self.document, parse)
+        except (Overloaded, OriginUnavailable) as error:
+            if self._request.is_read:
+                raise
+            text = "the node is too busy to read the origin's response" if isinstance(error, Overloaded) else str(error)
+            raise failure_of(self._request, text) from error
 
     async def _read_piece(self) -> bytes:
         """Return the next bytes of the body, or raise TransportError if the body is arriving too slowly.

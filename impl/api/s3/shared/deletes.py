@@ -1,6 +1,7 @@
 """DeleteObject and DeleteObjects, each with one request to the origin."""
 
 from collections.abc import Sequence
+from functools import partial
 from xml.etree.ElementTree import Element
 
 from impl.api.http.exchange import Response
@@ -12,7 +13,7 @@ from impl.api.s3.shared.forwarding import headers_of, query_of, require_checked,
 from impl.api.s3.wire import lock_headers, xml
 from impl.api.s3.wire.requests import Delete, DeleteTarget
 from impl.api.s3.wire.responses import DeletedEntry, DeleteResult, NotDeleted
-from impl.base.errors import AmberioError
+from impl.base.errors import AmberioError, OriginOutcomeUnknown, OriginUnavailable
 from impl.base.s3_errors import NotImplementedByS3
 from impl.origin.client.requests import OriginRequest, content_md5, parse
 from impl.origin.client.responses import OriginResponse
@@ -55,18 +56,27 @@ async def _delete(call: S3Call, targets: Sequence[DeleteTarget]) -> DeleteResult
     call.request.bypasses = all(call.bypasses_governance(target.key) for target in targets)
     headers = content_md5(document) | ({lock_headers.BYPASS: "true"} if call.request.bypasses else {})
     request = OriginRequest("POST", None, {"delete": ""}, headers, document)
+    keys, result = [target.key for target in targets], DeleteResult([], [])
 
     async def result_of(response: OriginResponse) -> Observation:
-        result = _result_in(prefix, response)
+        nonlocal result
+        try:
+            result = await response.parsed(partial(_result_in, prefix, len(keys)))
+        except OriginOutcomeUnknown:  # The origin has probably deleted objects that are still cached.
+            await shared.suspect(keys)
+            raise
         unsure = {each.key for each in result.error} | {target.key for target in targets if target.version_id}
         absent = {each.key for each in result.deleted} - unsure
-        return Observation.of_keys({target.key: ABSENT if target.key in absent else None for target in targets})
+        return Observation.of_keys({key: ABSENT if key in absent else None for key in keys})
 
-    return _result_in(prefix, await shared.write([target.key for target in targets], request, result_of))
+    await shared.write(keys, request, result_of)
+    return result
 
 
-def _result_in(prefix: str, response: OriginResponse) -> DeleteResult:
-    root = parse(response.document)
+def _result_in(prefix: str, key_count: int, document: bytes) -> DeleteResult:
+    root = parse(document)
+    if max(len(root.findall(tag)) for tag in ("Deleted", "Error")) > key_count:
+        raise OriginUnavailable(f"the origin reports on more keys than the {key_count} that it was asked to delete")
 
     def named(entry: Element) -> tuple[str, str | None]:
         return entry.findtext("Key", "").removeprefix(prefix), entry.findtext("VersionId") or None

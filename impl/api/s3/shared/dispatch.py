@@ -60,7 +60,7 @@ async def serve(operation: str, call: S3Call) -> Response:
 async def _pass_on(sub_resource: str, call: S3Call) -> Response:
     """Forward to the origin a request that neither changes an object nor reveals its current version."""
     request = OriginRequest(call.request.method, call.target.key, query_of(call, sub_resource), headers_of(call))
-    return passed_on(call, (await shared_bucket(call).call(request))[0])
+    return await passed_on(call, (await shared_bucket(call).call(request))[0])
 
 
 async def _show(sub_resource: str, call: S3Call) -> Response:
@@ -69,7 +69,7 @@ async def _show(sub_resource: str, call: S3Call) -> Response:
         OriginRequest("GET", call.key, query_of(call, sub_resource), headers_of(call))
     )
     response.document = await response.read_all()
-    return passed_on(call, response)
+    return await passed_on(call, response)
 
 
 async def _amend(sub_resource: str, call: S3Call) -> Response:
@@ -78,7 +78,7 @@ async def _amend(sub_resource: str, call: S3Call) -> Response:
     await call.recheck_bucket()
     headers = headers_of(call) | (content_md5(document) if document else {})
     request = OriginRequest(call.request.method, call.key, query_of(call, sub_resource), headers, document)
-    return passed_on(call, await shared_bucket(call).change(request))
+    return await passed_on(call, await shared_bucket(call).change(request))
 
 
 async def _restore(call: S3Call) -> Response:

@@ -5,6 +5,7 @@ for anything that our access control has not seen.
 """
 
 from collections.abc import Iterable, Mapping
+from functools import partial
 from typing import Final
 from xml.etree.ElementTree import Element, SubElement, tostring
 
@@ -118,20 +119,24 @@ def response_headers(call: S3Call, headers: Mapping[str, str], *, of_content: bo
     return tuple(shown(call, (*of_object, *others)).items())
 
 
-def passed_on(call: S3Call, response: OriginResponse) -> Response:
+async def passed_on(call: S3Call, response: OriginResponse) -> Response:
     """Convert an origin's response, whose `document` has been read, to the response for the client.
 
     The response must concern one object, or the bucket's configuration. In an XML body, the origin's bucket, key,
-    location and owner are replaced with those that the client knows.
+    location and owner are replaced with those that the client knows. Raises the errors of `OriginResponse.parsed`.
     """
     headers = response_headers(call, response.headers)
     if not response.document.strip():
         return Response(response.status, headers)
-    root = parse(response.document)
+    return xml_response(await response.parsed(partial(_translated, call)), headers, response.status)
+
+
+def _translated(call: S3Call, document: bytes) -> bytes:
+    root = parse(document)
     ours = {"Key": call.target.key, "Location": call.request.base_url + call.request.path}
     for child in root:
         child.text = ours.get(child.tag, child.text)
-    return xml_response(rendered(call, root), headers, response.status)
+    return rendered(call, root)
 
 
 def rendered(call: S3Call, root: Element) -> bytes:

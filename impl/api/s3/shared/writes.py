@@ -76,7 +76,7 @@ async def complete(call: S3Call) -> Response:
         await written.complete(_key_of(call), request.query["uploadId"], parts, etag)
     else:
         written.discard(_key_of(call), request.query["uploadId"])
-    return passed_on(call, response)
+    return await passed_on(call, response)
 
 
 async def abort(call: S3Call) -> Response:
@@ -84,7 +84,7 @@ async def abort(call: S3Call) -> Response:
     request = OriginRequest("DELETE", call.key, query_of(call), headers_of(call))
     response, _ = await shared_bucket(call).call(request)
     call.backend.cache.written.discard(_key_of(call), request.query["uploadId"])
-    return passed_on(call, response)
+    return await passed_on(call, response)
 
 
 async def copy(call: S3Call) -> Response:
@@ -96,7 +96,7 @@ async def copy(call: S3Call) -> Response:
     shared, headers = shared_bucket(call), headers_of(call)
     if (source := _source_at_origin(call)) is not None:
         headers |= {_SOURCE: _named(*source)} | await _permitted_tags(call, *source)
-        return passed_on(call, await shared.change(OriginRequest("PUT", call.key, {}, headers)))
+        return await passed_on(call, await shared.change(OriginRequest("PUT", call.key, {}, headers)))
     named, content = await objects.source_of(call)
     content_type, attributes = objects.metadata_of_copy(call, named, content.head)
     headers = {name: value for name, value in _without_source(headers).items() if not name.startswith(cached.COPIED)}
@@ -118,7 +118,7 @@ async def copy_part(call: S3Call) -> Response:
     """
     if (source := _source_at_origin(call)) is not None:
         request = OriginRequest("PUT", call.key, query_of(call), headers_of(call) | {_SOURCE: _named(*source)})
-        return passed_on(call, (await shared_bucket(call).call(request))[0])
+        return await passed_on(call, (await shared_bucket(call).call(request))[0])
     _, content = await objects.source_of(call)
     body = objects.reading(content, multipart.copied_span(call, content.head), await _algorithm_of_upload(call))
     response = await _put_part(call, _without_source(headers_of(call)), body)
