@@ -14,7 +14,7 @@ from hypothesis import Phase, example, given, settings
 from hypothesis import strategies as st
 
 from integration.support import moto_server, other_stores
-from integration.support.attached import Attached, BucketClient
+from integration.support.attached import Attached, BucketClient, refusal
 from integration.support.cluster import Nodes, boto_client, running, wait_until
 from integration.support.lost_site import RECOVERABLE, Successor
 from integration.support.names import unique_name
@@ -166,3 +166,12 @@ def test_the_arguments_of_a_list_of_versions_hide_no_object_from_others(query: s
     assert nodes.request(f"GET /{bucket.name}?{query}&versions=").status in (200, 400, 501, 503)
     assert names(bucket.clients[0]) == keys
     assert [bucket.clients[0].get(key) for key in keys] == [key.encode() for key in keys]
+
+
+@pytest.mark.parametrize("store", ["minio"], indirect=True)
+def test_a_prefix_that_an_exclusive_origin_refuses_is_the_clients_error(store: Any, nodes: Nodes) -> None:
+    bucket = attach(nodes, filled(store, ["a/1"]), "write_through")
+    bucket.admin("POST cache/invalidate", prefix="")
+    for prefix in ("a//", "a/../", "./a", "a/."):
+        assert refusal(bucket.clients[0].list_objects_v2, Prefix=prefix) == (400, "InvalidArgument"), prefix
+    assert names(bucket.clients[0]) == ["a/1"]

@@ -16,7 +16,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from impl.base.errors import OriginUnavailable
+from impl.base.errors import InvalidArgument, ObjectRefused, OriginUnavailable
 from impl.base.model import (
     BUCKETS_START,
     SYSTEM_START,
@@ -88,6 +88,7 @@ class Overlay:
 
         Raises:
             NoQuorum, OriginError: The registers, or an origin, cannot be listed.
+            InvalidArgument: An origin refuses the prefix as an invalid name.
             NotReady: The list needs versions that a recovered site is still importing.
         """
         if is_version(prefix) and prefix == versions_prefix(object_of(prefix)):
@@ -283,6 +284,10 @@ async def _list(
         except TimeoutError:
             tier.monitor.failed(failure := OriginUnavailable(f"no response to a list within {LIST_S:g} s"))
             raise failure from None
+        except ObjectRefused as error:
+            raise InvalidArgument(
+                f"the prefix {prefix[:200]!r} cannot be listed ({error}); use a shorter one"
+            ) from error
         is_proven &= page.proves_absence
         by_path = ((start + each.key.removeprefix(tier.prefix), each) for each in page.objects)
         found = {path: each for path, each in by_path if path > (after or start) and not tier.is_reserved(path)}
