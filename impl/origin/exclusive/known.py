@@ -5,7 +5,7 @@ state is published before the register is forgotten. For a path without a regist
 cluster's own writes at any age, provided that the register is read *before* the index.
 
 The TTL only decides when to look for the objects of other writers. An expired entry is still used if the origin is
-unavailable. Reading and filling the index are optional, so their errors merely send a request to the origin.
+unavailable. Except for warming, the index is optional, so its errors merely send a request to the origin.
 """
 
 import asyncio
@@ -115,12 +115,19 @@ class KnownKeys:
             await self._try_publish(exchange, Observation.of_keys({key: MISSING}))
         return found
 
-    async def record_page(self, tier: OriginTier, query: PageQuery, ask: ListOrigin) -> OriginRange:
-        """Return a page of a list at the origin, after publishing it (spec: Observe)."""
-        if (exchange := await self._try_note(tier, query.keys)) is None:
+    async def record_page(
+        self, tier: OriginTier, query: PageQuery, ask: ListOrigin, *, must_publish: bool = False
+    ) -> OriginRange:
+        """Return a page of a list at the origin, after publishing it (spec: Observe).
+
+        Errors of the index propagate only if `must_publish` is true.
+        """
+        note = self._index.note(tier.id, [query.keys]) if must_publish else self._try_note(tier, query.keys)
+        if (exchange := await note) is None:
             return _range_of(tier, (await _page_of(tier, ask, query)).page)
         page, seen = await self._index.observe_page(exchange, query, partial(_page_of, tier, ask))
-        if await self._try_publish(exchange.backdated(0 if tier.origin.lists_like_s3 else page.age_s), seen):
+        publish = self._index.publish if must_publish else self._try_publish
+        if await publish(exchange.backdated(0 if tier.origin.lists_like_s3 else page.age_s), seen):
             read_page = partial(self._index.page, tier.id, query, ANY_AGE)
             self._index.repairs.start((tier.id, query), read_page, partial(self.record_page, tier, query, ask))
         return _range_of(tier, page)

@@ -29,6 +29,7 @@ from impl.base.model import (
     with_attribute,
 )
 from impl.base.request_scope import unless_client_leaves
+from impl.base.requester import current_read
 from impl.base.summary import STORAGE_CLASS
 from impl.config.tiers import KEY_BYTES_MAX
 from impl.node.context import NodeContext
@@ -84,7 +85,8 @@ class Overlay:
         are not: their heads have the generation 0, and only the properties that the origin lists.
 
         If `uses_index` is true, the page may lack recent objects of other writers. It must be false for a list on which
-        a decision to delete something rests.
+        a decision to delete something rests. Outside a GET, such a list serves to fill the index, and fails if it
+        cannot.
 
         Raises:
             NoQuorum, OriginError: The registers, or an origin, cannot be listed.
@@ -137,7 +139,7 @@ class Overlay:
         self, sources: list[OriginTier], prefix: str, rows: int, after: str | None, with_older: bool
     ) -> tuple[Listing, Entries, str | None]:
         """Return the same as `_range`, but from the index if possible (spec: ReadIndex of IndexedLookup.tla)."""
-        ask_origin = partial(self._range, sources, prefix, rows, after, with_older, may_jump=True)
+        ask_origin = partial(self._range, sources, prefix, rows, after, with_older, is_read=current_read() is not None)
         known = self._lookup.known
         tier = known.tier_of(route := await self._resolver.route(prefix))
         if tier is None or sources != [tier] or not (after or prefix).startswith(f"{tier.bucket}/"):
@@ -162,13 +164,16 @@ class Overlay:
         with_older: bool,
         query: PageQuery | None = None,
         *,
-        may_jump: bool = False,
+        is_read: bool = False,
     ) -> tuple[Listing, Entries, str | None]:
         """List one page of the origins, and then one page of the registers.
 
         Returns the registers, the origins' entries that no register overrides, and the path up to which both are
         complete, which is None at the end of the list. If the index's `query` for this page is given, the origin's
-        response is published. `may_jump` is as for `OriginBucket.list`.
+        response is published.
+
+        `is_read` is true for a client's ListObjects, which only needs the page. It may jump (`OriginBucket.list`), and
+        ignores errors of the index. Warming does neither, because the page would not be cached.
         """
         asked = self._trace.begin()
         entries: Entries = {}
@@ -177,8 +182,11 @@ class Overlay:
             if ends and f"{tier.bucket}/" > min(ends):
                 continue
             # Only the index can correct a page from an earlier listing.
-            ask = partial(_list, tier, max_age_s=ttl_s(tier) if query else 0, may_jump=may_jump)
-            found = await (self._lookup.known.record_page(tier, query, ask) if query else ask(prefix, rows, after))
+            ask = partial(_list, tier, max_age_s=ttl_s(tier) if query else 0, may_jump=is_read)
+            if query:
+                found = await self._lookup.known.record_page(tier, query, ask, must_publish=not is_read)
+            else:
+                found = await ask(prefix, rows, after)
             entries |= await self._visible(tier, found)
             ends += filter(None, (found.end,))
         self._trace.ask(asked, prefix, "list")

@@ -59,7 +59,7 @@ async def warm_exclusive(node: ObjectNode, bucket: str, origin: Origin, prefix: 
     """Warm the cache with the next batch of an exclusive bucket's objects, by reading them as a client would.
 
     Start with `Position()`, and call again with the result's `next` until that is None. An unreadable object is
-    reported as skipped. Errors from listing the bucket propagate.
+    reported as skipped. Errors from listing the bucket, or from caching its list, propagate.
     """
     start, advanced = f"{bucket}/", node.advanced
     if folder := _folder_key(prefix, position):
