@@ -2,26 +2,20 @@
 
 import tempfile
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
 import pytest
-from botocore.credentials import Credentials
-from botocore.exceptions import ClientError
 from hypothesis import Phase, example, given, settings
 from hypothesis import strategies as st
 
-from integration.support import moto_server, other_stores
-from integration.support.attached import Attached, BucketClient, refusal
-from integration.support.cluster import Nodes, boto_client, running, wait_until
+from integration.origin.real_stores import KEY_ID, SECRET, attach, filled, names, running_store
+from integration.support.attached import Attached, refusal
+from integration.support.cluster import Nodes, running
 from integration.support.lost_site import RECOVERABLE, Successor
-from integration.support.names import unique_name
 
 pytestmark = pytest.mark.gate
 
-KEY_ID, SECRET = "GK" + "0a" * 12, "1b" * 32
 STORES = ["moto", "minio", *(pytest.param(name, marks=pytest.mark.deep) for name in ("seaweedfs", "garage"))]
 SMALL_PAGES = RECOVERABLE.plus(advanced={"job_page_rows": 8})
 
@@ -39,15 +33,8 @@ LARGE_TREE = {"a-b/": 1010, "a/": 1010, "a.": 2, "z/": 10}
 @pytest.fixture(scope="module", params=STORES)
 def store(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
     """A boto3 client of a running store."""
-    with ExitStack() as started:
-        if request.param == "moto":
-            url = started.enter_context(moto_server.running()).url
-        else:
-            port = started.enter_context(
-                getattr(other_stores, request.param)(tmp_path_factory.mktemp("s"), KEY_ID, SECRET)
-            )
-            url = f"http://127.0.0.1:{port[0] if request.param == 'seaweedfs' else port}"
-        yield boto_client("s3", url, Credentials(KEY_ID, SECRET))
+    with running_store(request.param, tmp_path_factory.mktemp("s")) as client:
+        yield client
 
 
 @pytest.fixture(scope="module")
@@ -56,38 +43,8 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
         yield started
 
 
-def filled(store: Any, keys: list[str]) -> BucketClient:
-    """Return a new bucket of the store with objects below `site/`, whose bodies are their keys without that prefix."""
-    (origin := BucketClient(store, unique_name("cloud-"))).create_bucket()
-
-    def is_written(key: str) -> bool:
-        with suppress(ClientError):  # SeaweedFS answers 500 until it has created the bucket's volumes.
-            return bool(origin.put(f"site/{key}", key.encode()))
-        return False
-
-    with ThreadPoolExecutor(4) as pool:
-        list(pool.map(lambda key: wait_until(lambda: is_written(key)), keys))
-    return origin
-
-
 def keys_of(tree: dict[str, int]) -> list[str]:
     return sorted(f"{stem}{number:04}" for stem, count in tree.items() for number in range(count))
-
-
-def attach(nodes: Nodes, origin: BucketClient, mode: str = "shared") -> Attached:
-    bucket = Attached(nodes, unique_name("edge-"), origin)
-    bucket.admin(
-        "PUT origin", **bucket.settings("site/") | {"access_key_id": KEY_ID, "secret_access_key": SECRET, "mode": mode}
-    )
-    return bucket
-
-
-def names(client: BucketClient, operation: str = "list_objects_v2", **query: object) -> list[str]:
-    found = []
-    for page in client.s3.get_paginator(operation).paginate(Bucket=client.bucket, **query):
-        folders = (each["Prefix"] for each in page.get("CommonPrefixes", ()))
-        found += sorted((*(each["Key"] for each in page.get("Contents", ())), *folders))
-    return found
 
 
 def check_lists(bucket: Attached, keys: list[str], size: int) -> None:
