@@ -1,11 +1,18 @@
-"""The defects of lists that docs/known-issues.md describes. Each test states the right behaviour."""
+"""The defects of lists and streams that docs/known-issues.md describes. Each test states the right behaviour."""
 
+import asyncio
+from contextlib import closing, suppress
 from unittest.mock import patch
 
 import pytest
 
 from impl.origin.client import cursors
+from impl.origin.client.http import HttpTransport
+from impl.origin.client.transport import HttpRequest, TransportError
 from integration.origin.listed_store import Store
+from integration.origin.real_stores import attach, filled, names, running_store
+from integration.support.cluster import Nodes, running
+from integration.support.presets import ADMINISTERED
 
 pytestmark = pytest.mark.gate
 
@@ -26,3 +33,39 @@ def test_the_first_page_of_an_untested_origin_costs_the_same_whatever_its_first_
     for store in stores:
         store.page("", 2)
     assert len(stores[0].queries) == len(stores[1].queries)
+
+
+@pytest.mark.deep
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="SeaweedFS cannot list some keys")
+def test_an_object_that_seaweedfs_does_not_list_can_be_read_after_a_list(
+    tmp_path_factory: pytest.TempPathFactory,
+) -> None:
+    with (
+        running_store("seaweedfs", tmp_path_factory.mktemp("s")) as store,
+        running(Nodes(tmp_path_factory.mktemp("site"), 1, preset=ADMINISTERED)) as nodes,
+    ):
+        bucket = attach(nodes, filled(store, [key := "a.versions/k"]))
+        names(bucket.clients[0])
+        assert bucket.clients[0].get(key) == bucket.origin.get(f"site/{key}")
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="Some streams may still consist of tiny pieces")
+def test_an_origins_response_in_chunks_of_one_byte_is_given_up() -> None:
+    chunks = 100_000
+
+    async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n%b0\r\n\r\n" % (b"1\r\nx\r\n" * chunks))
+        writer.close()
+
+    async def accepted_chunks() -> int:
+        transport, count = HttpTransport(), 0
+        async with await asyncio.start_server(respond, "127.0.0.1", 0) as server:
+            request = HttpRequest("GET", f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/", {}, b"")
+            with closing(await transport.send(request)) as response, suppress(TransportError):
+                while piece := await response.read():
+                    count += len(piece)
+            await transport.close()
+        return count
+
+    assert asyncio.run(accepted_chunks()) < chunks
