@@ -79,6 +79,7 @@ class SpecScope(msgspec.Struct, frozen=True):
         covers_specification: Whether Init, Next and every other conjunct of the specification except fairness were
             checked.
         is_ours: Whether the spec comes with Amberio (see `resources.are_ours`).
+        assumptions: A sentence for each fact that the spec's promises need and that no trace can show, by its name.
     """
 
     name: str
@@ -89,6 +90,7 @@ class SpecScope(msgspec.Struct, frozen=True):
     details: tuple[str, ...] = ()
     """The keys of `not_checked` whose reason was given as a `Detail`."""
     is_ours: bool = False
+    assumptions: dict[str, str] = {}
 
     def __post_init__(self) -> None:
         details = (name for name, reason in self.not_checked.items() if isinstance(reason, Detail))
@@ -100,6 +102,8 @@ class SpecScope(msgspec.Struct, frozen=True):
         for name, reason in self.not_checked.items():
             if name not in self.details:
                 yield f'in the spec "{self.name}", TLC did not check {name} ({reason})'
+        if self.assumptions:
+            yield f'the promises of "{self.name}" assume what no trace shows: {", ".join(self.assumptions)}'
 
     def lines(self) -> Iterator[str]:
         """Return lines for a report that list what was checked, not checked and unconstrained, omitting empty lists."""
@@ -113,6 +117,7 @@ class SpecScope(msgspec.Struct, frozen=True):
             "unconstrained fields, accepted with other values": _listed(self.unconstrained.ineffective_fields),
             "fields not tried with other values": _listed(self.unconstrained.untested_fields),
             "variables not compared with any field": _listed(self.unconstrained.variables),
+            **{f"assumes {name}": sentence for name, sentence in self.assumptions.items()},
         }
         return (f"{self.name}: {title}: {text}" for title, text in lists.items() if text)
 

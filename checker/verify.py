@@ -369,7 +369,7 @@ def _extended_scope(scope: Scope, replay: Replay, replayed: Replayed, is_brief: 
     if replayed.reasons and not is_refused:
         return Scope(releases, scope.specs)  # nothing was checked for certain
     found = Unconstrained() if is_brief else unconstrained.find(replay, is_accepted=not is_refused)
-    checks = replay.driver.checks
+    checks = msgspec.structs.replace(replay.driver.checks, assumptions=dict(replay.manifest.assumptions))
     skipped: dict[str, str] = (
         {} if replay.manifest.vary_fields else {"the effect of each field": Detail("vary_fields is false")}
     )

@@ -282,6 +282,7 @@ class Manifest:
             (checker/replay/variation.py).
         tlc_jar: The jar whose parser reads the modules, or None for the default.
         also: The manifests of other specs that check the same traces.
+        assumptions: A sentence for each fact that the spec's promises need and that no trace can show, by its name.
     """
 
     path: Path
@@ -315,6 +316,7 @@ class Manifest:
     also: "tuple[Manifest, ...]" = ()
     checkpoint: Checkpointing | None = None
     refines: tuple[Refinement, ...] = ()
+    assumptions: Mapping[str, str] = dataclasses.field(default_factory=dict)
 
     @property
     def search_path(self) -> tuple[Path, ...]:
@@ -401,6 +403,7 @@ class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     history_options: dict[str, Any] = {}
     explore: str | None = None
     refines: tuple[Refinement, ...] = ()
+    assumptions: dict[str, str] = {}
     checkpoint: Checkpointing | bool = False
     state: dict[str, str] = {}
     shape: dict[str, str] = {}
@@ -521,6 +524,7 @@ def read(path: Path, libraries: Sequence[Path] = (), tlc_jar: Path | None = None
         history_options=file.history_options,
         explore=file.explore,
         refines=file.refines,
+        assumptions=file.assumptions,
         checkpoint=Checkpointing() if file.checkpoint is True else file.checkpoint or None,
         state=file.state,
         shapes=file.shape,
