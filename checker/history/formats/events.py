@@ -73,7 +73,7 @@ def parse_log(text: str) -> Iterator[Event]:
     An event's line has a process, a type, a function and a value, as in `3 :invoke :write 4`.
 
     Raises:
-        Malformed: An event's value is missing or is not EDN.
+        Malformed: An event's value is missing, is not EDN, or may be incomplete because its line has no end.
     """
     lines = _Lines(text)
     for found in _LOG_LINE.finditer(text):
@@ -82,6 +82,8 @@ def parse_log(text: str) -> Iterator[Event]:
         fields = {"process": int(process) if process.isdigit() else process[1:], "type": kind, "f": function}
         if has_value and not rest.strip() and process != ":nemesis":
             raise Malformed(line, "the value is missing; if the log was cut off here, remove the line")
+        if has_value and found.end() == len(text):
+            raise Malformed(line, "the value may be cut off; if it is complete, add a newline, or else remove the line")
         try:
             yield Event(line, fields | ({"value": _first_value(rest)} if has_value else {"error": rest.strip()}))
         except Malformed as error:

@@ -52,8 +52,8 @@ WRITERS: dict[str, Callable[[Events], str]] = {
     "a list": lambda events: f"({edn(events)[1:-1]})",
     "lines of JSON": lambda events: "\n".join(map(json.dumps, events)),
     "an array": lambda events: json.dumps(events, indent=1),
-    "history.txt": lambda events: "\n".join(map(log_line, events)),
-    "a log": lambda events: "INFO starting\n" + "\n".join(f"INFO  jepsen.util - {log_line(each)}" for each in events),
+    "history.txt": lambda events: "".join(f"{log_line(each)}\n" for each in events),
+    "a log": lambda events: "INFO starting\n" + "".join(f"INFO  jepsen.util - {log_line(each)}\n" for each in events),
 }
 
 
@@ -149,9 +149,16 @@ def test_logs_are_parsed_strictly_and_only_committed_transactions_count(
     tmp_path: Path, model: str, lines: str, code: int
 ) -> None:
     text = re.sub(r"0 :(?:ok|fail) (:txn .*)", r"0 :invoke \1\n\g<0>", lines.replace("|", "\n"))
-    (file := tmp_path / "history.txt").write_text(f"\ufeff{text}")
+    (file := tmp_path / "history.txt").write_text(f"\ufeff{text}\n")
     ended, output = command(file, "--model", model)
     assert ended == code and (code != 2 or "history.txt:" in output)
+
+
+@pytest.mark.parametrize("cut", ["1", ":tim", "ni"])
+def test_a_log_that_may_end_inside_a_value_gets_no_verdict(tmp_path: Path, cut: str) -> None:
+    (file := tmp_path / "history.txt").write_text(f"0 :invoke :read nil\n0 :ok :read {cut}")
+    code, output = command(file, "--model", "register")
+    assert code == 2 and "history.txt:2" in output
 
 
 @settings(max_examples=500)
