@@ -91,8 +91,8 @@ def rebalancing_line(work: Rebalancing) -> str:
 def _own(report: NodeReport | None) -> tuple[object, ...]:
     if report is None:
         return None, None, None
-    free_bytes = sum(disk.free_bytes for disk in report.disks)
-    return size(free_bytes), size(report.memory_bytes), timedelta(seconds=int(report.uptime_s))
+    free = None if report.free_bytes is None else size(report.free_bytes)
+    return free, size(report.memory_bytes), timedelta(seconds=int(report.uptime_s))
 
 
 @command(app, "nodes list")

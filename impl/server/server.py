@@ -419,7 +419,10 @@ class Server(Collector):
             services.rotation.missing_now,
             runtime.disk_operations.lacks_disk_of,
         )
-        nodes = NodesAdmin(node, runtime.healer, runtime.liveness, runtime.rebalancer, process, settings, clock)
+        free_bytes = runtime.context.free_space.free_bytes
+        nodes = NodesAdmin(
+            node, runtime.healer, runtime.liveness, runtime.rebalancer, process, settings, clock, free_bytes=free_bytes
+        )
         return (
             DescriptionAdmin(ADMIN_ENDPOINTS),
             IdentityAdmin(node.node_id, settings.s3.region, clock),

@@ -50,6 +50,9 @@ class MemoryQuota:
     def free_bytes(self) -> int:
         return self._total_bytes - self._used_bytes
 
+    def file_system(self) -> str:
+        return "memory"
+
     def grow(self, size_bytes: int) -> bool:
         return self._reserve(max(size_bytes, self._reserved_bytes))
 

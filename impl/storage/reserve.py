@@ -9,7 +9,7 @@ import asyncio
 import os
 import shutil
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 from typing import Final, Protocol
@@ -39,6 +39,9 @@ class Space(Protocol):
     def total_bytes(self) -> int: ...
     def free_bytes(self) -> int: ...
 
+    def file_system(self) -> Hashable:
+        """Return a value that is equal for all of a node's directories on the same file system."""
+
     def grow(self, size_bytes: int) -> bool:
         """Enlarge the placeholder to at least `size_bytes`, and return whether there was enough space."""
 
@@ -57,6 +60,9 @@ class RealSpace:
 
     def free_bytes(self) -> int:
         return shutil.disk_usage(self._file.parent).free
+
+    def file_system(self) -> int:
+        return self._file.parent.stat().st_dev
 
     def grow(self, size_bytes: int) -> bool:
         try:
@@ -98,6 +104,7 @@ class Reserve:
         self._space = space_at(directory)
         self._is_whole = False
         self._was_lent = False
+        self.file_system: Hashable = None
         self.total_bytes = self.free_bytes = 0
         """The disk's size and free space as last measured by `is_full`, so that a scrape never waits for the disk."""
         self.log_bytes_max: int | None = None
@@ -158,10 +165,11 @@ class Reserve:
     def is_full(self) -> bool:
         """Return whether the disk is too full for ordinary writes, after trying to restore the reserve.
 
-        The call also updates `total_bytes`, `free_bytes` and `log_bytes_max`.
+        The call also updates `file_system`, `total_bytes`, `free_bytes` and `log_bytes_max`.
         """
         self.keep()
         free_bytes, wanted_bytes = self._space.free_bytes(), self._wanted_bytes
+        self.file_system = self._space.file_system()
         self.total_bytes, self.free_bytes = self._space.total_bytes(), free_bytes
         self.log_bytes_max = wanted_bytes // 4 if free_bytes < PLENTY_BYTES else None
         return not self._is_whole or free_bytes < FULL_SHARE * wanted_bytes
@@ -183,6 +191,10 @@ class FreeSpace(Collector):
         return all(
             reserve.has_space_for_parts() for reserve in self._reserves.values() if reserve.directory == directory
         )
+
+    def free_bytes(self) -> int:
+        """Return the free space of all disks as last measured. A file system with several disks counts once."""
+        return sum({reserve.file_system: reserve.free_bytes for reserve in self._reserves.values()}.values())
 
     async def measure(self) -> None:
         """Check which disks are full now, and log changes."""

@@ -45,6 +45,13 @@ def test_any_node_reports_on_all_nodes_and_disks(nodes: Nodes) -> None:
     assert all(0 < disk["free_bytes"] < disk["size_bytes"] for disk in disks)
 
 
+def test_a_file_system_with_two_disks_counts_once_in_a_nodes_free_space(tmp_path: Path) -> None:
+    with running(Nodes(tmp_path, 1, preset=presets.ADMINISTERED, disk_names=("a", "b"))) as node:
+        wait_until(lambda: all(disk["size_bytes"] for disk in node.json("disk", "list")))
+        report = node.request("GET /_admin/v1/nodes/n1").json
+    assert round(report["free_bytes"] / report["disks"][0]["free_bytes"]) == 1
+
+
 def test_responses_fit_the_openapi_document(nodes: Nodes) -> None:
     nodes.request("PUT /described")
     document = nodes.amberio("cluster", "openapi").json

@@ -1,7 +1,7 @@
 """Operations on one node: its report, drain, healing, reload, restart and diagnostics."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Protocol
 
 import msgspec
@@ -95,6 +95,8 @@ class NodesAdmin(Job):
         process: Process,
         settings: Settings,
         clock: Clock,
+        *,
+        free_bytes: Callable[[], int],
     ) -> None:
         self._node = node
         self._healer = healer
@@ -103,6 +105,7 @@ class NodesAdmin(Job):
         self._process = process
         self._settings = settings
         self._clock = clock
+        self._free_bytes = free_bytes
         self._started_s = clock.monotonic_s()
         self._healing = Healing()
         self._task: asyncio.Task[None] | None = None
@@ -126,6 +129,7 @@ class NodesAdmin(Job):
             requests=self._process.other_requests(),
             memory_bytes=figures.total(metrics.RESIDENT_BYTES),
             disks=disks,
+            free_bytes=self._free_bytes(),
             traffic=figures.traffic(),
             origin=lag,
             healing=self._healing,

@@ -91,7 +91,8 @@ class NodeReport(msgspec.Struct, frozen=True, kw_only=True):
 
     `requests` counts the requests in progress, and `problems` is empty if all is well. `slots_out` lists the slots that
     the node does not serve, because their disk has failed or because they are still catching up. `slots_behind` counts
-    the latter. `verification` is null unless this is the node that verifies the cluster continuously.
+    the latter. `verification` is null unless this is the node that verifies the cluster continuously. `free_bytes` is
+    the free space of all disks, in which a file system that holds several disks counts once.
 
     The default values describe release 0.1, whose reports lack those fields.
     """
@@ -103,6 +104,7 @@ class NodeReport(msgspec.Struct, frozen=True, kw_only=True):
     requests: int
     memory_bytes: int
     disks: list[DiskReport]
+    free_bytes: int | None = None
     traffic: Traffic
     origin: ShippingLag | None = msgspec.field(name="archive")  # nodes of the previous release read this, too
     healing: Healing

@@ -103,6 +103,9 @@ class SimSpace:
     def free_bytes(self) -> int:
         return UNLIMITED_BYTES if self._disk.free_bytes is None else self._disk.free_bytes
 
+    def file_system(self) -> SimDisk:
+        return self._disk
+
     def grow(self, size_bytes: int) -> bool:
         if size_bytes - self._reserved_bytes > self.free_bytes():
             return False

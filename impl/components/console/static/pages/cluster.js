@@ -132,7 +132,7 @@ function summary() {
     ),
     tile(
       "Free space",
-      size(sum(disks, (disk) => disk.free_bytes)),
+      size(sum(reachable(), (node) => node.report.free_bytes ?? 0)),
       `on ${counted(disks.length, "disk")}, for all replicas`,
     ),
     lags.length
