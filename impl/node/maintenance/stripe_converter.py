@@ -12,7 +12,7 @@ from typing import Final
 import structlog
 
 from impl.base.errors import AmberioError, ChecksumMismatch
-from impl.base.model import UPLOAD_PARTS_START, Code, Head, PartRef
+from impl.base.model import UPLOAD_PARTS_START, Code, Head, PartRef, Register
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.erasure.holder import StripeTotals
@@ -21,6 +21,7 @@ from impl.node.erasure.homes import Homes
 from impl.node.maintenance.stripe_repairer import RepairPacer
 from impl.node.parts.uploads import Uploads
 from impl.protocol.operations import Recode
+from impl.protocol.tiering import may_evict
 
 REGISTER_BYTES: Final = 512
 """The cost charged to the rate limit for reading a register."""
@@ -73,6 +74,7 @@ class Converter:
         self._advanced = context.settings.advanced
         self._topology = context.topology
         self._store = context.store
+        self._is_cache = context.settings.shipping.is_cache
         self._coordinator = coordinator
         self._uploads = uploads
         self._holders = holders
@@ -141,18 +143,27 @@ class Converter:
         return is_done
 
     async def _recode(self, path: str, slot: int, refs: Sequence[PartRef], code: Code | None) -> bool:
-        """Convert parts to `code`, and update the head. Return False if a part was skipped because it is lost."""
-        recoded = []
+        """Convert parts to `code`, and update the head. Return False if a part was skipped because it is lost.
+
+        A part that has been evicted to an origin is left there.
+        """
+        recoded, is_done = [], True
         for ref in refs:
             await self._pace.spend(ref.size_bytes)
             try:
                 recoded.append(await self._uploads.recode(slot, self._topology.groups[slot], ref, code))
             except ChecksumMismatch as error:
-                log.warning("could not convert a body", path=path, reason=str(error))
+                is_replicated = ref.code is None  # Shards are never evicted.
+                if not (is_replicated and await self._store.registers.inspect(path, self._may_be_evicted)):
+                    log.warning("could not convert a body", path=path, reason=str(error))
+                    is_done = False
         if recoded:
             await self._coordinator.run(path, Recode(tuple(recoded)))
         self._totals.stripes["converted"] += len(recoded)
-        return len(recoded) == len(refs)
+        return is_done
+
+    def _may_be_evicted(self, register: Register) -> bool:
+        return self._is_cache(register.origin) and may_evict(register)
 
 
 def _others(homes: Homes, path: str, slot: int, head: Head | None) -> list[PartRef]:
