@@ -102,9 +102,9 @@ def test_extended_headers_carry_long_ranges_and_a_resize_needs_permission() -> N
     asyncio.run(check())
 
 
-async def log_in(client: Client, flags: int, keys: str) -> tuple[int, bool]:
+async def log_in(client: Client, flags: int, keys: str, host: str = "iqn.test") -> tuple[int, bool]:
     """Send one iSCSI login request, and return its status and whether the target moves to the next stage."""
-    text = f"InitiatorName=iqn.test TargetName={PREFIX}v {keys} ".replace(" ", "\0").encode()
+    text = f"InitiatorName={host} TargetName={PREFIX}v {keys} ".replace(" ", "\0").encode()
     client.send(struct.pack(">BB2xI40x", 0x43, flags, len(text)) + text + bytes(-len(text) % 4))
     answered, length, status = await client.take(">xB2xI28xH10x")
     await client.reader.readexactly(length + -length % 4)
@@ -198,13 +198,29 @@ def test_a_host_that_was_shut_out_cannot_abort_the_commands_of_others(function: 
     asyncio.run(check())
 
 
+def capsule(entry: bytes, content: bytes = b"") -> bytes:
+    return struct.pack("<4BI64s", 4, 0, 72, 72 if content else 0, 72 + len(content), entry) + content
+
+
+async def connect_to_discovery(client: Client) -> None:
+    client.send(struct.pack("<4BI120x", 0, 0, 128, 0, 128))
+    client.send(capsule(b"\x7f\0\0\0\1", struct.pack("256x768s", DISCOVERY.encode())))
+    assert await client.take("<150xH") == (0,)
+
+
+def test_nvme_discovery_takes_none_of_the_ports_sessions(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def check() -> None:
+        async with client_of(lambda rig: NvmeServer(rig.gateway, {"n1": Address("n1", 4420)}).serve) as client:
+            await connect_to_discovery(client)
+
+    monkeypatch.setattr("impl.components.volumes.block.serving.CONNECTIONS_MAX", 0)
+    asyncio.run(check())
+
+
 @pytest.mark.gate
 def test_an_outsider_cannot_pile_up_responses_of_nvme_discovery() -> None:
     """Each command of 72 bytes asks for a MiB."""
     connections = list[Connection]()
-
-    def capsule(entry: bytes, content: bytes = b"") -> bytes:
-        return struct.pack("<4BI64s", 4, 0, 72, 72 if content else 0, 72 + len(content), entry) + content
 
     async def serve(rig: Rig, connection: Connection) -> None:
         connections.append(connection)
@@ -212,9 +228,7 @@ def test_an_outsider_cannot_pile_up_responses_of_nvme_discovery() -> None:
 
     async def check() -> None:
         async with client_of(lambda rig: partial(serve, rig)) as client:
-            client.send(struct.pack("<4BI120x", 0, 0, 128, 0, 128))
-            client.send(capsule(b"\x7f\0\0\0\1", struct.pack("256x768s", DISCOVERY.encode())))
-            assert await client.take("<150xH") == (0,)
+            await connect_to_discovery(client)
             client.send(b"".join(capsule(struct.pack("<BxH28xI4xB", 2, n, 2**20, 0x70)) for n in range(32)))
             for _ in range(32):
                 assert await client.take(f"<32xQ{2**20 - 16}x22xH") == (1, 0)
